@@ -21,6 +21,7 @@ from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.build import load
+from pyconsul.config.checks import has_own_state
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import HCL_FLAG
 from pyconsul.errors import ConfigError
@@ -104,7 +105,7 @@ class Server:
         """Returns when the HTTP API is serving. Raises ConfigError or StorageError, with nothing left running."""
         config = self.config
         file = TextFile(Path(config.data_dir) / FILE_NAME)
-        node_id = setup_node_id(config.node_id, config.data_dir, file, from_host=False)
+        node_id = setup_node_id(config.node_id, config.data_dir, file, in_raft=has_own_state(config), warn=log.warning)
         agent = self._agent = ServerAgent(config, node_id, Path(config.data_dir), log, self._configuration)
         try:
             await agent.start()

@@ -30,6 +30,7 @@ from pyconsul.agent.systemd import Systemd
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
+from pyconsul.config.checks import has_own_state
 from pyconsul.config.reload import changes
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import files_of, omits_local_config
@@ -102,7 +103,10 @@ def run(argv: Sequence[str]) -> int:
 def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
     try:
         store = None if config.dev and not config.data_dir else TextFile(Path(config.data_dir) / FILE_NAME)
-        node_id = setup_node_id(config.node_id, config.data_dir, store, from_host=not config.disable_host_node_id)
+        node_id = setup_node_id(
+            config.node_id, config.data_dir, store, from_host=not config.disable_host_node_id,
+            in_raft=config.server and has_own_state(config), warn=lambda text: _print_error(f"==> {text}"),
+        )  # fmt: skip
         logs = AgentLog(config.log)
     except PyconsulError as error:
         _print_error(f"==> {error}")

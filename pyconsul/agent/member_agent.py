@@ -305,7 +305,8 @@ class MemberAgent(AgentOperations):
         """Enables ACLs for the HTTP API. Raises StorageError."""
         resolver = AgentResolver(self._resolver(), self.node_name)
         self.tokens.changed = resolver.take
-        self.tokens.load()
+        for warning in self.tokens.load():
+            self._logger.error(warning)
         self.http.api.resolver, self.http.api.prefetch = resolver, resolver.prefetch
         return resolver
 

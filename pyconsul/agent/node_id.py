@@ -10,13 +10,14 @@ import uuid
 from collections.abc import Callable
 from pathlib import Path
 
-from pyconsul.errors import ConfigError
+from pyconsul.errors import ConfigError, CorruptionError
 from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import random_uuid
 
 FILE_NAME = "node-id"
 _PREFIX = "failed to setup node ID: "
 _GROUPS = (8, 4, 4, 4, 12)
+_ANY_ID = str(uuid.UUID(int=0))
 _HOST_ID_FILES = ("/sys/class/dmi/id/product_uuid", "/etc/machine-id")
 
 
@@ -28,17 +29,31 @@ def setup_node_id(
     from_host: bool = False,
     make: Callable[[], str] = random_uuid,
     host_id: Callable[[], str | None] | None = None,
+    in_raft: bool = False,
+    warn: Callable[[str], object] = lambda text: None,
 ) -> str:
     """The ID to use. ``store`` is None if nothing is stored (``-dev``).
 
     ``from_host``: derive the ID from the machine's, so that it stays the same even if the data is lost.
+    ``in_raft``: the agent has Raft data, which know it by its ID, so a damaged file cannot be replaced.
     Raises ConfigError for an invalid ID, StorageError from the store.
     """
     if given:
         return _checked(given, "specified NodeID is invalid")
-    stored = store.read() if store is not None else None
-    if stored:
-        return _checked(stored, f"NodeID in {data_dir}/{FILE_NAME} is invalid")
+    path = f"{data_dir}/{FILE_NAME}"
+    try:
+        stored = store.read() if store is not None else None
+    except CorruptionError:
+        stored = ""
+    if store is not None and stored is not None:
+        if not _is_cut_short(stored):
+            return _checked(stored, f"NodeID in {path} is invalid")
+        if in_raft:
+            raise ConfigError(
+                f"{_PREFIX}{path} is damaged, and this server has no vote without its ID. Write it into the file: "
+                "the agent has logged it at each start, and pyconsul operator raft list-peers shows it at other servers"
+            )
+        warn(f"{path} is damaged, and was moved to {store.move_aside()}. This agent gets a new node ID")
     found = (host_id or read_host_id)() if from_host else None
     node_id = found or make()
     if store is not None:
@@ -63,6 +78,11 @@ def uuid_error(text: str) -> str | None:
         if char not in "0123456789abcdefABCDEF":
             return f"encoding/hex: invalid byte: U+{ord(char):04X} '{char}'"
     return None
+
+
+def _is_cut_short(text: str) -> bool:
+    """Whether it is nothing, or the beginning of a UUID. Any other text was written by hand, and is not replaced."""
+    return len(text) < len(_ANY_ID) and uuid_error(text + _ANY_ID[len(text) :]) is None
 
 
 def _checked(text: str, what: str) -> str:

@@ -35,12 +35,13 @@ from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
 from pyconsul.rpc.forwarding.leader_tokens import query_leader
+from pyconsul.rpc.forwarding.own_catalog import read_own_or_leaders
 from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_primary
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.server.backend import ConsensusApi, KeyringResponse, ReadMode
+from pyconsul.server.backend import KeyringResponse, ReadMode
 from pyconsul.server.ca import CaApi
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_server import ConsensusServer
@@ -159,7 +160,10 @@ class ServerAgent(MemberAgent):
         rpc = ClientRpc(ServerList(random), clock, random, self.config.rpc_hold_seconds, pool=connections.pool)
         rpc.sent = self.metrics.count(RPC_FORWARDED)
         self._forwarder = LeaderForwarder(server.health, server.leader, self.node_id, rpc)
-        self.local.sync.reader = self._catalog_reader
+        at_leader = ClientConsensus(rpc, self.node_name, lambda command: self.tokens.now.own)
+        self.local.sync.read = partial(
+            read_own_or_leaders, server.consensus, at_leader, partial(self._forwarder.forwards, ReadMode.DEFAULT)
+        )
         self._port = ServerPort(
             self, server, self.config, resolver, self._directory_for(str), self.wan_router, self._forwarder, clock,
             random,
@@ -174,12 +178,6 @@ class ServerAgent(MemberAgent):
             raise
         self._started.append(server.stop)
         self._tasks.supervise("CA roots", partial(self._port.trust_connect_ca, self.local.tls), self._part_logger)
-
-    def _catalog_reader(self) -> ConsensusApi:
-        """Where anti-entropy reads: at the leader while this server cannot keep up, as with a full disk."""
-        if not self._forwarder.forwards(ReadMode.DEFAULT):
-            return self.consensus
-        return ClientConsensus(self._forwarder.rpc, self.node_name, lambda command: self.tokens.now.own)
 
     @cached_property
     def _primary(self) -> Primary | None:

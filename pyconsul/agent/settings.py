@@ -22,7 +22,7 @@ from pyconsul.gossip.pool.config import (
     reconnect_timeout_by_tag,
     wan_merge_check,
 )
-from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
+from pyconsul.gossip.pool.keyring_file import open_keyring, save_keyring
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.config import ServerConfig
 from pyconsul.system.log import pairs
@@ -120,10 +120,8 @@ def _keyring(
     given = [config.encrypt_key] if config.encrypt_key else []
     if config.disable_keyring_file or config.dev:
         return (Keyring(given) if given else None), None
-    stored = load_keyring(path)
-    if stored is None and given:
-        save_keyring(path, given)
-    elif stored is not None and not set(given) <= set(stored):
+    keys = open_keyring(path, given, logger)
+    if not set(given) <= set(keys):
         fields = pairs(keyring="WAN" if wan else "LAN")
         logger.warning(" keyring doesn't include key provided with -encrypt, using keyring", extra=fields)
         logger.warning(
@@ -131,5 +129,4 @@ def _keyring(
             "cannot join the cluster, stop it, remove the file and start it again",
             extra=pairs(file=path),
         )
-    keys = stored or given
     return (Keyring(keys) if keys else None), lambda changed: save_keyring(path, changed)

@@ -62,10 +62,11 @@ def check_all(config: RuntimeConfig) -> list[str]:
     with_flag = msgspec.structs.replace(config, enable_local_script_checks=True)
     services, checks = configured_services(with_flag, {}), configured_checks(with_flag)
     known = {service.id for service, _ in services}
+    files = LocalFiles(Path(config.data_dir))
     try:
         if any(check.service_id not in ("", *known) for check in checks):
-            known.update(service.id for service in LocalFiles(Path(config.data_dir)).load()[0])
-        reject_orphan_checks(checks, known)
+            known.update(service.id for service in files.load()[0])
+        reject_orphan_checks(checks, known, files)
     except (CallerError, StorageError) as error:
         raise ConfigError(str(error)) from error
     kinds = {check.kind for check in chain(checks, *(own for _, own in services))}

@@ -10,11 +10,13 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.acl.agent_tokens import AgentTokens
-from pyconsul.errors import StorageError
+from pyconsul.errors import CorruptionError, StorageError
 from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.storage.text_file import TextFile
 
 FILE = "acl-tokens.json"
+FOR_CALLERS = ("default", "agent_recovery")
+"""The tokens that give others access. A lost file may have replaced the configured ones in order to take that away."""
 
 
 class AgentTokenStore:
@@ -28,23 +30,35 @@ class AgentTokenStore:
         self._file = TextFile(folder / FILE) if folder is not None else None
         self.changed: Callable[[AgentTokens], None] = lambda tokens: None
         self._set: dict[str, str] = {}
+        self._withheld: dict[str, str] = {}
 
     @property
     def default(self) -> str:
         """The token for requests that carry none."""
         return self.now.default
 
-    def load(self) -> None:
-        """Reads what was set before a restart. Raises StorageError."""
-        text = self._file.read() if self._file is not None else None
-        if text is not None:
-            try:
-                self._set = msgspec.json.decode(text, type=dict[str, str])
-                msgspec.convert(self._set, AgentTokens)
-            except msgspec.MsgspecError as error:
-                why = f"{FILE} in the data directory is damaged: remove it and set the tokens again"
-                raise StorageError(why) from error
+    def load(self) -> list[str]:
+        """Reads what was set before a restart. Returns warnings. Raises StorageError."""
+        warnings = [] if self._file is None else self._read(self._file)
         self._merge()
+        return warnings
+
+    def _read(self, file: TextFile) -> list[str]:
+        try:
+            text = file.read()
+            self._set = {} if text is None else msgspec.convert(msgspec.json.decode(text), dict[str, str])
+        except msgspec.ValidationError as error:  # whole JSON, perhaps of a newer version
+            why = f"{FILE} in the data directory has an unknown format: remove it and set the tokens again"
+            raise StorageError(why) from error
+        except (CorruptionError, msgspec.DecodeError, RecursionError):
+            file.move_aside()
+        aside = file.moved_aside()
+        if aside is None:
+            return []
+        self._withheld = dict.fromkeys(FOR_CALLERS, "")
+        remedy = "Set the agent's tokens again, and remove that file. While it is there at a start"
+        unused = f"acl.tokens.{' and '.join(FOR_CALLERS)} of the configuration are not used"
+        return [f"{FILE} was damaged, and is now {aside}. {remedy}, {unused}"]
 
     def configure(self, configured: AgentTokens) -> None:
         """Applies a reload. As after a restart, only persisted tokens override the configuration."""
@@ -63,6 +77,7 @@ class AgentTokenStore:
         return {each: text for each, text in self._set.items() if text} if self._file is not None else {}
 
     def _merge(self) -> None:
+        # A newer version may have set others.
         known = {name: secret for name, secret in self._set.items() if name in AgentTokens.__struct_fields__}
-        self.now = msgspec.structs.replace(self._configured, **known)  # a newer version may have set others
+        self.now = msgspec.structs.replace(self._configured, **(self._withheld | known))
         self.changed(self.now)

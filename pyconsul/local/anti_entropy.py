@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from pyconsul.errors import ApplyError, CallerError, PyconsulError
 from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, next_command, subject_of
@@ -46,7 +46,8 @@ class AntiEntropy:
     """``node()`` returns the desired node record. ``due_at``: when the next full sync is due.
 
     ``cluster_size()``: the number of agents. ``wake`` is set when ``due_at``, or another deadline, has changed.
-    ``rivals()``: host:port of other agents with this node name. ``reader()``: where the catalog is read.
+    ``rivals()``: host:port of other agents with this node name. ``read()`` makes a default read, and returns
+    where it was made.
     """
 
     def __init__(
@@ -62,7 +63,7 @@ class AntiEntropy:
         self.due_at = 0.0
         self.cluster_size: Callable[[], int] = lambda: 1
         self.rivals: Callable[[], Sequence[str]] = tuple
-        self.reader = consensus
+        self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
         self.metrics = Metrics()
         self.status = SyncStatus()
         self._is_owner = False
@@ -125,11 +126,13 @@ class AntiEntropy:
             if not self._decide_owner(reader.store.catalog):
                 return False
             await self._follow_aliases()
-            await mark_differences(self._state, self._node(), reader.store.catalog)
+            is_all = await mark_differences(self._state, self._node(), reader.store.catalog)
             self.status.compared()
         if not await self.sync_changes():
             return False
         self.status.completed(in_full=True)
+        if not is_all and not self.status.is_failing:
+            self.schedule_full_sync()
         if not self._node_logged:
             self._log_node(reader.store.catalog)
         return True
@@ -166,15 +169,19 @@ class AntiEntropy:
 
     async def _read(self) -> ConsensusApi:
         """Returns the reader whose ``store`` is current. Raises PyconsulError."""
-        reader = self.reader()
         try:
-            await reader.read(ReadMode.DEFAULT)
+            reader = await self.read()
         except CallerError as error:
             if _is_denied(error):
                 self.status.refused(READING, f"the servers refuse its agent token: {error}")
             raise
         self.status.accepted(READING)
         return reader
+
+    async def _read_default(self) -> ConsensusApi:
+        consensus = self._consensus()
+        await consensus.read(ReadMode.DEFAULT)
+        return consensus
 
     def _decide_owner(self, catalog: Catalog) -> bool:
         """Returns whether the node is this agent's. If it still has a former ID, it is written before all else."""
@@ -183,7 +190,8 @@ class AntiEntropy:
         self._known_rivals = set(rivals)
         self._takes_over = has_other_id(catalog.node(node.node), node)
         if other:
-            self._lose_node(f"the node name {node.node} of {node.address} belongs to the agent at {other}")
+            whose = f"the agent at {other}" + (", which has another node ID" if self._takes_over else "")
+            self._lose_node(f"the node name {node.node} of {node.address} belongs to {whose}")
             return False
         self._state.dirty_node |= self._takes_over
         self._is_owner, self.status.conflict = True, ""

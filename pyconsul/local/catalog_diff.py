@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import msgspec
 
+from pyconsul.local.lost_checks import STAND_IN_PREFIX
 from pyconsul.local.state import LocalState
 from pyconsul.local.sync_status import Subject
 from pyconsul.model.catalog import CONSUL_SERVICE, SERF_CHECK_ID, Check, Node
@@ -17,8 +18,9 @@ from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.system.tasks import in_steps
 
 
-async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> None:
-    """Compares everything with the catalog and marks differences as changed or removed.
+async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> bool:
+    """Compares everything with the catalog and marks differences as changed or removed. Returns False if it has to be
+    repeated after the writes: a lost check stays in the catalog until its stand-in is there.
 
     A node that is missing in the catalog is not marked: the leader registers it together with its serfHealth check.
     Without that check, nobody would remove the node after its agent has left.
@@ -46,7 +48,11 @@ async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> N
             continue
         if other_check is None or not _same_check(other_check, check.record, check.output_due is not None):
             state.dirty_checks.add(check_id)
-    state.removed_checks |= {each for each in checks if each not in state.checks and each != SERF_CHECK_ID}
+    unknown = {each for each in checks if each not in state.checks and each != SERF_CHECK_ID}
+    if any(each.startswith(STAND_IN_PREFIX) and each not in checks for each in state.dirty_checks):
+        return not unknown
+    state.removed_checks |= unknown
+    return True
 
 
 def _same_node(remote: Node, local: Node) -> bool:
@@ -73,8 +79,9 @@ def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
         return Register(node)
     if (service_id := _one_of(state.removed_services)) is not None:
         return Deregister(state.node, service_id=service_id)
-    if (check_id := _one_of(state.removed_checks)) is not None:
-        return Deregister(state.node, check_id=check_id)
+    removed = _one_of(state.removed_checks)
+    if removed is not None and not removed.startswith(STAND_IN_PREFIX):  # a stand-in goes after what replaces it
+        return Deregister(state.node, check_id=removed)
     if (service_id := _one_of(state.dirty_services)) is not None:
         checks = [
             check.record
@@ -86,7 +93,7 @@ def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
         check = state.checks[check_id]
         service = None if check.definition.secret else state.services.get(check.record.service_id)
         return Register(node, service, [check.record], skip_node_update=True)
-    return None
+    return None if removed is None else Deregister(state.node, check_id=removed)
 
 
 def _one_of(marked: set[str]) -> str | None:

@@ -6,6 +6,10 @@ the expiry time of an otherwise unchanged TTL update is written in place.
 
 Files that a Consul agent left count until there are ours for the same IDs. They stay untouched, to allow a rollback,
 except for what is deregistered.
+
+Loading skips damaged files and changes nothing. ``set_aside`` gives them the suffix ``.damaged``, by which later starts
+know what was lost. The content of a damaged check no longer tells its service, so the name of an empty file in
+``checks/owners/`` does: the hashes of both IDs.
 """
 
 from __future__ import annotations
@@ -13,17 +17,18 @@ from __future__ import annotations
 import hashlib
 import math
 import re
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
 
-from pyconsul.errors import DecodeError, StorageError
+from pyconsul.errors import DecodeError, DiskFullError, StorageError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.model.catalog import Service
-from pyconsul.storage.files import Files, Guard, amend_file, read_part, replace_file
+from pyconsul.model.catalog import PASSING, Service
+from pyconsul.storage.files import DAMAGED, Files, Guard, amend_file, move_aside, read_all, replace_file
 
-FILE_BYTES_MAX = 1_048_576
 FORMAT = 1
 OURS = ".json"
 _is_consuls = re.compile("[0-9a-f]{32}|[0-9a-f]{64}").fullmatch
@@ -70,22 +75,38 @@ class SavedReport(msgspec.Struct):
         return self.check_id
 
 
+class _AnyFormat(msgspec.Struct):
+    """What all formats have in common."""
+
+    format: int = FORMAT
+
+
 _Saved = TypeVar("_Saved", SavedService, SavedCheck, SavedReport)
 
 
 class LocalFiles:
-    """The files below the data directory. All methods block, and raise StorageError."""
+    """The files below the data directory. Methods that use them block, and raise StorageError.
+
+    ``damaged``: the files that loading has skipped and that are not set aside yet, each with what is wrong.
+    """
 
     def __init__(self, data_dir: Path) -> None:
+        self.damaged: dict[Path, str] = {}
         self._services = data_dir / "services"
         self._checks = data_dir / "checks"
         self._reports = data_dir / "checks" / "state"
+        self._owners = data_dir / "checks" / "owners"
+        self._owner_of: dict[str, str] = {}
+        """Hashes of service IDs by those of check IDs, as in ``checks/owners/``."""
+        self._lost: dict[Path, frozenset[str]] = {}
+        """By folder: the hashes of the IDs that had only a damaged file when it was loaded."""
         self._files = Files()
         self._guard = Guard()
 
     def load(self) -> tuple[list[Service], list[SavedCheck]]:
         """All stored services and checks."""
         services = [each.service for each in self._read_all(self._services, SavedService)]
+        self._owner_of = {name.partition(".")[0]: name.partition(".")[2] for name in self._names(self._owners)}
         return services, self._read_all(self._checks, SavedCheck)
 
     def load_reports(self) -> dict[str, SavedReport]:
@@ -96,8 +117,13 @@ class LocalFiles:
         """Most updates repeat the previous one. Then only the digits of the time are overwritten, without fsync."""
         data = msgspec.json.encode(msgspec.structs.replace(report, until=float(math.ceil(report.until))))
         path = self._reports / _name(report.check_id)
-        if not amend_file(self._files, self._guard, path, data, data.rindex(b'"until":')):
-            replace_file(self._files, self._guard, path, data)
+        try:
+            if not amend_file(self._files, self._guard, path, data, data.rindex(b'"until":')):
+                self._write(self._reports, report.check_id, data)
+        except DiskFullError:
+            if report.status != PASSING:
+                self._mark_lost(path)
+            raise
 
     def remove_report(self, check_id: str) -> None:
         self._remove(self._reports, check_id)
@@ -110,44 +136,144 @@ class LocalFiles:
         self._write(self._services, service.id, msgspec.json.encode(SavedService(service, secret=secret)))
 
     def save_check(self, check: SavedCheck) -> None:
-        self._write(self._checks, check.definition.check_id, msgspec.json.encode(check))
+        try:
+            self._save_owners([check.definition])
+            self._write(self._checks, check.id, msgspec.json.encode(check))
+        except DiskFullError:
+            if check.kind == "maintenance":  # other checks are refused without space
+                self._mark_lost(self._checks / _name(check.id))
+            raise
 
     def remove_service(self, service_id: str) -> None:
         self._remove(self._services, service_id)
 
     def remove_check(self, check_id: str) -> None:
         self._remove(self._checks, check_id)
+        self._remove_owner(hashes_of(check_id)[0])
+
+    # Damaged files
+
+    def has_lost_service(self, service_id: str) -> bool:
+        return self._has_lost(self._services, service_id)
+
+    def has_lost_report(self, check_id: str) -> bool:
+        return self._has_lost(self._reports, check_id)
+
+    def damaged_checks(self) -> list[tuple[Path, str | None]]:
+        """The files of checks in ``damaged``, each with the hash of its service's ID; None if that is unknown."""
+        return [(path, self._owner_of.get(path.stem)) for path in self.damaged if path.parent == self._checks]
+
+    def update_owners(self, checks: Iterable[SavedCheck]) -> None:
+        """Makes ``checks/owners/`` match the loaded checks. Consul and earlier versions do not maintain it."""
+        definitions = [check.definition for check in checks]
+        self._save_owners(definitions)
+        kept = {hashes_of(each.check_id)[0] for each in definitions} | {path.stem for path in self.damaged}
+        for stale in self._owner_of.keys() - kept:
+            self._remove_owner(stale)
+
+    def set_aside(self) -> list[Path]:
+        """Moves the damaged files aside, and returns where they are. One of Consul stays, and gets an empty mark."""
+        moved = []
+        for path in list(self.damaged):
+            if path.suffix == OURS:
+                moved.append(move_aside(self._files, self._guard, path))
+            else:
+                self._create_empty([path.with_name(path.name + DAMAGED)])
+            del self.damaged[path]
+        return moved
+
+    def _has_lost(self, folder: Path, id_: str) -> bool:
+        lost = self._lost.get(folder)
+        return bool(lost and not lost.isdisjoint(hashes_of(id_)))
+
+    def _mark_lost(self, path: Path) -> None:
+        """An empty file needs no space, and counts as damaged: a restart then does not bring back a better status."""
+        with suppress(StorageError):  # the caller raises the first error
+            self._remove_file(path)
+            self._create_empty([path])
+
+    def _save_owners(self, checks: Iterable[CheckDefinition]) -> None:
+        owners = ((hashes_of(each.check_id)[0], hashes_of(each.service_id)[0]) for each in checks)
+        new = {check: owner for check, owner in owners if self._owner_of.get(check) != owner}
+        for check in new:
+            self._remove_owner(check)
+        self._create_empty([self._owners / f"{check}.{owner}" for check, owner in new.items()])
+        self._owner_of.update(new)
+
+    def _remove_owner(self, check: str) -> None:
+        if check in self._owner_of:
+            self._remove_file(self._owners / f"{check}.{self._owner_of.pop(check)}")
+
+    # Internals
+
+    def _names(self, folder: Path) -> list[str]:
+        with self._guard.reading(folder):
+            try:
+                return self._files.names(folder)
+            except FileNotFoundError:
+                return []
 
     def _read_all(self, folder: Path, kind: type[_Saved]) -> list[_Saved]:
         found = []
-        with self._guard.reading(folder):
-            try:
-                names = dict.fromkeys(self._files.names(folder))
-            except FileNotFoundError:
-                return []
+        names = dict.fromkeys(self._names(folder))
+        lost = {name.partition(".")[0] for name in names if name.endswith(DAMAGED)}
+
+        def is_replaced(ours: str) -> bool:
+            return ours in names or ours + DAMAGED in names
+
         for name in names:
             path = folder / name
-            ours = name.endswith(OURS)
-            if not ours and not _is_consuls(name):
-                continue  # a temporary file that a crash left
-            with self._guard.reading(path):
-                data = read_part(self._files, path, FILE_BYTES_MAX)
+            if not name.endswith(OURS) and (not _is_consuls(name) or is_replaced(name + OURS)):
+                continue  # a temporary file that a crash left, one that was set aside, or an outdated one
             try:
-                saved = msgspec.json.decode(data, type=kind) if ours else _decode_consuls(data, kind)
-            except (msgspec.MsgspecError, DecodeError) as error:
-                raise StorageError(f"{path} cannot be read ({error}): remove it and register again") from error
-            if saved.format > FORMAT:
-                remedy = "start the newer version that wrote it, or remove it and register again"
-                raise StorageError(f"{path} has the unknown format {saved.format}: {remedy}")
-            if ours or _name(saved.id) not in names:
+                saved = self._read(path, kind)
+            except DecodeError as error:
+                lost.add(path.stem)
+                if path.suffix == OURS or name + DAMAGED not in names:
+                    self.damaged[path] = str(error)
+                continue
+            if path.suffix == OURS or not is_replaced(_name(saved.id)):
                 found.append(saved)
+        intact = {each for saved in found for each in hashes_of(saved.id)} if lost else set()
+        self._lost[folder] = frozenset(lost - intact)
         return found
 
+    def _read(self, path: Path, kind: type[_Saved]) -> _Saved:
+        """Raises DecodeError if the content is damaged; StorageError if it is newer, or cannot be read."""
+        with self._guard.reading(path):
+            handle = self._files.open_read(path)
+            try:
+                data = read_all(self._files, handle, self._files.size(handle))
+            finally:
+                self._files.close(handle)
+        if path.suffix != OURS:
+            return _decode_consuls(data, kind)
+        try:
+            if (number := msgspec.json.decode(data, type=_AnyFormat).format) <= FORMAT:
+                return msgspec.json.decode(data, type=kind)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            raise DecodeError(str(error)) from error
+        remedy = "start the newer version that wrote it, or remove it and register again"
+        raise StorageError(f"{path} has the unknown format {number}: {remedy}")
+
     def _write(self, folder: Path, id_: str, data: bytes) -> None:
-        replace_file(self._files, self._guard, folder / _name(id_), data)
+        path = folder / _name(id_)
+        replace_file(self._files, self._guard, path, data)
+        self.damaged.pop(path, None)
+
+    def _create_empty(self, paths: list[Path]) -> None:
+        """``paths``: in one folder. Those that exist stay as they are."""
+        if not paths:
+            return
+        with self._guard.change("write", paths[0]):
+            self._files.make_dir(paths[0].parent)
+            for path in paths:
+                with suppress(FileExistsError):
+                    self._files.close(self._files.create(path))
+            self._files.sync_dir(paths[0].parent)
 
     def _remove(self, folder: Path, id_: str) -> None:
-        removed = [self._remove_file(folder / name) for name in (_name(id_), *_consuls_names(id_))]
+        removed = [self._remove_file(folder / name) for name in (_name(id_), *hashes_of(id_))]
         if any(removed):
             with self._guard.change("remove", folder):
                 self._files.sync_dir(folder)
@@ -158,14 +284,15 @@ class LocalFiles:
                 self._files.remove(path)
             except FileNotFoundError:
                 return False
-            return True
+        self.damaged.pop(path, None)
+        return True
 
 
 def _name(id_: str) -> str:
-    return _consuls_names(id_)[0] + OURS
+    return hashes_of(id_)[0] + OURS
 
 
-def _consuls_names(id_: str) -> tuple[str, str]:
+def hashes_of(id_: str) -> tuple[str, str]:
     """The file names that Consul uses for an ID: the current one, and that of Consul 1.10 and older."""
     data = id_.encode("utf-8", "surrogatepass")
     return hashlib.sha256(data).hexdigest(), hashlib.md5(data, usedforsecurity=False).hexdigest()

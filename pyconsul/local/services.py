@@ -10,21 +10,22 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Mapping, Sequence
 from functools import partial
 
 import msgspec
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import CallerError, PyconsulError, StorageError
+from pyconsul.errors import CallerError, DiskFullError, PyconsulError, StorageError
 from pyconsul.local.anti_entropy import AntiEntropy
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.check_runner import CheckRunner, Probe, must_be_runnable, probes_with
 from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, Result
 from pyconsul.local.dns_names import warn_of_names
+from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
 from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport
-from pyconsul.local.state import LocalState
+from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.model.catalog import CRITICAL, Node, Service
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
@@ -35,6 +36,7 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged, in_steps
 
 REAP_SECONDS = 30.0
+LOST_REPORT = "The last update was lost: its file was damaged"
 
 
 class LocalServices:
@@ -65,9 +67,15 @@ class LocalServices:
         self._configured_checks: set[str] = set()
         """IDs from configuration files. They are not persisted, and are removed when the files no longer have them."""
         self._pending_checks: list[SavedCheck] = []
-        """Persisted checks whose service may come from a configuration file. ``configure`` restores or drops them."""
+        """Persisted checks whose service may come from a configuration file. ``configure`` restores or drops them.
+        Those of a service that was lost with its file stay until it is registered again.
+        """
         self._reports: dict[str, SavedReport] = {}
         """TTL updates from before the restart, until ``configure`` has determined which checks exist."""
+        self._orphan_checks: list[CheckDefinition] = []
+        """Checks from configuration files whose service was lost with its file, until it is registered again."""
+        self._unsaved: set[str] = set()
+        """IDs of checks that the disk has not taken, or has not given up. That is retried."""
         self.tls = CheckTls()
         probes = {**probes_with(self.tls), "alias": Probe(self.run_alias)}
         self._runner = CheckRunner(self._report, random, logger, probes)
@@ -87,6 +95,10 @@ class LocalServices:
         services, self._pending_checks = await run_in_file_queue(self._files.load)
         self.state.secrets.update(await run_in_file_queue(self._files.load_secrets))
         self._reports = await run_in_file_queue(self._files.load_reports)
+        async for path, why in in_steps(self._files.damaged.items()):
+            self._logger.error("Skipping a damaged file", extra=pairs(file=path, error=why))
+        with errors_logged(self._logger, "failed to record the services of checks"):
+            await run_in_file_queue(partial(self._files.update_owners, self._pending_checks))
         now = self._clock.monotonic()
         async for service in in_steps(services):
             self.state.add_service(msgspec.structs.replace(service, node=self.state.node), (), now)
@@ -100,16 +112,19 @@ class LocalServices:
             definition = saved.definition
             if definition.service_id and definition.service_id not in self.state.services:
                 self._pending_checks.append(saved)
-                continue
-            try:
-                must_be_runnable(definition, self.scripts_enabled)
-            except CallerError as error:
-                self._logger.warning("Failed to restore check", extra=pairs(check=definition.check_id, error=error))
-                continue
-            check = self.state.add_check(definition, now, saved.kind)
-            self.state.restore_status(check, saved.status, saved.output)
-            if not self._restore_report(check) and check.record.status != CRITICAL:
-                self.state.restore_status(check, CRITICAL, "")
+            else:
+                self._restore_check(saved, now)
+
+    def _restore_check(self, saved: SavedCheck, now: float) -> None:
+        try:
+            must_be_runnable(saved.definition, self.scripts_enabled)
+        except CallerError as error:
+            self._logger.warning("Failed to restore check", extra=pairs(check=saved.id, error=error))
+            return
+        check = self.state.add_check(saved.definition, now, saved.kind)
+        self.state.restore_status(check, saved.status, saved.output)
+        if not self._restore_report(check) and check.record.status != CRITICAL:
+            self.state.restore_status(check, CRITICAL, "")
 
     async def configure(
         self,
@@ -124,10 +139,13 @@ class LocalServices:
         Checks that still exist keep their status and output. What was registered over HTTP stays, unless a file uses
         the same ID. Raises CallerError, with nothing changed, for a check of an unknown service; StorageError.
         """
-        async with self._changing:
+        async with self._change(sync=self._task is not None):
             service_ids = {service.id for service, _ in services}
             old = self._configured_services - service_ids
-            reject_orphan_checks(checks, (self.state.services.keys() - old) | service_ids)
+            known = (self.state.services.keys() - old) | service_ids
+            reject_orphan_checks(checks, known, self._files)
+            self._orphan_checks = [check for check in checks if check.service_id and check.service_id not in known]
+            checks = [check for check in checks if not check.service_id or check.service_id in known]
             every = [*[check async for _, own in in_steps(services) for check in own], *checks]
             check_ids = {check.check_id async for check in in_steps(every)}
             before = {name: check.record async for name, check in in_steps(list(self.state.checks.items()))}
@@ -154,19 +172,46 @@ class LocalServices:
             gone_checks |= check_ids - self._configured_checks  # their files, if they were registered over HTTP
             self._configured_services, self._configured_checks = service_ids, check_ids
             await self._update_runners(check_ids)
-            stale = {
-                *self._reports,
-                *(saved.definition.check_id for saved in self._pending_checks),
-            } - self.state.checks.keys()
-            self._reports, self._pending_checks = {}, []
-            await self._save((), (), list(added_or_removed), gone_checks | stale)
-        if self._task is not None:
-            await self.sync.sync_changes()
+            await self._replace_damaged(now)
+            await self._save((), (), list(added_or_removed), gone_checks | self._drop_stale())
+
+    def _drop_stale(self) -> set[str]:
+        """Forgets what was loaded and has found no check or service. Returns the IDs of these checks."""
+        stale = {*self._reports, *(saved.id for saved in self._pending_checks)}
+        self._reports = {}
+        self._pending_checks = [
+            msgspec.structs.replace(saved, status=CRITICAL, output="")
+            for saved in self._pending_checks
+            if self._files is not None and self._files.has_lost_service(saved.definition.service_id)
+        ]
+        return stale - self.state.checks.keys() - {saved.id for saved in self._pending_checks}
+
+    async def _replace_damaged(self, now: float) -> None:
+        """Adds stand-ins for the checks that ``load`` has skipped, and removes those whose checks are back."""
+        if self._files is None:
+            return
+        if self._task is None and (damaged := self._files.damaged_checks()):
+            made = await run_in_file_queue(partial(stand_ins, damaged, list(self.state.services)))
+            async for definition in in_steps(made):
+                self.state.restore_status(self.state.add_check(definition, now), CRITICAL, definition.notes)
+                self._unsaved.add(definition.check_id)
+        if are_stand_ins(self.state.checks.values()):
+            async for check_id, check in in_steps(list(self.state.checks.items())):
+                self._unsaved.update(self._remove_stand_ins(check_id, check.record.service_id))
+        await self._save_unsaved()
+
+    def _remove_stand_ins(self, check_id: str, service_id: str) -> list[str]:
+        """Returns the IDs of those that stood in for this check."""
+        return [each for each in stand_ins_for(check_id, service_id) if self.state.remove_check(each)]
 
     def _restore_report(self, check: LocalCheck) -> bool:
         """Restores the last update of a TTL check, whose TTL begins anew. Returns False if the update has expired."""
         report = self._reports.get(check.record.check_id)
-        if report is None or not check.definition.ttl_ns:
+        if not check.definition.ttl_ns:
+            return True
+        if report is None:
+            if self._task is None and self._files is not None and self._files.has_lost_report(check.record.check_id):
+                self.state.restore_status(check, CRITICAL, LOST_REPORT)
             return True
         if report.until <= self._clock.wall():
             return False
@@ -188,35 +233,48 @@ class LocalServices:
         self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool = False, secret: str = ""
     ) -> None:
         """``secret``: of the token that registers it. Raises StorageError; a new service is then rolled back."""
-        async with self._changing:
-            new = service.id not in self.state.services
+        async with self._change():
+            new, now = service.id not in self.state.services, self._clock.monotonic()
             self.state.secrets[service.id] = secret
             warn_of_names(service, self._logger)
-            gone = self.state.add_service(service, checks, self._clock.monotonic(), replace_checks)
+            restored = self._restore_lost_service(service, now) if new else []
+            gone = self.state.add_service(service, checks, now, replace_checks)
+            gone += [each for each in are_stand_ins(self.state.checks_of(service.id)) if self.state.remove_check(each)]
             self._configured_services.discard(service.id)
             self._configured_checks.difference_update(each.check_id for each in checks)
             try:
-                await self._save([service], [each.check_id for each in checks], (), gone)
+                await self._save([service], {*restored, *(each.check_id for each in checks)}, (), gone)
             except StorageError:
                 if new:
                     await self._roll_back([service.id], self.state.remove_service(service.id) or ())
                 raise
-        await self.sync.sync_changes()
+
+    def _restore_lost_service(self, service: Service, now: float) -> list[str]:
+        """Gives a service that was lost with its file the checks that it had. Returns their IDs."""
+        if self._files is None or not self._files.has_lost_service(service.id):
+            return []
+        configured = [each for each in self._orphan_checks if each.service_id == service.id]
+        self._configured_checks.update(each.check_id for each in configured)
+        self.state.add_service(service, configured, now)
+        for saved in [each for each in self._pending_checks if each.definition.service_id == service.id]:
+            self._pending_checks.remove(saved)
+            if saved.id not in self.state.checks:
+                self._restore_check(saved, now)
+        return [check.record.check_id for check in self.state.checks_of(service.id)]
 
     async def deregister_service(self, service_id: str) -> bool:
         """Returns False if there is no such service."""
-        async with self._changing:
-            if service_id not in self.state.services:
-                return False
+        if service_id not in self.state.services:
+            return False
+        async with self._change():
             services = self.state.with_sidecar(service_id)
             gone = [check_id for each in services for check_id in self.state.remove_service(each) or ()]
             await self._save((), (), services, gone)
-        await self.sync.sync_changes()
         return True
 
     async def register_check(self, definition: CheckDefinition) -> None:
         """Raises CallerError (404) if its service does not exist, and StorageError; a new check is then rolled back."""
-        async with self._changing:
+        async with self._change():
             new = definition.check_id not in self.state.checks
             self.state.add_check(definition, self._clock.monotonic())
             self._configured_checks.discard(definition.check_id)
@@ -227,43 +285,51 @@ class LocalServices:
                     self.state.remove_check(definition.check_id)
                     await self._roll_back((), [definition.check_id])
                 raise
-        await self.sync.sync_changes()
+            if gone := self._remove_stand_ins(definition.check_id, definition.service_id):
+                await self._save((), (), (), gone)
 
     async def deregister_check(self, check_id: str) -> bool:
         """Returns False if there is no such check."""
-        async with self._changing:
-            if not self.state.remove_check(check_id):
-                return False
+        if check_id not in self.state.checks:
+            return False
+        async with self._change():
+            self.state.remove_check(check_id)
             await self._save((), (), (), [check_id])
-        await self.sync.sync_changes()
         return True
 
     async def update_ttl(self, check_id: str, status: str, output: str) -> None:
-        """Raises CallerError if there is no such check (404), or if it is not a TTL check (500)."""
-        async with self._changing:
-            before = self.state.checks.get(check_id)
-            old = None if before is None else before.record
-            check = self.state.update_ttl(check_id, status, output, self._clock.monotonic())
-            if self._files is not None:
-                until = self._clock.wall() + check.definition.ttl_ns / SECOND
-                report = SavedReport(check_id, check.record.status, check.record.output, until)
-                await run_in_file_queue(partial(self._files.save_report, report))
-        if check.record is not old:
+        """Raises CallerError if there is no such check (404), or if it is not a TTL check (500). Raises StorageError
+        after the update has taken effect.
+        """
+        changed = False
+        try:
+            async with self._changing:
+                before = self.state.checks.get(check_id)
+                old = None if before is None else before.record
+                check = self.state.update_ttl(check_id, status, output, self._clock.monotonic())
+                changed = check.record is not old
+                if self._files is not None:
+                    until = self._clock.wall() + check.definition.ttl_ns / SECOND
+                    report = SavedReport(check_id, check.record.status, check.record.output, until)
+                    await run_in_file_queue(partial(self._files.save_report, report))
+        except StorageError:
+            if changed:
+                await self.sync.sync_changes()
+            raise
+        if changed:
             await self.sync.sync_changes()
 
     async def set_maintenance(self, service_id: str, enable: bool, reason: str) -> None:
-        """Switches maintenance of a service, or of the node (empty ID), on or off."""
-        async with self._changing:
-            before = set(self.state.checks)
+        """Switches maintenance of a service, or of the node (empty ID), on or off. It needs no space on the disk."""
+        async with self._change():
             verb = "entered" if enable else "left"
             if service_id:
                 self._logger.info(f"Service {verb} maintenance mode", extra=pairs(service=service_id))
             else:
                 self._logger.info(f"Node {verb} maintenance mode")
-            self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
-            after = set(self.state.checks)
-            await self._save((), after - before, (), before - after)
-        await self.sync.sync_changes()
+            check_id = maintenance_id(service_id)
+            changed = self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
+            await self._save_when_possible([check_id] * changed + self._remove_stand_ins(check_id, service_id))
 
     async def node_changed(self) -> None:
         """Writes the node's record again, because the configuration was reloaded."""
@@ -310,6 +376,19 @@ class LocalServices:
 
     # Internals
 
+    @contextlib.asynccontextmanager
+    async def _change(self, sync: bool = True) -> AsyncIterator[None]:
+        """One change at a time. What it has done in memory goes to the catalog, also if the disk has refused it."""
+        try:
+            async with self._changing:
+                yield
+        except StorageError:
+            if sync:
+                await self.sync.sync_changes()
+            raise
+        if sync:
+            await self.sync.sync_changes()
+
     async def _update_runners(self, check_ids: Iterable[str]) -> None:
         """Once the agent runs: starts, restarts or stops the runners of these checks to match their definitions."""
         if self._task is not None:
@@ -342,6 +421,8 @@ class LocalServices:
                 await self._save_status([check.record.check_id for check in expired])
         if now >= self._reap_at:
             self._reap_at = now + REAP_SECONDS
+            async with self._changing:
+                await self._save_unsaved()
             for service_id in self.state.overdue_services(now):
                 self._logger.info("deregistered service, it was critical for too long", extra=pairs(service=service_id))
                 with errors_logged(self._logger, "failed to remove a service from the disk"):
@@ -353,7 +434,6 @@ class LocalServices:
         """Rolls back a registration that was only partly persisted, on disk and in the catalog."""
         with errors_logged(self._logger, "failed to remove a refused registration"):
             await self._save((), (), services, checks)
-        self._wake.set()
 
     async def _save(
         self, services: Sequence[Service], checks: Iterable[str], gone_services: Sequence[str],
@@ -374,18 +454,37 @@ class LocalServices:
         secrets = {service.id: self.state.secrets.get(service.id, "") for service in services}
 
         def work() -> None:
+            for check in persisted:  # first: a crash must not leave a service without its checks
+                files.save_check(_saved(check))
             for service in services:
                 files.save_service(service, secrets[service.id])
-            for check in persisted:
-                files.save_check(_saved(check))
+            for service_id in gone_services:
+                files.remove_service(service_id)
             for check_id in gone_checks:
                 files.remove_check(check_id)
             for check_id in without_report:
                 files.remove_report(check_id)
-            for service_id in gone_services:
-                files.remove_service(service_id)
 
         await run_in_file_queue(work)
+
+    async def _save_when_possible(self, check_ids: Collection[str]) -> None:
+        """Saves checks, or their removal, that hold without the disk. Raises StorageError, except for a full disk."""
+        self._unsaved.update(check_ids)
+        try:
+            await self._save((), check_ids, (), [each for each in check_ids if each not in self.state.checks])
+        except DiskFullError as error:
+            self._logger.error("failed to save checks, which is retried", extra=pairs(error=error))
+        else:
+            self._unsaved.difference_update(check_ids)
+
+    async def _save_unsaved(self) -> None:
+        """Damaged files are moved last: until their stand-ins are saved, they are the only record of the loss."""
+        with errors_logged(self._logger, "failed to update the files of checks"):
+            if self._unsaved:
+                await self._save_when_possible(list(self._unsaved))
+            if self._files is not None and self._files.damaged and not self._unsaved:
+                async for path in in_steps(await run_in_file_queue(self._files.set_aside)):
+                    self._logger.warning("Moved a damaged file aside", extra=pairs(file=path))
 
     async def _save_status(self, checks: Iterable[str]) -> None:
         """Persists a status that changed without a request. A disk error can only be logged."""
@@ -393,10 +492,11 @@ class LocalServices:
             await self._save((), checks, (), ())
 
 
-def reject_orphan_checks(checks: Iterable[CheckDefinition], services: Container[str]) -> None:
-    """Raises CallerError for a check whose service is not in ``services``."""
+def reject_orphan_checks(checks: Iterable[CheckDefinition], services: Container[str], files: LocalFiles | None) -> None:
+    """Raises CallerError for a check whose service is not in ``services``, unless ``files`` have lost it."""
     for check in checks:
-        if check.service_id and check.service_id not in services:
+        is_orphan = check.service_id and check.service_id not in services
+        if is_orphan and not (files is not None and files.has_lost_service(check.service_id)):
             raise CallerError(
                 f"Failed to register check '{check.name}': ServiceID \"{check.service_id}\" does not exist"
             )

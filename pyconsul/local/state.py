@@ -279,7 +279,7 @@ class LocalState:
 
     def set_maintenance(self, service_id: str, enable: bool, reason: str, now: float) -> bool:
         """Begins or ends the maintenance of a service, or of the node (empty ID). Returns False if nothing changed."""
-        check_id = SERVICE_MAINTENANCE + service_id if service_id else NODE_MAINTENANCE
+        check_id = maintenance_id(service_id)
         if not enable:
             return self.remove_check(check_id)
         if check_id in self.checks:
@@ -362,6 +362,11 @@ class LocalState:
             if check is not None and check.record == record:
                 check.output_due = None
                 self.dirty_checks.discard(record.check_id)
+
+
+def maintenance_id(service_id: str) -> str:
+    """The ID of the check that marks the maintenance of a service, or of the node (empty ID)."""
+    return SERVICE_MAINTENANCE + service_id if service_id else NODE_MAINTENANCE
 
 
 def valid_status(status: str) -> bool:

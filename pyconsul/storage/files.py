@@ -21,6 +21,9 @@ FORBIDDEN = (errno.EACCES, errno.EPERM)
 TOO_MANY_OPEN = (errno.EMFILE, errno.ENFILE)
 PID_BYTES = 12  # the pid in the lock file is padded and overwritten in place, so that it rarely needs disk space
 
+DAMAGED = ".damaged"
+"""Ends the name of a file that was moved aside."""
+
 Progress = Callable[[int, int], None]  # (bytes done, bytes total)
 
 
@@ -268,6 +271,15 @@ def amend_file(files: Files, guard: Guard, path: Path, data: bytes, same: int) -
             return True
         finally:
             files.close(handle)
+
+
+def move_aside(files: Files, guard: Guard, path: Path) -> Path:
+    """Renames a file whose content is damaged, which needs no space. Returns its new path. Raises StorageError."""
+    aside = path.with_name(path.name + DAMAGED)
+    with guard.change("move aside", path):
+        files.rename(path, aside)
+        files.sync_dir(path.parent)
+    return aside
 
 
 def write_all(files: Files, handle: int, data: bytes, offset: int) -> None:

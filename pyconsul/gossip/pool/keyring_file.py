@@ -4,20 +4,26 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from logging import Logger
 from pathlib import Path
 
 from pyconsul.codec.json_text import parse_json
 from pyconsul.codec.text import decode_text
-from pyconsul.errors import ConfigError, StorageError
+from pyconsul.errors import ConfigError, CorruptionError, DiskFullError, StorageError
 from pyconsul.gossip.keyring import format_key, parse_key
 from pyconsul.storage.files import Files, read_part
 from pyconsul.storage.text_file import TextFile
+from pyconsul.system.log import pairs
 
 SIZE_MAX = 64 * 1024
+RESTORE = "copy the file from another agent, or start with the cluster's key as -encrypt"
 
 
 def load_keyring(path: Path) -> list[bytes] | None:
-    """The keys; None if there is no file. Raises ConfigError if it is invalid (never quoting a key), StorageError."""
+    """The keys; None if there is no file. No error quotes a key.
+
+    Raises CorruptionError if it is no JSON, ConfigError if it is other JSON, and StorageError.
+    """
     try:
         data = read_part(Files(), path, SIZE_MAX)
     except FileNotFoundError:
@@ -25,16 +31,49 @@ def load_keyring(path: Path) -> list[bytes] | None:
     except OSError as error:
         raise StorageError(f"cannot read {path}: {error.strerror}") from error
     try:
-        texts, where = parse_json(decode_text(data)), ""
+        texts = parse_json(decode_text(data))
     except ConfigError as error:
-        texts, where = None, str(error).partition("\n\t")[2]  # the first line may reveal a character of a key
+        where = str(error).partition("\n\t")[2]  # the first line may reveal a character of a key
+        raise CorruptionError(f"{path} is damaged" + (f" ({where})" if where else "")) from None
     if not isinstance(texts, list) or not texts or not all(isinstance(text, str) for text in texts):
-        why = f" ({where})" if where else ""
-        raise ConfigError(f"{path} is not a JSON list of keys{why}: restore it, or remove it and start with -encrypt")
+        raise ConfigError(f"{path} is not a JSON list of keys: restore it, or remove it and start with -encrypt")
     try:
         return [parse_key(text) for text in texts]
     except ConfigError as error:
         raise ConfigError(f"{path}: {error}") from None
+
+
+def open_keyring(path: Path, given: Sequence[bytes], logger: Logger) -> list[bytes]:
+    """The keys to start with: the stored ones, or else the ``given`` ones, which are then stored.
+
+    A damaged file is replaced only by given keys. Without any, gossip would be unencrypted, also after a later start.
+    Raises ConfigError or StorageError.
+    """
+    file = TextFile(path)
+    try:
+        stored = load_keyring(path)
+    except CorruptionError as error:
+        if not given:
+            raise ConfigError(f"{error}: {RESTORE}") from None
+        logger.error(
+            "The keyring is damaged, so the key in the configuration is used. If this agent cannot join the cluster, "
+            "that key was rotated: stop it, and copy the file from another agent",
+            extra=pairs(file=path, moved_to=file.move_aside()),
+        )
+        stored = None
+    if stored is not None:
+        return stored
+    aside = file.moved_aside()
+    if aside is not None and not given:
+        raise ConfigError(f"{path} was damaged: {RESTORE}. To gossip without encryption, remove {aside}")
+    if given:
+        try:
+            save_keyring(path, given)
+        except DiskFullError as error:
+            if aside is None:
+                raise
+            logger.error("failed to replace the damaged keyring", extra=pairs(error=error))
+    return list(given)
 
 
 def save_keyring(path: Path, keys: Sequence[bytes]) -> None:

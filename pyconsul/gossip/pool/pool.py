@@ -94,6 +94,9 @@ class GossipPool:
         lines: list[str] | None = None
         if config.snapshot_path is not None:
             file, lines = await asyncio.to_thread(MemberSnapshotFile.open, config.snapshot_path)
+            if file.moved_aside is not None:
+                text = f"serf: The snapshot is damaged, and was moved to {file.moved_aside}: no member is remembered"
+                self._log.write("serf", logging.ERROR, text)
             self._records = RecordWriter(file, BATCH_SECONDS, self._snapshot_failed)
         try:
             udp, tcp = bind_both(config.bind_address, config.bind_port)

@@ -5,13 +5,15 @@ pyconsul/gossip/snapshot.py decides what the lines mean. All methods block: call
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
 from pyconsul.errors import StorageError
-from pyconsul.storage.files import Files
+from pyconsul.storage.files import Files, Guard, move_aside, read_all
 
 SIZE_MAX = 64 * 1024 * 1024
+_find_line = re.compile(rb"^(?:[a-z-]{4,20}: |leave$|#)", re.MULTILINE).search
 
 
 class MemberSnapshotFile:
@@ -22,10 +24,15 @@ class MemberSnapshotFile:
         self._files = files
         self._handle: int | None = handle
         self._size = size
+        self.moved_aside: Path | None = None
+        """Where the damaged file is that this one has replaced."""
 
     @classmethod
     def open(cls, path: Path, files: Files | None = None) -> tuple[MemberSnapshotFile, list[str]]:
-        """Opens or creates the file; also returns its complete lines. A torn last line is dropped."""
+        """Opens or creates the file; also returns its complete lines. A torn last line is dropped.
+
+        A file that is too large, or has data and no line of a snapshot, is moved aside: see ``moved_aside``.
+        """
         files = files or Files()
         try:
             files.make_dir(path.parent)
@@ -34,15 +41,16 @@ class MemberSnapshotFile:
             else:
                 handle = files.create(path)
                 files.sync_dir(path.parent)
-            content = bytearray()
             size = files.size(handle)
-            if size > SIZE_MAX:
-                files.close(handle)
-                raise StorageError(f"{path} has {size} bytes, too many for a file of known members: remove it")
-            while data := files.read(handle, size - len(content), len(content)):
-                content += data
+            content = read_all(files, handle, size) if size <= SIZE_MAX else b""
         except OSError as error:
             raise StorageError(f"cannot open {path}: {error.strerror}") from error
+        if size and not _find_line(content):
+            files.close(handle)
+            aside = move_aside(files, Guard(), path)
+            empty, _ = cls.open(path, files)
+            empty.moved_aside = aside
+            return empty, []
         whole = content.rfind(b"\n") + 1
         lines = content[:whole].decode("utf-8", "surrogateescape").split("\n")[:-1]
         return cls(path, files, handle, whole), lines

@@ -46,7 +46,7 @@ def test_without_a_data_directory_nothing_is_kept() -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("abc", "uuid string is wrong length"),
+        ("xyz", "uuid string is wrong length"),
         ("df8c49f77541-832e-9655-66cbe0524c7a-", "uuid is improperly formatted"),
         ("zf8c49f7-7541-832e-9655-66cbe0524c7a", "encoding/hex: invalid byte: U+007A 'z'"),
     ],

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.errors import CallerError, ConfigError, DecodeError, StorageError
+from pyconsul.errors import CallerError, ConfigError, CorruptionError, DecodeError, StorageError
 from pyconsul.gossip.awareness import Awareness
 from pyconsul.gossip.context import Context, Record
 from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coordinate, distance
@@ -296,6 +296,6 @@ def test_the_keyring_file(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"local\.keyring"):
         load_keyring(path)
     path.write_text("[secret]")
-    with pytest.raises(ConfigError, match=r"not a JSON list of keys \(at line 1, column 2\): restore") as caught:
+    with pytest.raises(CorruptionError, match=r"is damaged \(at line 1, column 2\)") as caught:
         load_keyring(path)
     assert "'s'" not in str(caught.value)

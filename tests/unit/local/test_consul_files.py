@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from pyconsul.errors import StorageError
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.model.catalog import CRITICAL, PASSING, Service
 
@@ -95,7 +94,19 @@ def test_what_is_deregistered_does_not_come_back(folder: Path, hashed: Any) -> N
     assert "old" not in {service.id for service in files.load()[0]} and not path.exists()
 
 
-def test_a_damaged_file_is_named(folder: Path) -> None:
+def test_a_damaged_file_is_named_once_and_stays(folder: Path) -> None:
     path = keep(folder / "services", "bad", {"Service": {"ID": "bad", "Port": "80"}})
-    with pytest.raises(StorageError, match=f"{path.name} cannot be read .*: remove it and register again"):
-        LocalFiles(folder).load()
+    files, content = LocalFiles(folder), path.read_bytes()
+    assert len(files.load()[0]) == 2 and list(files.damaged) == [path]
+    assert files.set_aside() == [] and path.read_bytes() == content
+    assert len(files.load()[0]) == 2 and not files.damaged
+
+
+def test_consuls_file_does_not_come_back_for_a_damaged_one_of_ours(folder: Path) -> None:
+    files = LocalFiles(folder)
+    files.save_service(next(each for each in files.load()[0] if each.id == "s1"))
+    [ours] = (folder / "services").glob("*.json")
+    ours.write_bytes(b"")
+    for _ in range(2):
+        assert [each.id for each in files.load()[0]] == ["s1-sidecar-proxy"] and files.has_lost_service("s1")
+        files.set_aside()

@@ -153,16 +153,13 @@ async def test_a_check_that_a_reload_takes_away_ends() -> None:
         await here.stop()
 
 
-def test_a_damaged_file_is_told(tmp_path: Path) -> None:
+def test_files_are_private_and_temporary_ones_are_ignored(tmp_path: Path) -> None:
     files = LocalFiles(tmp_path)
     files.save_service(service())
     [path] = (tmp_path / "services").iterdir()
     assert path.stat().st_mode & 0o777 == 0o600
-    path.write_text("{")
-    with pytest.raises(StorageError, match=f"{path} cannot be read"):
-        files.load()
     path.rename(path.with_suffix(".tmp"))  # what a crash left
-    assert files.load() == ([], [])
+    assert files.load() == ([], []) and not files.damaged
 
 
 def record(here: LocalServices, check_id: str) -> tuple[str, str]:

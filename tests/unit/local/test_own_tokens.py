@@ -53,7 +53,7 @@ def test_a_token_of_a_newer_version_is_left_alone(tmp_path: Path) -> None:
     assert tokens.now == AgentTokens(default="a")
 
 
-def test_a_damaged_file_is_named_without_its_content(tmp_path: Path) -> None:
+def test_a_file_of_another_format_is_named_without_its_content(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text('{"default": ["secret"]}')
     with pytest.raises(StorageError, match=FILE) as raised:
         AgentTokenStore(AgentTokens(), tmp_path).load()

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+from unittest import mock
+
 import msgspec
 import pytest
 
@@ -9,6 +13,7 @@ from pyconsul.errors import ApplyError, CallerError
 from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_status import LASTING_SECONDS
 from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
+from pyconsul.rpc.forwarding.own_catalog import read_own_or_leaders
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.telemetry.names import ACL_BLOCKED
@@ -159,10 +164,20 @@ async def test_a_missing_leader_is_a_problem_once_it_lasts() -> None:
     assert await here.sync.sync_full() and not here.sync.status.is_failing
 
 
-async def test_a_server_that_cannot_read_its_own_state_reads_the_leaders() -> None:
-    own, leader = Replicated(), held_by()
-    own.machine, own.read = leader.machine, None  # type: ignore[assignment,method-assign]
-    here = local(own)
-    here.sync.reader = lambda: leader  # type: ignore[assignment,return-value]
+async def test_a_read_that_a_sick_server_holds_moves_to_the_leader() -> None:
+    own, leader, watchers, is_sick = mock.Mock(), held_by(), list[Callable[[], None]](), False
+
+    def watch(changed: Callable[[], None]) -> Callable[[], None]:
+        watchers.append(changed)
+        return watchers.clear
+
+    def hold(mode: ReadMode, done: object) -> None:
+        nonlocal is_sick
+        is_sick = True
+        watchers[0]()
+
+    own.configure_mock(**{"read_now.return_value": None, "read_then": hold, "health.watch": watch})
+    here = local(leader)
+    here.sync.read = partial(read_own_or_leaders, own, leader, lambda: is_sick)  # type: ignore[arg-type]
     await here.register_service(service(), [])
-    assert await here.sync.sync_full() and set(leader.services()) == {"web"}
+    assert await here.sync.sync_full() and set(leader.services()) == {"web"} and not watchers

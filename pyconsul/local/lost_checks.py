@@ -1,0 +1,67 @@
+"""The critical checks that stand in for checks whose files are damaged. No IO.
+
+Without one, a service would count as healthy because its check or its maintenance is gone. A stand-in is stored like
+any other check. Its ID has the beginning of the file's name, and so of the hash of the lost ID.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
+
+from pyconsul.local.definitions import CheckDefinition, LocalCheck
+from pyconsul.local.persistence import hashes_of
+from pyconsul.local.state import maintenance_id
+
+STAND_IN_PREFIX = "_lost_check:"
+HASH_LENGTH = 16
+UNKNOWN = "unknown"
+"""In place of the hash, where the lost checks may be those of any service."""
+NUMBERED_MAX = 8
+"""How many of the default IDs ``service:ID:N`` are tried."""
+
+
+def stand_ins(damaged: Sequence[tuple[Path, str | None]], service_ids: Collection[str]) -> list[CheckDefinition]:
+    """``damaged``: files of checks, each with the hash of its service's ID, if that is known."""
+    by_hash = {hashes_of(each)[0]: each for each in ("", *service_ids)}
+    by_default_id = _default_ids(service_ids) if any(owner is None for _, owner in damaged) else {}
+    found, unknown = [], []
+    for path, owner in damaged:
+        service_id = by_default_id.get(path.stem) if owner is None else by_hash.get(owner)
+        if service_id is not None:
+            found.append(_stand_in(path.stem[:HASH_LENGTH], service_id, path))
+        elif owner is None:
+            unknown.append(path)
+    return found + [_stand_in(UNKNOWN, each, path) for path in unknown[:1] for each in service_ids]
+
+
+def are_stand_ins(checks: Iterable[LocalCheck]) -> list[str]:
+    """The IDs of those among these checks."""
+    return [check.record.check_id for check in checks if check.record.check_id.startswith(STAND_IN_PREFIX)]
+
+
+def stand_ins_for(check_id: str, service_id: str) -> list[str]:
+    """The IDs that a stand-in for this check may have."""
+    return [f"{STAND_IN_PREFIX}{each[:HASH_LENGTH]}:{service_id}" for each in hashes_of(check_id)]
+
+
+def _default_ids(service_ids: Iterable[str]) -> dict[str, str]:
+    """Service IDs by the hashes of the IDs that their checks have by default."""
+    found = dict.fromkeys(hashes_of(maintenance_id("")), "")
+    for each in service_ids:
+        numbered = (f"service:{each}:{number + 1}" for number in range(NUMBERED_MAX))
+        for check_id in (maintenance_id(each), f"service:{each}", *numbered):
+            found.update(dict.fromkeys(hashes_of(check_id), each))
+    return found
+
+
+def _stand_in(key: str, service_id: str, path: Path) -> CheckDefinition:
+    what, again = ("service", "the service") if service_id else ("node", "the lost check")
+    lost = "may have lost" if key == UNKNOWN else "has lost"
+    return CheckDefinition(
+        check_id=f"{STAND_IN_PREFIX}{key}:{service_id}",
+        name="Lost check",
+        service_id=service_id,
+        notes=f"This {what} {lost} a check or its maintenance mode: the agent's file checks/{path.name} was damaged. "
+        f"Register {again} again, set the maintenance mode, or deregister this check.",
+    )

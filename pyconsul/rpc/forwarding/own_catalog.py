@@ -1,0 +1,30 @@
+"""Reads the catalog for a server's own anti-entropy: at the leader while the server cannot keep up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pyconsul.errors import PyconsulError
+from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode, result_of
+
+
+async def read_own_or_leaders(own: ConsensusApi, leaders: ConsensusApi, forwards: Callable[[], bool]) -> ConsensusApi:
+    """Returns the one whose ``store`` is current. Raises PyconsulError.
+
+    A read that waits is begun again at the leader as soon as ``forwards()``: with a full disk, it would never succeed.
+    """
+    unwatch = None
+
+    def begin(done: Callable[[ReadMeta | PyconsulError | None], None]) -> None:
+        nonlocal unwatch
+        unwatch = own.health.watch(lambda: done(None) if forwards() else None)
+        own.read_then(ReadMode.DEFAULT, done)
+
+    try:
+        if not forwards() and (own.read_now(ReadMode.DEFAULT) or await result_of(begin)):
+            return own
+    finally:
+        if unwatch is not None:
+            unwatch()
+    await leaders.read(ReadMode.DEFAULT)
+    return leaders

@@ -1,0 +1,58 @@
+"""Agents that must not or cannot sync, as ``doctor`` sees them from another agent."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from pyconsul.testing.processes import AgentProcess, Cluster, run_command, wait_for
+
+pytestmark = pytest.mark.slow
+
+MANAGEMENT = "11111111-2222-3333-4444-555555555555"
+WEB = json.dumps({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).encode()
+
+
+def doctor(agent: AgentProcess) -> str:
+    return run_command("doctor", f"-token={agent.token}", address=agent.address).stdout
+
+
+def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path) -> None:
+    with Cluster(tmp_path, size=1) as cluster:
+        cluster.start()
+        server, live = cluster.agents[0], cluster.new_client(2, name="app")
+        live.start()
+        live.request("PUT", "/v1/agent/service/register", WEB)
+        before = wait_for("web passes", lambda: server.request("GET", "/v1/health/service/web?passing").json())
+        clone = cluster.new_client(3, ["-node", "app", "-node-id", (live.data_dir / "node-id").read_text()])
+        clone.start()
+        wait_for("the clone gives up", lambda: "belongs to the agent at" in clone.log())
+        wait_for("doctor names both", lambda: f"{live.address} and {clone.address} have the same" in doctor(live))
+        assert clone.terminate() == 0
+        wait_for("the conflict is over", lambda: "have the same" not in doctor(server))
+        [after] = server.request("GET", "/v1/health/service/web?passing").json()
+        assert after["Service"] == before[0]["Service"]
+    cluster.assert_no_tracebacks()
+
+
+def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Path) -> None:
+    tokens = f'tokens {{ initial_management = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}'
+    acl = f'acl {{ enabled = true, default_policy = "deny", {tokens} }}'
+    with Cluster(tmp_path, size=1, extra=["-hcl", acl], token=MANAGEMENT) as cluster:
+        cluster.start()
+        server, client = cluster.agents[0], cluster.new_client(2)
+        client.start()
+        wait_for("the client is in the catalog", lambda: client.name in server.synced_nodes())
+        made = server.request("PUT", "/v1/acl/token", b'{"ServiceIdentities": [{"ServiceName": "web"}]}').json()
+        client.token = made["SecretID"]
+        assert client.request("PUT", "/v1/agent/service/register", WEB).status == 200
+        client.token = MANAGEMENT
+        server.request("DELETE", f"/v1/acl/token/{made['AccessorID']}")
+        client.request("PUT", "/v1/agent/check/fail/service:web")
+        assert "refuse the registration of service web: ACL not found" in doctor(client)
+        wait_for("the server knows of it", lambda: f"{client.name} cannot sync" in doctor(server))
+        client.request("PUT", "/v1/agent/service/register", WEB.replace(b'"web"', b'"web", "Port": 1'))
+        wait_for("it syncs again", lambda: "cannot sync" not in doctor(server))
+    cluster.assert_no_tracebacks()
