@@ -14,6 +14,7 @@ from pyconsul.codec.host_port import split_host_port
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import FrameConnection, OutboundProtocol
 from pyconsul.net.frames import TLS_PROTOCOL
+from pyconsul.net.resolver import try_addresses
 from pyconsul.net.source_address import SourceAddress
 from pyconsul.system.failures import error_for_caller
 
@@ -92,10 +93,13 @@ class Dialer:
     ) -> None:
         loop = asyncio.get_running_loop()
         host, port = split_host_port(address)
-        if self._source is not None:
-            plain = await self._source.connect(host, port)
-        else:
-            plain, _ = await loop.create_connection(asyncio.Protocol, host, port)
+
+        async def connect(ip: str) -> asyncio.Transport:
+            if self._source is not None:
+                return await self._source.connect(ip, port)
+            return (await loop.create_connection(asyncio.Protocol, ip, port))[0]
+
+        plain = await try_addresses(host, connect)
         try:
             if plain.is_closing():
                 raise ConnectionResetError(errno.ECONNRESET, "closed before the first byte")

@@ -305,7 +305,7 @@ async def test_a_long_answer_of_a_transaction_is_sent_in_parts() -> None:
 async def test_others_are_answered_while_a_large_answer_is_compressed(client: Client) -> None:
     _, server, reader, writer = client
     release = threading.Event()
-    streaming.compressing.submit(release.wait)  # whatever is compressed now has to wait
+    blocker = asyncio.create_task(streaming.compressing.run(release.wait))  # what is compressed now has to wait
     try:
         writer.write(b"GET /large HTTP/1.1\r\nHost: x\r\nAccept-Encoding: gzip\r\n\r\n")
         head = await reader.readuntil(b"\r\n\r\n")
@@ -316,6 +316,7 @@ async def test_others_are_answered_while_a_large_answer_is_compressed(client: Cl
         second_writer.close()
     finally:
         release.set()
+        await blocker
     assert gzip.decompress(await body_behind(head, reader)) == LARGE
 
 
