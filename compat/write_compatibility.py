@@ -44,6 +44,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | a server that cannot be reached from `bind_addr` | is dialed from another address, with a warning. Consul fails |
 | an address to join without a port | is also tried at 8301 or 8302, after the configured port |
 | a full disk | writes are refused with 503, reads still work |
+| a [cached leaf certificate](design/agent-cache.md#without-servers) | needs `service:write` for each request |
 | `[null]` as a transaction | an empty transaction. Consul closes the connection |
 | what a rule forbids on a node, service, session or query | is forbidden for `Web` and `web`: the catalog has one |
 | a level with capital letters, such as `"Deny"` | forbids what it would in lower case |
@@ -63,7 +64,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 
 `/v1/status/ready`, `/v1/openapi.json`, `/v1/internal/ui/sessions`, `/v1/internal/ui/docker-damages`,
 `/v1/internal/ui/catalog-changes`, `/v1/stream`, the parameters `page-size` and `after` of `/v1/kv`,
-`/v1/internal/ui/instance-search` and `/v1/internal/acl/readable-keys` are additions.
+`/v1/internal/ui/instance-search`, `/v1/internal/acl/readable-keys` and `/v1/internal/connect/decisions` are additions.
 
 ## Tested clients
 

@@ -1,6 +1,7 @@
 """The agent's cache of responses from elsewhere: the servers for a client agent, remote datacenters for a server.
 
-It serves ``?cached`` and ``dns_config.use_cache``, also while those are away. Design: docs/design/agent-cache.md.
+It serves ``?cached``, ``dns_config.use_cache`` and Connect, also while those are away. Design:
+docs/design/agent-cache.md.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import aclosing, suppress
 from functools import partial
+from itertools import chain
 from typing import Any, NamedTuple, TypeVar, cast
 from urllib.parse import quote, urlencode
 
@@ -23,7 +25,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import RpcError
+from pyconsul.errors import NoLeaderError, RpcError
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
 from pyconsul.system.failures import call_each, reported_as
@@ -35,12 +37,15 @@ T = TypeVar("T")
 ENTRIES_MAX = 4096
 EMPTY_ENTRIES_MAX = 256
 """A server looks at the query for a missing node again after each change of any node or service."""
+VITAL_ENTRIES_MAX = 1024
 BYTES_MAX = 128 * 1024 * 1024
 COPIES = 3
 """Of a body: as it is, as rows of the stream, and what is derived from it."""
 
 IDLE_SECONDS = 20 * 60.0
 """An entry that nobody has read for so long is kept, but no longer refreshed."""
+VITAL_IDLE_SECONDS = 72 * 3600.0
+"""A vital entry that nobody has read for so long is dropped."""
 PATIENCE_SECONDS = 1.0
 """How long a read waits for a fetch if an older result will do."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 8.0
@@ -54,6 +59,9 @@ _INDEX = re.compile(rb"(?<=X-Consul-Index: )\d+")
 class CacheKey(NamedTuple):
     """A read. ``refreshes``: it supports blocking queries, which keep it fresh. ``client``: the address that the result
     may depend on. ``translated``: with WAN addresses, whatever ``translate_wan_addrs`` is now.
+
+    ``vital``: Connect services need it for each connection, and an old result may let the wrong one in. It is refreshed
+    as long as it is kept, each fetch sees all earlier writes if there is a leader, and it is evicted last.
     """
 
     path: bytes
@@ -62,6 +70,7 @@ class CacheKey(NamedTuple):
     refreshes: bool = True
     client: str = ""
     translated: bool = False
+    vital: bool = False
 
 
 class Result:
@@ -135,6 +144,8 @@ class AgentCache:
         """The least recently read first."""
         self._empty: dict[CacheKey, None] = {}
         """These are evicted first, because anybody can ask for any number of names that do not exist."""
+        self._vital: OrderedDict[CacheKey, None] = OrderedDict()
+        """The least recently read first."""
         self._bytes = 0
         self._tasks = Tasks(reported_as("refreshing the cache"))
         self.stop = self._tasks.stop
@@ -209,11 +220,15 @@ class AgentCache:
             rate, burst = self._api.config.cache_entry_fetch_rate, self._api.config.cache_entry_fetch_max_burst
             limit = RateLimit(rate, burst, self._now()) if 0 < rate < math.inf else None
             entry = self._entries[key] = Entry(key, limit)
+            if key.vital:
+                self._vital[key] = None
             if key.client:
                 self._borrow(entry)
             self._resize(entry, 0 if entry.result is None else len(entry.result.body))
         else:
             self._entries.move_to_end(key)
+            if key.vital:
+                self._vital.move_to_end(key)
         entry.read_at = self._now()
         return entry
 
@@ -234,12 +249,16 @@ class AgentCache:
         if size > BYTES_MAX // 2:
             self._evict(entry)
         while self._bytes > BYTES_MAX or len(self._entries) > ENTRIES_MAX or len(self._empty) > EMPTY_ENTRIES_MAX:
-            self._evict(self._entries[next(iter(self._empty or self._entries))])
+            keys = chain(self._empty, (key for key in self._entries if not key.vital), self._vital)
+            self._evict(self._entries[next(keys)])
+        if len(self._vital) > VITAL_ENTRIES_MAX:
+            self._evict(self._entries[next(iter(self._vital))])
 
     def _evict(self, entry: Entry) -> None:
         if self._is_kept(entry):
             del self._entries[entry.key]
             self._empty.pop(entry.key, None)
+            self._vital.pop(entry.key, None)
             self._bytes -= entry.size
         self._stop_if_unused(entry)
 
@@ -305,7 +324,8 @@ class AgentCache:
                     continue  # the server was lost or left during its response, and the next one is asked
                 self._fail(entry, error_response(error))
             entry.is_blocked = False
-            is_idle = not entry.watchers and self._now() - entry.read_at > IDLE_SECONDS
+            idle_seconds = VITAL_IDLE_SECONDS if entry.key.vital else IDLE_SECONDS
+            is_idle = not entry.watchers and self._now() - entry.read_at > idle_seconds
             if entry.result is None or not entry.key.refreshes or is_idle:
                 break
             has_news = before is None or (before.index, before.body) != (entry.result.index, entry.result.body)
@@ -313,14 +333,16 @@ class AgentCache:
                 pause = PAUSE_SECONDS_MIN
             else:
                 await asyncio.sleep(pause * self._api.random.uniform(0.5, 1))
-                pause = min(2 * pause, PAUSE_SECONDS_MAX)
+                pause = PAUSE_SECONDS_MIN if entry.key.vital else min(2 * pause, PAUSE_SECONDS_MAX)
         entry.task = None
         self._start_aging(entry)
+        if entry.key.vital:
+            self._evict(entry)
 
     async def _fetch(self, entry: Entry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
         request = _request(entry.key, index)
-        if entry.wants_current:
+        if entry.wants_current or entry.key.vital:
             request.headers[FILLS_CACHE], entry.wants_current = b"", False
         response = await response_of(self._send(request, entry.key.translated))
         if response.status != 200:
@@ -335,9 +357,17 @@ class AgentCache:
             finally:
                 self._start_aging(entry)  # the next stream may take long to begin
             return 0
-        self._store(entry, (await buffered(response)).body, response.head, streamed=False)
+        body = (await buffered(response)).body
+        if entry.key.vital and entry.result is not None and _is_behind(Result(body, response.head), entry.result):
+            raise NoLeaderError
+        self._store(entry, body, response.head, streamed=False)
         assert entry.result is not None
         return max(1, entry.result.index)
+
+
+def _is_behind(new: Result, old: Result) -> bool:
+    """Whether a server has missed a change. With a leader, a lower index means that the state was replaced."""
+    return new.index < old.index and b"X-Consul-Knownleader: false" in new.head
 
 
 def _request(key: CacheKey, index: int) -> Request:

@@ -21,7 +21,7 @@ from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit, blocked_paths, body_max, may_write, parse_networks
-from pyconsul.api.query import NO_QUERY, Query, QueryCache
+from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, QueryCache
 from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
@@ -128,7 +128,7 @@ class App:
             request.style = self._style
             query = self._query(request, raw_query) if raw_query else NO_QUERY
             endpoint = request.subject = route.endpoints.get(request.method)
-            if endpoint is None or self._is_restricted or request.from_page or query.cached:
+            if endpoint is None or self._is_restricted or request.from_page or query.cached or endpoint.from_cache:
                 return self._restricted(request, path, route, endpoint, argument, query)
             return self.serve(endpoint, self.api, request, argument, query)
         except Exception as error:
@@ -158,6 +158,11 @@ class App:
         api, config = self.api, self.api.config
         if config.disable_coordinates and path.startswith(b"/v1/coordinate/"):
             return text_response(401, NO_COORDINATES)
+        if endpoint.from_cache is not None:
+            call = Call(
+                api, endpoint, argument, query, DEFAULT_OPTIONS, request.body, request.announced, request.headers
+            )
+            return endpoint.from_cache(self.cache, call, partial(self.serve, endpoint, api, request, argument, query))
         if query.cached and config.http.use_cache:
             is_remote = endpoint.forwarded_to_server or query.datacenter not in ("", api.backend.datacenter)
             if self._caches and is_remote and "cached" in endpoint.parameters:

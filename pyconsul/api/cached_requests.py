@@ -6,7 +6,7 @@ import msgspec
 
 from pyconsul.api.agent_cache import AgentCache, CacheKey, Found, Result, Watch
 from pyconsul.api.blocking import BlockedRequest, Wake, in_task, wait_seconds
-from pyconsul.api.cached import cache_head, parse_cache_control
+from pyconsul.api.cached import CacheControl, cache_head, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.health import only_passing
 from pyconsul.api.catalog.prepared_queries import client_address
@@ -48,17 +48,20 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
     translated = call.api.config.translate_wan_addrs and (is_query or bool(call.datacenter))
     client = client_address(call) if is_query else ""
     key = CacheKey(path, selectors, call.effective_token, refreshes, client, translated)
+    return in_task(cached_response(cache, call, key, control, passing=passing))
 
-    async def respond() -> Answer:
-        found = await cache.get(key, control, patient=True, current=call.options.mode is not ReadMode.STALE)
-        if isinstance(found, Response):
-            return found
-        if refreshes and 0 < call.options.index >= found.result.index:
-            query = _BlockedOnCache(cache, found, call.options, passing)
-            return BlockedRequest(call, query, wait_seconds(call.api, call.options.wait_ns))
-        return await _response(found.result, found.age, call.options.mode, passing)
 
-    return in_task(respond())
+async def cached_response(
+    cache: AgentCache, call: Call, key: CacheKey, control: CacheControl, *, passing: bool = False
+) -> Answer:
+    """The entry as a response. A blocking query waits in the cache."""
+    found = await cache.get(key, control, patient=True, current=call.options.mode is not ReadMode.STALE)
+    if isinstance(found, Response):
+        return found
+    if key.refreshes and 0 < call.options.index >= found.result.index:
+        query = _BlockedOnCache(cache, found, call.options, passing)
+        return BlockedRequest(call, query, wait_seconds(call.api, call.options.wait_ns))
+    return await _response(found.result, found.age, call.options.mode, passing)
 
 
 class _BlockedOnCache:

@@ -86,6 +86,11 @@ class Endpoint(AccessRules):
     forwarded_to_server = False
     """A client agent forwards the request to a server."""
 
+    from_cache: Callable[[Any, Call, Callable[[], Answer]], Answer] | None = None
+    """Serves a call from a client agent's cache even without ``?cached``. Its arguments: the ``AgentCache``, the call,
+    and the function that forwards the request instead.
+    """
+
     consistency = False
     """The read options are parsed: consistency mode, ``index`` and ``wait``."""
 

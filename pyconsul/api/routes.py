@@ -21,6 +21,7 @@ from pyconsul.api.catalog import (
 from pyconsul.api.cluster import docker_damages, keyring, operator, peerings, snapshot, status
 from pyconsul.api.endpoint import Route
 from pyconsul.api.keys import history, kv, sessions, txn, ui_sessions
+from pyconsul.api.mesh import authorize as connect_authorize
 from pyconsul.api.mesh import config_entries, connect_ca, discovery_chain, gateways, intentions, topology
 from pyconsul.api.stream import handler as stream
 
@@ -55,7 +56,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
     "Checks of the agent": checks.ROUTES,
     "Coordinates": coordinates.ROUTES,
     "Connect": (*connect_ca.ROUTES, *discovery_chain.ROUTES),
-    "Intentions": intentions.ROUTES,
+    "Intentions": (*intentions.ROUTES, *connect_authorize.ROUTES),
     "Config entries": config_entries.ROUTES,
     "Access control": (
         *bootstrap.ROUTES,

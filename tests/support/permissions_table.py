@@ -206,6 +206,7 @@ TABLE: dict[str, Asked] = {
     "POST /v1/agent/connect/authorize": Asked(
         "/v1/agent/connect/authorize", {"Target": "web", "ClientCertURI": "spiffe://x/ns/default/dc/dc1/svc/db"}
     ),
+    "GET /v1/internal/connect/decisions": Asked("/v1/internal/connect/decisions?name=web"),
     "PUT /v1/config": Asked("/v1/config", {"Kind": "service-defaults", "Name": "web"}),
     "GET /v1/config/{entry}": Asked("/v1/config/service-defaults", shows="web"),
     "DELETE /v1/config/{entry}": Asked("/v1/config/service-defaults/web", upsets=True),

@@ -10,6 +10,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, AnyHandler, BlockingRead, Handler, Read, Route, Write, require_argument
 from pyconsul.api.errors import error_response
 from pyconsul.api.guards import argument
+from pyconsul.api.mesh.vital_reads import VitalRead
 from pyconsul.api.params import blocking_options
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.state_query import read_head
@@ -25,6 +26,7 @@ from pyconsul.net.http.response import Answer, Deferred, Response, json_response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.store import Store
 
+AGENT_ROOTS = "/v1/agent/connect/ca/roots"
 PEM_HEAD = b"Content-Type: application/pem-certificate-chain\r\n"
 CONNECT_IS_OFF = "Connect must be enabled in order to use this endpoint"
 
@@ -48,6 +50,10 @@ class RootRead(BlockingRead):
             return read(call)
 
         return respond
+
+
+class AgentRootRead(VitalRead, RootRead):
+    """The same, also without a quorum."""
 
 
 def check_enabled(api: Api) -> None:
@@ -191,7 +197,7 @@ CONFIGURATION = Reader(
 
 ROUTES = (
     Route("/v1/connect/ca/roots", GET=RootRead(roots_or_pem, "The roots that services trust", "", "pem", ANY_OBJECT)),
-    Route("/v1/agent/connect/ca/roots", GET=RootRead(roots, "The roots that services trust", "", "", ANY_OBJECT)),
+    Route(AGENT_ROOTS, GET=AgentRootRead(roots, "The roots that services trust", "", "", ANY_OBJECT)),
     Route(
         "/v1/agent/connect/ca/leaf/{service}",
         GET=AgentEndpoint(

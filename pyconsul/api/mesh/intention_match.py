@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+import msgspec
+
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.context import Api
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
@@ -15,6 +17,13 @@ Intention = tuple[ConfigEntry, Source]
 """An intention: the config entry of its destination, and one of its sources."""
 
 BY_DEFAULT = "Default behavior configured by ACLs"
+
+
+class Decision(msgspec.Struct, frozen=True, rename="pascal", gc=False):
+    """Whether a service may connect to another, and why."""
+
+    authorized: bool
+    reason: str
 
 
 def all_intentions(store: Store, *, peered: bool = False) -> Iterator[Intention]:
@@ -48,10 +57,17 @@ def by_precedence(rules: Iterable[Intention]) -> list[Intention]:
     return sorted(rules, key=rank)
 
 
+def _intentions_for(store: Store, destination: str) -> list[Intention]:
+    """Those with local sources, by precedence."""
+    entries = (store.config_entries.get(INTENTIONS, name) for name in {destination, "*"})
+    return by_precedence(
+        (entry, source) for entry in entries if entry for source in entry.fields["Sources"] if "Peer" not in source
+    )
+
+
 def deciding_intention(store: Store, source: str, destination: str) -> Intention | None:
-    """The intention that decides this connection; None: the default policy applies."""
-    rules = matching_intentions(store, "destination", destination, peered=False)
-    return next((rule for rule in rules if rule[1]["Name"] in (source, "*")), None)
+    """The intention that decides this connection; None: the default policy applies. ``store``: without ACL filter."""
+    return next((rule for rule in _intentions_for(store, destination) if rule[1]["Name"] in (source, "*")), None)
 
 
 def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> list[str]:
@@ -71,16 +87,27 @@ def allowed_destinations(api: Api, source: str, candidates: Iterable[str]) -> li
     return list(filter(is_allowed, candidates))
 
 
-def decide(api: Api, source: str, destination: str) -> tuple[bool, str]:
-    """Whether a service may connect to another, and why. L7 intentions cannot be evaluated here, so they deny.
+def decide(api: Api, source: str, destination: str) -> Decision:
+    """All intentions count, also those that the token may not read."""
+    return _decision(api, deciding_intention(api.consensus.store, source, destination))
 
-    All intentions count, also those that the token may not read.
-    """
-    found = deciding_intention(api.consensus.store, source, destination)
+
+def decisions(api: Api, destination: str) -> dict[str, Decision]:
+    """What ``decide`` gives for each source that an intention names, and under ``*`` for all others."""
+    found: dict[str, Decision] = {}
+    for rule in _intentions_for(api.consensus.store, destination):
+        found.setdefault(rule[1]["Name"], _decision(api, rule))
+        if "*" in found:
+            return found
+    return {**found, "*": _decision(api, None)}
+
+
+def _decision(api: Api, found: Intention | None) -> Decision:
+    """L7 intentions cannot be evaluated here, so they deny."""
     if found is None:
-        return api.config.acl.policy_in_force == "allow", BY_DEFAULT
+        return Decision(api.config.acl.policy_in_force == "allow", BY_DEFAULT)
     entry, rule = found
     permissions, action = rule.get("Permissions"), rule.get("Action", "")
     level, what = ("L7", f"Permissions: {len(permissions)}") if permissions else ("L4", f"Action: {action.upper()}")
     text = f"default/{rule['Name']} => default/{entry.name} (Precedence: {rule['Precedence']}, {what})"
-    return action == "allow", f"Matched {level} intention: {text}"
+    return Decision(action == "allow", f"Matched {level} intention: {text}")

@@ -1,4 +1,4 @@
-"""Which service may connect to which: ``/v1/connect/intentions…`` and ``/v1/agent/connect/authorize``.
+"""Which service may connect to which: ``/v1/connect/intentions…``.
 
 Intentions are the sources of config entries of the kind service-intentions, one entry for each destination.
 HTTP reference, "Intentions".
@@ -6,18 +6,16 @@ HTTP reference, "Intentions".
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
-from urllib.parse import unquote
 
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
 from pyconsul.api.chunked_json import Chunks, encode_rows
 from pyconsul.api.context import Api
-from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, PrimaryWrite, Route
+from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
 from pyconsul.api.guards import body_field
 from pyconsul.api.mesh.chain_validation import check_chains
 from pyconsul.api.mesh.config_kinds import raise_first, validated_entry
@@ -51,7 +49,6 @@ Change = Callable[[list[Source]], list[Source] | None]
 """Returns the new local sources of a destination; None: nothing to change."""
 
 NOT_FOUND = "Intention not found"
-_SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
 
 INTENTION = Reader(
     [
@@ -194,7 +191,7 @@ def match(call: Call) -> CatalogQuery:
 
 def check(call: Call) -> CatalogQuery:
     source, destination = service_named(call, "source"), service_named(call, "destination")
-    return intentions_query(call, lambda store: {"Allowed": decide(call.api, source, destination)[0]})
+    return intentions_query(call, lambda store: {"Allowed": decide(call.api, source, destination).authorized})
 
 
 def exact(call: Call) -> CatalogQuery:
@@ -223,24 +220,6 @@ def _uuid(call: Call) -> str:
     if not is_uuid(text):
         raise CallerError(f'failed intention lookup: "{text}" is not a UUID')
     return text.lower()
-
-
-async def authorize(call: Call) -> Response:
-    """Whether the service with this client certificate may connect to the target."""
-    given = call.fields
-    if not given.get("target"):
-        raise CallerError("Target service must be specified")
-    uri = _SERVICE_URI.fullmatch(given.get("uri", ""))
-    if uri is None:
-        raise CallerError("ClientCertURI not a valid Service identifier")
-    await call.api.consensus.read(call.options.mode)
-    store = call.api.consensus.store
-    authority = store.ca.current
-    if authority is None or uri[1].lower() != authority.trust_domain.lower():
-        allowed, reason = False, f"Identity from an external trust domain: {uri[1]}"
-    else:
-        allowed, reason = decide(call.api, unquote(uri[4]), given["target"])
-    return json_response({"Authorized": allowed, "Reason": reason})
 
 
 # Writes
@@ -377,11 +356,6 @@ async def _change(api: Api, destination: str, change: Change) -> None:
 
 
 _BODY = Body(INTENTION)
-_AUTHORIZE = Reader(
-    [Field("Target", "target", TEXT), Field("ClientCertURI", "uri", TEXT), Field("ClientCertSerial", "", TEXT)],
-    strict=False,
-    go="ConnectAuthorizeRequest",
-)
 _PAIR = "source destination"
 _ONE_OF = list_of(ANY_OBJECT)
 
@@ -437,17 +411,5 @@ ROUTES = (
             update, "Replaces an intention", "intention:write", "", ANY_OBJECT, _BODY, guard=_may_change_id
         ),
         DELETE=PrimaryWrite(delete_by_id, "Deletes an intention", "intention:write", "", DONE, guard=_may_change_id),
-    ),
-    Route(
-        "/v1/agent/connect/authorize",
-        POST=LocalDatacenterRead(
-            authorize,
-            "Whether the service with a certificate may connect to another",
-            "service:write",
-            "",
-            ANY_OBJECT,
-            Body(_AUTHORIZE),
-            resource=body_field("target"),
-        ),
     ),
 )

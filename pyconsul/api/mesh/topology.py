@@ -145,7 +145,7 @@ def _decision(api: Api, source: str, destination: str) -> Decision:
     entry, fields = rule if rule is not None else (None, {})
     return {
         "DefaultAllow": api.config.acl.policy_in_force == "allow",
-        "Allowed": decide(api, source, destination)[0],
+        "Allowed": decide(api, source, destination).authorized,
         "HasPermissions": bool(fields.get("Permissions")),
         "ExternalSource": ((entry.fields.get("Meta") if entry is not None else None) or {}).get(SOURCE, ""),
         "HasExact": entry is not None and "*" not in (entry.name, fields["Name"]),

@@ -56,6 +56,7 @@ HELD_FACTOR = 1.125
 """A request that took this much longer than ``rpc_hold_timeout`` was not merely held: it had begun to block."""
 
 _BLOCKS = re.compile(rb"[?&]index=0*[1-9]")
+_INDEX = re.compile(rb"(?<=[?&]index=)\d+")
 _MAY_WAIT = re.compile(_BLOCKS.pattern + rb"|^/v1/(?:snapshot|operator/raft/verify)")
 """Finds the targets that have no timeout: blocking queries, and what takes as long as the state is large."""
 
@@ -308,7 +309,10 @@ class HttpExchange(_RetriedRequest):
         call = self._call
         if self.client is not None:  # a new ID, since the server may be the same
             call = self._call = msgspec.structs.replace(call, id=self.rpc.next_id())
-            call = msgspec.structs.replace(call, target=with_less_wait(call.target, self._sent_at - self._began))
+            target = with_less_wait(call.target, self._sent_at - self._began)
+            if FILLS_CACHE in call.headers:  # this server may have other settings, or a new state with lower indexes
+                target = _INDEX.sub(b"0", target)
+            call = msgspec.structs.replace(call, target=target)
         self.call(HTTP_CALL, call, self._on_reply)
         if self._body is not None:
             self._uploading = asyncio.get_running_loop().create_task(self._upload(self._body))

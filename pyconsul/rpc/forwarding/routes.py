@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from pyconsul.api.blocking import buffered, in_task
+from pyconsul.api.cached_connect import FROM_CACHE
 from pyconsul.api.call import Call, token_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
@@ -81,13 +82,14 @@ class ForwardedEndpoint(Endpoint):
 
     forwarded_to_server = True
 
-    def __init__(self, endpoint: Endpoint, forward: Forward) -> None:
+    def __init__(self, endpoint: Endpoint, path: str, forward: Forward) -> None:
         super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
         self.error_head = endpoint.error_head
         self.media_type = endpoint.media_type
         self.body = endpoint.body
         self.parameters = endpoint.parameters
         self.bounds_staleness = False
+        self.from_cache = FROM_CACHE.get(path)
         self._forward = forward
 
     def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
@@ -116,7 +118,9 @@ def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Ro
         type(route)(
             route.template,
             **{
-                method.decode(): endpoint if endpoint.agent_local else ForwardedEndpoint(endpoint, forward)
+                method.decode(): endpoint
+                if endpoint.agent_local
+                else ForwardedEndpoint(endpoint, route.template, forward)
                 for method, endpoint in route.endpoints.items()
             },
         )

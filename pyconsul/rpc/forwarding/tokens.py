@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -71,14 +72,19 @@ class TokenHandlers:
     async def _rules(self, secret: str) -> TokenRules:
         if self._resolver is None:
             return TokenRules("unchecked", None)
+        if not self._consensus.leader_address() and self._consensus.read_now(ReadMode.STALE) is not None:
+            with suppress(UnknownTokenError):  # only the leader can tell that there is no such token
+                return _rules_of(await resolve_token(self._resolver, secret))
         await self._consensus.read(ReadMode.DEFAULT)
         try:
-            resolved = await resolve_token(self._resolver, secret)
+            return _rules_of(await resolve_token(self._resolver, secret))
         except UnknownTokenError:
             return TokenRules("", [])
-        authorizer = resolved.authorizer
-        rules = None if authorizer is MANAGE_ALL else authorizer.rules
-        return TokenRules(resolved.accessor_id, rules, resolved.expires)
+
+
+def _rules_of(resolved: ResolvedToken) -> TokenRules:
+    authorizer = resolved.authorizer
+    return TokenRules(resolved.accessor_id, None if authorizer is MANAGE_ALL else authorizer.rules, resolved.expires)
 
 
 class _CacheEntry(msgspec.Struct):

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pyconsul.api.app import App
+from pyconsul.api.cached_connect import FROM_CACHE
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, LocalDatacenterRead
 from pyconsul.api.routes import ROUTES
@@ -88,4 +89,4 @@ async def test_a_client_agent_passes_on_what_is_not_its_own() -> None:
         answer = app.handle(Request(method, target))
         if asyncio.iscoroutine(answer):
             answer.close()
-        assert ((method, target) in sent) is not endpoint.agent_local, target
+        assert ((method, target) in sent) is not (endpoint.agent_local or route.template in FROM_CACHE), target

@@ -1,0 +1,64 @@
+"""Serves ``/v1/agent/connect/…`` from a client agent's cache. docs/design/agent-cache.md, "Connect".
+
+Both functions are an ``Endpoint.from_cache``, and may raise CallerError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from pyconsul.api.agent_cache import AgentCache, CacheKey
+from pyconsul.api.blocking import in_task, respond_after
+from pyconsul.api.cached import CacheControl, cache_head
+from pyconsul.api.cached_requests import cached_response
+from pyconsul.api.call import Call
+from pyconsul.api.mesh.authorize import AUTHORIZE, AUTHORIZE_BODY, DECISIONS, Decisions, connection_of
+from pyconsul.api.mesh.connect_ca import AGENT_ROOTS
+from pyconsul.api.params import read_options, reject_tenancy
+from pyconsul.net.http.response import Answer, Response, json_response
+from pyconsul.server.backend import ReadMode
+
+
+def _roots(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> Answer:
+    """They need no permission, so all tokens share one entry."""
+    call.options = read_options(call)
+    if call.options.mode is ReadMode.CONSISTENT:
+        return forward()
+    is_remote = call.datacenter not in ("", call.api.backend.datacenter)
+    key = CacheKey(AGENT_ROOTS.encode(), ((b"dc", call.datacenter.encode()),) if is_remote else (), "", vital=True)
+    return in_task(cached_response(cache, call, key, CacheControl()))
+
+
+def _authorize(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> Answer:
+    """The token is checked here, with the down policy, and by the server for each fetch."""
+    if read_options(call).mode is ReadMode.CONSISTENT:
+        return forward()
+    reject_tenancy(call)
+    call.fields = AUTHORIZE_BODY.read(call)
+
+    async def respond() -> Answer:
+        call.authorize()
+        connection = connection_of(call)
+        key = CacheKey(DECISIONS.encode(), ((b"name", connection.target.encode()),), call.effective_token, vital=True)
+        found = await cache.get(key, CacheControl(), patient=True)
+        if isinstance(found, Response):
+            # An older server has no such path, and a token may be allowed to authorize but not to read intentions.
+            return forward() if found.status < 500 else found
+        known = await found.result.derived(Decisions, _decode)
+        head = cache_head(found.age is not None, int((found.age or 0) * 1000))
+        return json_response(known.decide(connection), head=head)
+
+    prepare = call.api.prepare_token_resolution(call.token, None)
+    if prepare is None:
+        return in_task(respond())
+    return respond_after(prepare, call.api.time_slices, lambda _: in_task(respond()))
+
+
+async def _decode(body: bytes) -> Decisions:
+    return msgspec.json.decode(body, type=Decisions)
+
+
+FROM_CACHE = {AUTHORIZE: _authorize, AGENT_ROOTS: _roots}
+"""The paths below ``/v1/agent/`` whose data only servers have."""

@@ -1,0 +1,132 @@
+"""``/v1/agent/connect/authorize``: whether a service may connect to another. HTTP reference, "Intentions".
+
+A server decides from its state. A client agent caches the server's decisions for all sources of a target, so both use
+the same intentions, trust domain and default policy, whatever the client agent's own configuration says.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+from urllib.parse import unquote
+
+import msgspec
+
+from pyconsul.api.bodies import Body
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.context import Api
+from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, Route
+from pyconsul.api.guards import body_field
+from pyconsul.api.mesh.intention_match import Decision, decisions
+from pyconsul.api.mesh.vital_reads import VitalRead
+from pyconsul.api.schemas import ANY_OBJECT
+from pyconsul.codec import json
+from pyconsul.codec.fields import TEXT, Field, Reader
+from pyconsul.errors import CallerError
+from pyconsul.net.http.response import Response, json_response
+
+AUTHORIZE = "/v1/agent/connect/authorize"
+DECISIONS = "/v1/internal/connect/decisions"
+"""Format 5."""
+
+_SERVICE_URI = re.compile(r"spiffe://([^/]+)/(?:ap/[^/]+/)?ns/([^/]+)/dc/([^/]+)/svc/([^/]+)")
+AUTHORIZE_BODY = Body(
+    Reader(
+        [Field("Target", "target", TEXT), Field("ClientCertURI", "uri", TEXT), Field("ClientCertSerial", "", TEXT)],
+        strict=False,
+        go="ConnectAuthorizeRequest",
+    )
+)
+
+
+class Connection(NamedTuple):
+    """``trust_domain``: of the source's certificate."""
+
+    trust_domain: str
+    source: str
+    target: str
+
+
+class Decisions(msgspec.Struct, frozen=True, rename="pascal"):
+    """For one target. ``sources``: by name, and ``*`` for all others. ``trust_domain``: empty without a CA."""
+
+    trust_domain: str
+    sources: dict[str, Decision]
+
+    def decide(self, connection: Connection) -> Decision:
+        if connection.trust_domain.lower() != self.trust_domain.lower():
+            return Decision(False, f"Identity from an external trust domain: {connection.trust_domain}")
+        return self.sources.get(connection.source, self.sources["*"])
+
+
+def connection_of(call: Call) -> Connection:
+    """Raises CallerError."""
+    if not call.fields.get("target"):
+        raise CallerError("Target service must be specified")
+    uri = _SERVICE_URI.fullmatch(call.fields.get("uri", ""))
+    if uri is None:
+        raise CallerError("ClientCertURI not a valid Service identifier")
+    return Connection(uri[1], unquote(uri[4]), call.fields["target"])
+
+
+def _decisions(api: Api, target: str) -> Decisions:
+    authority = api.consensus.store.ca.current
+    return Decisions(authority.trust_domain if authority is not None else "", decisions(api, target))
+
+
+async def authorize(call: Call) -> Response:
+    connection = connection_of(call)
+    await call.api.consensus.read(call.options.mode)
+    return json_response(_decisions(call.api, connection.target).decide(connection))
+
+
+def decisions_query(call: Call) -> CatalogQuery:
+    return CatalogQuery(
+        call.options.mode,
+        index=lambda store: max(store.config_entries.index, store.ca.index),
+        watch=watch_tables("config", "ca"),
+        body=lambda _: json.encode(_decisions(call.api, call.query.get("name"))),
+    )
+
+
+def _may_read_decisions(call: Call) -> None:
+    for permission in ("service:write", "intention:read"):
+        call.access.require(permission, call.query.get("name"))
+
+
+class AuthorizeRead(VitalRead, LocalDatacenterRead):
+    """Works without a quorum, and ignores ``dc``."""
+
+
+class DecisionsRead(AuthorizeRead, BlockingRead):
+    """The same, as a blocking query."""
+
+    PARAMETERS = "stale consistent max_stale index wait"
+
+
+ROUTES = (
+    Route(
+        AUTHORIZE,
+        POST=AuthorizeRead(
+            authorize,
+            "Whether the service with a certificate may connect to another",
+            "service:write",
+            "",
+            ANY_OBJECT,
+            AUTHORIZE_BODY,
+            resource=body_field("target"),
+        ),
+    ),
+    Route(
+        DECISIONS,
+        GET=DecisionsRead(
+            decisions_query,
+            "Which services may connect to a service",
+            "service:write intention:read",
+            "name",
+            ANY_OBJECT,
+            guard=_may_read_decisions,
+        ),
+    ),
+)
