@@ -31,6 +31,8 @@ CLOCK_SKEW_SECONDS = 3600.0
 """The tolerated clock skew."""
 UNUSED_SECONDS = 72 * 3600.0
 """A certificate that was not requested for this long is not renewed."""
+CERTIFICATES_MAX = 4096
+"""Beyond that, the least recently requested one is dropped."""
 
 
 class LeafCertificate(msgspec.Struct, frozen=True):
@@ -72,10 +74,17 @@ class LeafCertificateCache:
         if task is None:
             task = self._issuing[service] = asyncio.get_running_loop().create_task(self._issue(service))
             task.add_done_callback(lambda _: self._issuing.pop(service))
-        await asyncio.shield(task)  # others may wait for the same one
+        try:
+            await asyncio.shield(task)  # others may wait for the same one
+        except PyconsulError:
+            if service not in self._cache:
+                self.secrets.pop(service, None)
+            raise
         self._last_used[service] = self._clock.monotonic()
         if service not in self._renewing:
             self._renewing[service] = self._tasks.supervise("leaf renewal", partial(self._renew, service), self._logger)
+        if len(self._renewing) > CERTIFICATES_MAX:
+            self._forget(min(self._renewing, key=self._last_used.__getitem__)).cancel()
         return self._cache[service]
 
     def watch(self, service: str, wake: Wake) -> Handle:
@@ -87,6 +96,12 @@ class LeafCertificateCache:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _forget(self, service: str) -> asyncio.Task[None]:
+        """Returns the task that renews it."""
+        del self._cache[service], self._last_used[service]
+        self.secrets.pop(service, None)
+        return self._renewing.pop(service)
 
     async def _issue(self, service: str) -> None:
         private_key, request = await in_x509_thread(lambda x509: x509.new_csr())
@@ -101,7 +116,7 @@ class LeafCertificateCache:
         while True:
             await until_due(self._ca(), self._cache[service].certificate, self._clock, self._random)
             if self._clock.monotonic() - self._last_used[service] > UNUSED_SECONDS:
-                del self._cache[service], self._last_used[service], self._renewing[service]
+                self._forget(service)
                 return
             try:
                 await self._issue(service)

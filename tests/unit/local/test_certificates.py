@@ -8,6 +8,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from pyconsul.local import leaf_certificates
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
 
@@ -66,3 +67,12 @@ async def test_the_first_who_needs_it_has_the_root_made() -> None:
 async def test_with_connect_off(path: str) -> None:
     site = LocalApi(agent_config(connect={"enabled": False}))
     assert await site.ask("GET", f"/v1/{path}", status=500) == "Connect must be enabled in order to use this endpoint"
+
+
+async def test_the_least_recently_requested_certificate_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leaf_certificates, "CERTIFICATES_MAX", 2)
+    site = LocalApi()
+    for service in ("a", "b", "a", "c"):
+        await site.ask("GET", f"/v1/agent/connect/ca/leaf/{service}")
+    certificates = site.api.backend.certificates
+    assert [service for service in "abc" if certificates.get(service)] == sorted(certificates.secrets) == ["a", "c"]

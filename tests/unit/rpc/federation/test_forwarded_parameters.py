@@ -18,6 +18,7 @@ import pytest
 
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import GlobalEndpoint
+from pyconsul.api.mesh.authorize import DecisionsRead
 from pyconsul.api.query import Query, ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.api.stream.handler import StreamRead
@@ -31,7 +32,7 @@ DECLARED = {
     f"{method.decode()} {route.template}": endpoint.parameters
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
-    if not isinstance(endpoint, GlobalEndpoint | StreamRead)
+    if not isinstance(endpoint, GlobalEndpoint | StreamRead | DecisionsRead)
 }
 """The parameters of each endpoint that can be forwarded."""
 
