@@ -20,6 +20,7 @@ from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config import checks as checks
 from pyconsul.config.addresses import ListenAddress, Network, is_any
 from pyconsul.config.ca import check_config
+from pyconsul.config.certificate_purposes import purpose_warnings
 from pyconsul.config.interfaces import lacks_ipv4, private_ipv4, public_ipv6
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -209,6 +210,7 @@ class _Builder:
         )
         self._warn_without_ipv4(where)
         self._warnings += key_permission_warnings(config.tls)
+        self._warnings += purpose_warnings(config.tls, is_server=config.server, has_https=bool(where.https))
         if checks.has_consuls_state(config) and checks.has_own_state(config):
             self._warnings.append(f"{config.data_dir} also holds the data of a Consul server, which is not used")
         checks.check_descriptors(config.limits.http_max_conns_per_client)

@@ -79,6 +79,11 @@ def ca_certificates(part: TlsProtocolConfig) -> list[str]:
     return list(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True)))
 
 
+def ca_files(part: TlsProtocolConfig) -> list[Path]:
+    """Raises ConfigError."""
+    return [Path(part.ca_file)] if part.ca_file else _files_in(part.ca_path) if part.ca_path else []
+
+
 def _configure(context: ssl.SSLContext, part: TlsProtocolConfig) -> None:
     context.options |= ssl.OP_NO_RENEGOTIATION
     minimum = VERSIONS[part.tls_min_version]
@@ -106,7 +111,7 @@ def _load_ca_certificates(context: ssl.SSLContext, part: TlsProtocolConfig) -> N
     context.verify_flags |= (
         ssl.VERIFY_X509_PARTIAL_CHAIN
     )  # any configured CA is a trust anchor, an intermediate one too
-    for file in [Path(part.ca_file)] if part.ca_file else _files_in(part.ca_path):
+    for file in ca_files(part):
         try:
             pem.load_ca_file(context, str(file))
         except ConfigError as error:

@@ -21,6 +21,21 @@ RECORD_BYTES_MAX = 16_384
 """The largest TLS record: one read takes it whole."""
 HANDSHAKE_RECORD = 0x16
 """The first byte of every client that speaks TLS."""
+INVALID_PURPOSE = 26
+"""OpenSSL's code for a certificate whose extensions do not allow its use."""
+PURPOSE_REMEDY = (
+    "a client's certificate needs clientAuth if it has extendedKeyUsage (anyExtendedKeyUsage is not enough), "
+    "digitalSignature if it has keyUsage, and client if it has nsCertType"
+)
+
+
+def _reason(error: ssl.SSLError) -> str:
+    reason = (error.reason or str(error)).lower().replace("_", " ")
+    if isinstance(error, ssl.SSLCertVerificationError):
+        reason += f": {error.verify_message}"
+        if error.verify_code == INVALID_PURPOSE:
+            reason += f": {PURPOSE_REMEDY}"
+    return reason
 
 
 class TlsServer:
@@ -121,7 +136,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             return
         except ssl.SSLError as error:
             self._flush()  # sends the alert
-            self._refuse(f"TLS handshake: {(error.reason or str(error)).lower().replace('_', ' ')}")
+            self._refuse(f"TLS handshake: {_reason(error)}")
             return
         self._flush()
         self._handshake_ended()
