@@ -45,6 +45,8 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | an address to join without a port | is also tried at 8301 or 8302, after the configured port |
 | a full disk | writes are refused with 503, reads still work |
 | a [cached leaf certificate](design/agent-cache.md#without-servers) | needs `service:write` for each request |
+| a binding rule that compares a [missing claim](reference/access-control.md#missing-claims) | grants nothing |
+| [unusual extensions](reference/operator.md#extensions-of-certificates) in certificates | are refused, with a warning |
 | `[null]` as a transaction | an empty transaction. Consul closes the connection |
 | what a rule forbids on a node, service, session or query | is forbidden for `Web` and `web`: the catalog has one |
 | a level with capital letters, such as `"Deny"` | forbids what it would in lower case |

@@ -2,20 +2,24 @@
 method.
 
 Attributes are strings and lists of strings by dotted path, such as ``value.team`` and ``list.groups``. A missing
-attribute is None.
+attribute is None, and nothing is granted because of that, unless a selector asks whether it is there.
 """
 
 from __future__ import annotations
 
+import logging
 import re
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any
 
 from pyconsul.codec.fields import LISTS, TEXT, TEXT_MAP, Field, nested
-from pyconsul.codec.filters import Filters
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import BindingRule, NodeIdentity, ServiceIdentity
+from pyconsul.system.log import pairs
+
+if TYPE_CHECKING:
+    from pyconsul.codec.expression import Expression
 
 IdentityAttributes = Mapping[str, Mapping[str, Any]]
 """By the two parts of their paths: ``{"value": {"team": "a"}, "list": {"groups": ["b"]}}``."""
@@ -25,6 +29,13 @@ _MAPS = {"value": TEXT_MAP, "list": LISTS}
 
 SERVICE, ROLE, NODE = "service", "role", "node"
 BIND_TYPES = (SERVICE, ROLE, NODE)
+
+MISSING_CLAIM = (
+    "Nothing is granted because of a missing claim, unlike in Consul and before pyconsul 0.4.0. To allow for one, have "
+    'the issuer send it, or test for it: "NAME" not in value, or "NAME" not in list'
+)
+
+log = logging.getLogger("agent.acl")
 
 _placeholder = re.compile(r"\$\{([^}]*)\}")
 _service_name = re.compile(r"[a-z0-9]([a-z0-9_-]{0,254}[a-z0-9])?")
@@ -43,14 +54,15 @@ class Bindings:
 def evaluate_bindings(rules: Iterable[BindingRule], attributes: IdentityAttributes, datacenter: str) -> Bindings:
     """Evaluates the rules. Raises CallerError (500) for an invalid bind name."""
     found = Bindings()
-    known = {
-        kind: {name: attribute for name, attribute in of.items() if attribute is not None}
-        for kind, of in attributes.items()
-    }
     for rule in rules:
-        if not selector(rule.selector, attributes)(known):
+        what = f"binding rule {rule.id} of the auth method {rule.auth_method}"
+        if not selects(rule.selector, attributes, what):
             continue
         name = bound_name(rule.bind_name, attributes)
+        missing = [path for path in _variables(rule.bind_name) if _is_missing(attributes, *path)]
+        if missing:
+            _warn(what, missing)
+            continue
         if not (_role_name if rule.bind_type == ROLE else _service_name).fullmatch(name):
             raise CallerError(
                 f"binding rule {rule.id} gives the {rule.bind_type} name {quote(name)}, which is invalid", 500
@@ -64,15 +76,60 @@ def evaluate_bindings(rules: Iterable[BindingRule], attributes: IdentityAttribut
     return found
 
 
-def selector(text: str, attributes: IdentityAttributes) -> Callable[[IdentityAttributes], bool]:
-    """Compiles a selector to a predicate. It may name only these attributes. Raises DecodeError."""
-    if not text:
-        return lambda found: True
-    fields = (
+def selects(selector: str, attributes: IdentityAttributes, what: str = "") -> bool:
+    """Whether the selector holds, however its comparisons with missing claims would turn out. Raises DecodeError.
+
+    ``what``: the selector's owner. If given, a warning is logged where Consul would select the identity.
+    """
+    from pyconsul.codec.expression import parse
+    from pyconsul.codec.filter_compiler import compile_expression
+
+    if not selector:
+        return True
+    fields = tuple(
         Field(kind, kind, _MAPS.get(kind) or nested(*(Field(name, name, TEXT) for name in of)))
         for kind, of in attributes.items()
     )
-    return Filters(fields).compile(text)
+    known = {kind: {name: each for name, each in of.items() if each is not None} for kind, of in attributes.items()}
+    expression = parse(selector)
+    if not compile_expression(expression, fields)(known):
+        return False
+    missing: list[tuple[str, ...]] = []
+    holds = compile_expression(_worst_case(expression, attributes, missing), fields)(known)
+    if what and not holds:
+        _warn(what, missing)
+    return holds
+
+
+def _worst_case(
+    expression: Expression, attributes: IdentityAttributes, missing: list[tuple[str, ...]], *, negated: bool = False
+) -> Expression:
+    """Replaces each comparison with a missing claim by the constant that counts against the whole selector, and adds
+    its path to ``missing``. An empty conjunction is true, and an empty disjunction is false.
+    """
+    from pyconsul.codec.expression import Group, Not
+
+    if isinstance(expression, Not):
+        return Not(_worst_case(expression.part, attributes, missing, negated=not negated))
+    if isinstance(expression, Group):
+        parts = (_worst_case(part, attributes, missing, negated=negated) for part in expression.parts)
+        return Group(expression.all, tuple(parts))
+    if len(expression.path) > 1 and _is_missing(attributes, *expression.path[:2]):
+        missing.append(expression.path)
+        return Group(negated, ())
+    return expression
+
+
+def _is_missing(attributes: IdentityAttributes, kind: str, name: str) -> bool:
+    return attributes[kind].get(name) is None
+
+
+def _warn(what: str, missing: Iterable[tuple[str, ...]]) -> None:
+    log.warning(MISSING_CLAIM, extra=pairs(ignored=what, missing=", ".join(sorted(set(map(".".join, missing))))))
+
+
+def _variables(template: str) -> list[tuple[str, str]]:
+    return [text.strip().partition(".")[::2] for text in _placeholder.findall(template)]
 
 
 def bound_name(template: str, attributes: IdentityAttributes) -> str:

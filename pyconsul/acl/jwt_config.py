@@ -7,26 +7,27 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.acl.weak_fields import WEAK_NANOSECONDS, WEAK_TEXT, WEAK_TEXT_MAP, WEAK_TEXTS
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.fields import NANOSECONDS, TEXT, TEXT_MAP, TEXTS, Field, Reader
+from pyconsul.codec.fields import Field, Reader
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 
 _FIELDS = Reader(
     (
-        Field("JWTValidationPubKeys", "keys", TEXTS),
-        Field("JWKSURL", "jwks_url", TEXT),
-        Field("JWKSCACert", "jwks_ca", TEXT),
-        Field("OIDCDiscoveryURL", "discovery_url", TEXT),
-        Field("OIDCDiscoveryCACert", "discovery_ca", TEXT),
-        Field("JWTSupportedAlgs", "algorithms", TEXTS),
-        Field("BoundIssuer", "issuer", TEXT),
-        Field("BoundAudiences", "audiences", TEXTS),
-        Field("ExpirationLeeway", "expiration_leeway_ns", NANOSECONDS),
-        Field("NotBeforeLeeway", "not_before_leeway_ns", NANOSECONDS),
-        Field("ClockSkewLeeway", "clock_skew_ns", NANOSECONDS),
-        Field("ClaimMappings", "claims", TEXT_MAP),
-        Field("ListClaimMappings", "lists", TEXT_MAP),
+        Field("JWTValidationPubKeys", "keys", WEAK_TEXTS),
+        Field("JWKSURL", "jwks_url", WEAK_TEXT),
+        Field("JWKSCACert", "jwks_ca", WEAK_TEXT),
+        Field("OIDCDiscoveryURL", "discovery_url", WEAK_TEXT),
+        Field("OIDCDiscoveryCACert", "discovery_ca", WEAK_TEXT),
+        Field("JWTSupportedAlgs", "algorithms", WEAK_TEXTS),
+        Field("BoundIssuer", "issuer", WEAK_TEXT),
+        Field("BoundAudiences", "audiences", WEAK_TEXTS),
+        Field("ExpirationLeeway", "expiration_leeway_ns", WEAK_NANOSECONDS),
+        Field("NotBeforeLeeway", "not_before_leeway_ns", WEAK_NANOSECONDS),
+        Field("ClockSkewLeeway", "clock_skew_ns", WEAK_NANOSECONDS),
+        Field("ClaimMappings", "claims", WEAK_TEXT_MAP),
+        Field("ListClaimMappings", "lists", WEAK_TEXT_MAP),
     )
 )
 
@@ -93,9 +94,6 @@ def read_jwt_config(config: Mapping[str, Any]) -> JwtConfig:
         raise invalid_method(
             "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set for type \"jwt\""
         )
-    for name in (*found.claims.values(), *found.lists.values()):
-        if not name.isidentifier() or not name.isascii():
-            raise invalid_method(f"claim mapping {quote(name)} is not a name: letters, digits and _ are allowed")
     return found
 
 
@@ -119,10 +117,12 @@ def _seconds(claims: Mapping[str, Any], name: str) -> float:
 
 
 def _claim(claims: Any, path: str) -> Any:
-    """A claim by name, or by a JSON pointer such as ``/user/name``."""
+    """A claim by name, or by a JSON pointer such as ``/user/name`` or ``/groups/0``."""
     if not path.startswith("/"):
         return claims.get(path)
     for part in path[1:].split("/"):
+        if isinstance(claims, list):
+            claims = {str(at): item for at, item in enumerate(claims)}
         claims = claims.get(part.replace("~1", "/").replace("~0", "~")) if isinstance(claims, Mapping) else None
     return claims
 
@@ -134,7 +134,7 @@ def _text(path: str, value: Any) -> str | None:
         return "true" if value else "false"
     if not isinstance(value, str | int | float):
         raise _denied(f"the claim {quote(path)} is no text")
-    return str(value)
+    return str(int(value) if isinstance(value, float) and value.is_integer() else value)
 
 
 def _list(path: str, value: Any) -> list[str] | None:

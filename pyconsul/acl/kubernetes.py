@@ -10,11 +10,16 @@ import msgspec
 
 from pyconsul.acl.binding import IdentityAttributes
 from pyconsul.acl.jwt_config import invalid_method
-from pyconsul.codec.fields import TEXT, Field, Reader
+from pyconsul.acl.weak_fields import WEAK_TEXT
+from pyconsul.codec.fields import Field, Reader
 from pyconsul.errors import CallerError, DecodeError
 
 _FIELDS = Reader(
-    (Field("Host", "host", TEXT), Field("CACert", "ca", TEXT), Field("ServiceAccountJWT", "service_account_jwt", TEXT))
+    (
+        Field("Host", "host", WEAK_TEXT),
+        Field("CACert", "ca", WEAK_TEXT),
+        Field("ServiceAccountJWT", "service_account_jwt", WEAK_TEXT),
+    )
 )
 SERVICE_NAME = "consul.hashicorp.com/service-name"
 _USER = "system:serviceaccount:"
@@ -37,7 +42,7 @@ def read_kubernetes_config(config: Mapping[str, Any]) -> KubernetesConfig:
     for name, value in (("Host", found.host), ("CACert", found.ca), ("ServiceAccountJWT", found.service_account_jwt)):
         if not value:
             raise invalid_method(f"Config.{name} is required")
-    return found
+    return msgspec.structs.replace(found, service_account_jwt=found.service_account_jwt.strip())
 
 
 def service_account(review: Mapping[str, Any]) -> IdentityAttributes:

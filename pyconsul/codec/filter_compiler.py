@@ -23,7 +23,12 @@ TEXT, NUMBER, FLAG = "string", "integer", "boolean"
 
 def compile_filter(text: str, fields: tuple[Field, ...]) -> Predicate:
     """See Filters.compile."""
-    return _Compiler(fields).test(parse(text))
+    return compile_expression(parse(text), fields)
+
+
+def compile_expression(expression: Expression, fields: tuple[Field, ...]) -> Predicate:
+    """The same for a parsed expression."""
+    return _Compiler(fields).test(expression)
 
 
 class _Compiler:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from pyconsul.acl.binding import IdentityAttributes, selector
+from pyconsul.acl.binding import IdentityAttributes, selects
 from pyconsul.acl.jwt_config import read_jwt_config
 from pyconsul.codec.duration import SECOND
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -43,12 +43,15 @@ def method_of(settings: AutoConfigAuthorization) -> AuthMethod:
 
 def failed_assertion(settings: AutoConfigAuthorization, attributes: IdentityAttributes, node: str) -> str:
     """The first claim assertion that fails for this node; empty if none. Raises DecodeError for an invalid one."""
-    known = {kind: {name: fact for name, fact in of.items() if fact is not None} for kind, of in attributes.items()}
-    names = {"node": node, "segment": "", "partition": "default"}
     for assertion in settings.claim_assertions:
-        if not selector(_placeholder.sub(lambda match: names[match[1]], assertion), attributes)(known):
+        if not selects(_with_names(assertion, node), attributes, f"{_SECTION} claim assertion {assertion}"):
             return assertion
     return ""
+
+
+def _with_names(assertion: str, node: str) -> str:
+    names = {"node": node, "segment": "", "partition": "default"}
+    return _placeholder.sub(lambda match: names[match[1]], assertion)
 
 
 def check_auto_config(config: RuntimeConfig) -> None:
@@ -57,6 +60,7 @@ def check_auto_config(config: RuntimeConfig) -> None:
     if not config.tls.internal_rpc.cert_file:
         raise ConfigError(f"{_SECTION}.enabled cannot be set without providing a TLS certificate for the server")
     try:
-        failed_assertion(settings, read_jwt_config(method_of(settings).config).attributes({}), "fake")
+        attributes = read_jwt_config(method_of(settings).config).attributes({})
+        all(selects(_with_names(each, "fake"), attributes) for each in settings.claim_assertions)
     except (CallerError, DecodeError) as error:
         raise ConfigError(f"{_SECTION}.static has invalid configuration: {error}") from error

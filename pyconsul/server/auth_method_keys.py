@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
-_ALGORITHMS = ("EdDSA", *(f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bits in (256, 384, 512)))
+ALGORITHMS = ("EdDSA", *(f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bits in (256, 384, 512)))
 
 
 def public_key(text: str) -> PublicKey:
@@ -66,7 +66,7 @@ def _jwt_errors(config: JwtConfig) -> Iterator[str]:
         if certificate and not _has_certificate(certificate):
             yield f"error checking {name}: could not parse CA PEM value successfully"
     for algorithm in config.algorithms:
-        if algorithm not in _ALGORITHMS:
+        if algorithm not in ALGORITHMS:
             yield f"Invalid supported algorithm: {algorithm}"
 
 

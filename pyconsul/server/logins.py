@@ -11,14 +11,17 @@ from pyconsul.acl.jwt_config import JwtConfig, read_jwt_config
 from pyconsul.acl.kubernetes import account_path, read_kubernetes_config, service_account, service_name
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import AuthMethod
-from pyconsul.server.auth_method_keys import public_key
+from pyconsul.server.auth_method_keys import ALGORITHMS, public_key
 from pyconsul.server.identity_providers import fetch_json, keys_of
 from pyconsul.system.lazy_import import import_in_thread
 
 
 async def identify(method: AuthMethod, bearer: str, now: float) -> IdentityAttributes:
-    """The bearer's verified identity. Raises CallerError: 403 if the token is not accepted."""
-    return await _VERIFIERS[method.kind](method.config, bearer, now)
+    """The bearer's verified identity. Raises CallerError: 403 if the token is not accepted.
+
+    White space is no part of a JWT: it comes from the end of a file, or from wrapped lines.
+    """
+    return await _VERIFIERS[method.kind](method.config, "".join(bearer.split()), now)
 
 
 async def _by_jwt(config: Mapping[str, Any], bearer: str, now: float) -> IdentityAttributes:
@@ -35,7 +38,7 @@ async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
 
     if bearer.count(".") != 2:
         raise CallerError("error parsing token: compact JWS format must have three parts", 500)
-    algorithms = config.algorithms or ["RS256"]
+    algorithms = config.algorithms or (["RS256"] if config.discovery_url else list(ALGORITHMS))
     refusal: Exception | str = "no known key signed token"
     try:
         keys = [_public_key(text) for text in config.keys]

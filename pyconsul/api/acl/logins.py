@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.binding import BIND_TYPES, IdentityAttributes, bound_name, evaluate_bindings, selector
+from pyconsul.acl.binding import BIND_TYPES, IdentityAttributes, bound_name, evaluate_bindings, selects
 from pyconsul.acl.jwt_config import JwtConfig, invalid_method, read_jwt_config
 from pyconsul.acl.kubernetes import KubernetesConfig, read_kubernetes_config
 from pyconsul.api.acl.as_json import (
@@ -51,10 +51,8 @@ _method_name = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 async def login(call: Call) -> Response:
     acl, name = await tables(call.api), call.fields.get("auth_method", "")
-    method = acl.auth_methods.get(name)
-    if method is None:
-        raise CallerError(f"ACL not found: auth method {quote(name)} not found", 403)
-    now = call.api.clock.wall()
+    method = acl.auth_methods.get(name) or _method_ignoring_case(acl, name)
+    name, now = method.name, call.api.clock.wall()
     facts = await identify(method, call.fields.get("bearer", ""), now)
     acl = await tables(call.api)
     try:
@@ -79,6 +77,14 @@ async def login(call: Call) -> Response:
     )
     saved = await save(call.api, token)
     return json_response(serialize_token(call.api.consensus.store.acl, saved))
+
+
+def _method_ignoring_case(acl: AclTables, name: str) -> AuthMethod:
+    """Raises CallerError (403) unless there is exactly one."""
+    found = [method for method in acl.auth_methods.values() if method.name.lower() == name.lower()]
+    if len(found) != 1:
+        raise CallerError(f"ACL not found: auth method {quote(name)} not found", 403)
+    return found[0]
 
 
 async def logout(call: Call) -> Answer:
@@ -221,7 +227,7 @@ async def write_rule(call: Call) -> Response:
 def _check_rule(rule: BindingRule, method: AuthMethod) -> None:
     facts = _selectable_attributes(method)
     try:
-        selector(rule.selector, facts)
+        selects(rule.selector, facts)
     except DecodeError as error:
         raise server_error(f"invalid Binding Rule: Selector is invalid: {error}") from error
     if rule.bind_type not in BIND_TYPES:

@@ -13,13 +13,16 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives import serialization
 
+from pyconsul.config.auto_config import failed_assertion
 from pyconsul.server.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.pem import use_pem
+from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
 from pyconsul_cli.certificates import create_ca, create_certificate
 from tests.support.identity_provider import Issuer, Provider
+from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
 
 SECRET = "11111111-2222-3333-4444-555555555555"
 
@@ -347,3 +350,104 @@ async def test_kubernetes_over_tls_by_host_and_port(issuer: Issuer) -> None:
     await rule(site, BindName="${serviceaccount.name}")
     assert (await login(site, "pod"))["ServiceIdentities"] == [{"ServiceName": "web"}]
     provider.close()
+
+
+@pytest.mark.parametrize("form", ["{}\n", "  {}\r\n", "\t{}\u00a0", "wrapped"])
+async def test_white_space_in_a_bearer_token_is_ignored(issuer: Issuer, form: str) -> None:
+    site, token = await trusting(issuer), issuer.token()
+    await rule(site)
+    await login(site, f"{token[:76]}\n{token[76:]}" if form == "wrapped" else form.format(token))
+
+
+async def test_tokens_of_kubernetes_may_come_from_files(issuer: Issuer, provider: Provider) -> None:
+    config = {"Host": provider.url, "CACert": issuer.certificate, "ServiceAccountJWT": "own\n"}
+    site = await trusting(issuer, Type="kubernetes", Config=config)
+    await rule(site, BindName="web")
+    await login(site, "pod\n")
+    assert provider.reviewed[-1][1] == "Bearer own"
+
+
+async def test_a_login_ignores_the_case_of_the_methods_name(issuer: Issuer) -> None:
+    site = await trusting(issuer)
+    await rule(site)
+    token = await site.ask("POST", "/v1/acl/login", {"AuthMethod": "CI", "BearerToken": issuer.token()})
+    assert token["AuthMethod"] == "ci"
+    await site.ask("POST", "/v1/acl/login", {"AuthMethod": "cd", "BearerToken": issuer.token()}, 403)
+
+
+@pytest.mark.parametrize(("given", "claims", "status"), LOGINS)
+async def test_a_configuration_is_decoded_as_in_consul(
+    issuer: Issuer, given: dict[str, Any], claims: dict[str, Any], status: int
+) -> None:
+    site = await trusting(issuer, Config={"JWTValidationPubKeys": issuer.public, **USUAL, **given})
+    await rule(site, BindName="web", Selector=SELECTOR)
+    await login(site, issuer.token(**claims), status)
+
+
+@pytest.mark.parametrize("given", NOT_DECODED)
+async def test_what_consul_cannot_decode_is_refused(issuer: Issuer, given: dict[str, Any]) -> None:
+    method = {"Name": "n", "Type": "jwt", "Config": {"JWTValidationPubKeys": issuer.public, **given}}
+    await (await trusting(issuer)).ask("PUT", "/v1/acl/auth-method", method, 500, token=SECRET)
+
+
+@pytest.mark.parametrize(("algorithms", "status"), [(None, 200), ("ES256", 200), ("RS256", 403)])
+async def test_every_algorithm_of_a_key_counts_unless_some_are_named(
+    issuer: Issuer, algorithms: str | None, status: int
+) -> None:
+    key = new_key("ec", 256)
+    public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+    site = await trusting(issuer, Config={"JWTValidationPubKeys": public.decode(), "JWTSupportedAlgs": algorithms})
+    await rule(site, BindName="web")
+    claims = {"iat": int(time.time())}
+    await login(site, jwt.encode(claims, key, algorithm="ES256"), status)
+    await login(site, jwt.encode(claims, "a shared secret of sufficient length", algorithm="HS256"), 403)
+
+
+@pytest.mark.parametrize(
+    ("fields", "granted", "warned"),
+    [
+        *(
+            ({"Selector": selector}, False, True)
+            for selector in (
+                'value.team matches "^r"',
+                'value.team not matches "^b"',
+                'value.team != "blue"',
+                '"blue" not in value.team',
+                'not value.team == "blue"',
+                '"banned" not in list.groups',
+                'list.groups not contains "banned"',
+                'not ("banned" in list.groups or value.team == "blue")',
+                'not (not value.team != "blue")',
+                'value["team"] != "blue" and value.iss == "ci"',
+                'list.groups is empty or "ops" in list.groups',
+                "not list.groups is not empty or value.team == red",
+            )
+        ),
+        ({"BindName": "admin${value.team}"}, False, True),
+        ({"BindName": "${ value.team }-web"}, False, True),
+        ({"Selector": 'value.team == "red"'}, False, False),
+        ({"Selector": '"team" in value', "BindName": "${value.team}"}, False, False),
+        ({"Selector": 'value.team != "blue" or value.iss == "ci"'}, True, False),
+        ({"Selector": 'not (value.team == "blue" and value.iss == "other")'}, True, False),
+        ({"Selector": '"groups" not in list or "banned" not in list.groups'}, True, False),
+    ],
+)
+async def test_a_missing_claim_grants_nothing(
+    issuer: Issuer, fields: dict[str, str], granted: bool, warned: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    mappings = {"ClaimMappings": {"team": "team", "iss": "iss"}, "ListClaimMappings": {"groups": "groups"}}
+    site = await trusting(
+        issuer, Config={"JWTValidationPubKeys": issuer.public, "BoundAudiences": "consul", **mappings}
+    )
+    made = await rule(site, **{"BindName": "web", **fields})
+    await login(site, issuer.token())
+    assert not caplog.records
+    await login(site, issuer.token(team=None, groups=None), 200 if granted else 403)
+    assert [made["ID"] in str(vars(record)) for record in caplog.records] == [True] * warned
+
+
+def test_a_missing_claim_fails_a_claim_assertion() -> None:
+    static = {"claim_assertions": ['value.node matches "^${node}$"']}
+    settings = agent_config(auto_config={"authorization": {"static": static}}).introductions
+    assert not failed_assertion(settings, {"value": {"node": "n1"}}, "n1")
+    assert failed_assertion(settings, {"value": {"node": None}}, "n1")
