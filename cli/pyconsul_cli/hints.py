@@ -109,7 +109,11 @@ def _misplaced(context: Context, words: Sequence[str]) -> str:
 
 
 def _of_request_error(settings: Settings, error: RequestError) -> str:
+    from pyconsul.client.remedies import unused_proxy
+
     text = str(error)
+    if "dial tcp" in text and not settings.with_usual_port and (note := unused_proxy(error, settings)):
+        return f"{note}."
     if error.refused:
         if settings.with_usual_port:
             return f"The port is missing: {settings.with_usual_port}"

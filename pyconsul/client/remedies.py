@@ -20,7 +20,21 @@ def with_remedy(error: RequestError, settings: Settings) -> RequestError:
         error.add_note(NAME_IT)
     elif error.refused and settings.with_usual_port:
         error.add_note(f"The port is missing: {settings.with_usual_port}")
+    elif note := unused_proxy(error, settings):
+        error.add_note(note)
     return error
+
+
+def unused_proxy(error: RequestError, settings: Settings) -> str:
+    """For an agent that cannot be reached, where Consul's clients would have taken a proxy; else empty."""
+    from pyconsul.net.proxy import proxy_for
+
+    try:
+        if error.sent or settings.socket_path or not proxy_for(f"{settings.scheme}://{settings.authority}"):
+            return ""
+    except ValueError:  # an invalid address
+        return ""
+    return f"{settings.scheme.upper()}_PROXY is set, but agents are always reached directly"
 
 
 def with_status_remedy(error: StatusError) -> StatusError:

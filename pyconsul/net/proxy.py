@@ -1,4 +1,7 @@
-"""Chooses the HTTP proxy for a URL from ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``, by Go's rules."""
+"""Chooses the HTTP proxy for a URL from ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``, by Go's rules.
+
+All clients that use proxies ask here (docs/reference/outbound-http.md).
+"""
 
 from __future__ import annotations
 
@@ -9,13 +12,16 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from urllib.parse import urlsplit
 
 PORTS = {"http": 80, "https": 443}
+METADATA_HOSTS = (
+    "169.254.169.254", "169.254.170.2", "169.254.170.23", "fd00:ec2::254", "fd00:ec2::23", "metadata.google.internal",
+)  # fmt: skip
+"""The metadata services of clouds. A proxy would get the responses for its own machine, credentials included."""
 
 
 def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
-    """None: connect directly, as always for loopback addresses."""
+    """None: connect directly, as always for loopback addresses and metadata services."""
     parts = urlsplit(url)
-    name = f"{parts.scheme}_proxy"
-    proxy = environ.get(name.upper()) or environ.get(name) or ""
+    proxy = _variable(f"{parts.scheme}_proxy", environ)
     host, port = (parts.hostname or "").rstrip("."), parts.port or PORTS.get(parts.scheme, 0)
     if not proxy or host == "localhost":
         return None
@@ -23,12 +29,26 @@ def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
     with suppress(ValueError):
         address = ip_address(host)
         address = getattr(address, "ipv4_mapped", None) or address
-    if address is not None and address.is_loopback:
+    if (address is not None and address.is_loopback) or str(address or host) in METADATA_HOSTS:
         return None
-    excluded = environ.get("NO_PROXY") or environ.get("no_proxy") or ""
+    excluded = _variable("no_proxy", environ)
     if any(_matches(entry.strip().lower(), host, address, port) for entry in excluded.split(",")):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def describe_route(url: str, environ: Mapping[str, str] = os.environ) -> str:
+    """For errors: whether the URL's host is reached through the environment's proxy. Empty if there is none."""
+    parts = urlsplit(url)
+    name = f"{parts.scheme}_proxy".upper()
+    if proxy := proxy_for(url, environ):
+        address = proxy.rpartition("@")[2].rpartition("://")[2].rstrip("/")
+        return f"{parts.hostname} is reached through the proxy {address} of {name}, unless NO_PROXY lists it"
+    return f"{parts.hostname} is reached directly, without {name}" if _variable(name, environ) else ""
+
+
+def _variable(name: str, environ: Mapping[str, str]) -> str:
+    return environ.get(name.upper()) or environ.get(name.lower()) or ""
 
 
 def _matches(entry: str, host: str, address: IPv4Address | IPv6Address | None, port: int) -> bool:

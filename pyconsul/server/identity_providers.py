@@ -1,4 +1,4 @@
-"""The HTTP client of auth methods: calls identity providers and Kubernetes, and caches each provider's JWKS.
+"""The requests of auth methods: calls identity providers and Kubernetes, and caches each provider's JWKS.
 
 Concurrency is limited per host, so an unresponsive provider delays only its own logins.
 """
@@ -16,9 +16,9 @@ from weakref import WeakKeyDictionary
 
 from pyconsul.acl.jwt_config import JwtConfig
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.net.proxy import proxy_for
+from pyconsul.net.outbound.fetch import FetchError, Request, download
+from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.failures import report
-from pyconsul.system.lazy_import import import_in_thread
 from pyconsul.system.pem import verifying_context
 
 if TYPE_CHECKING:
@@ -62,26 +62,19 @@ async def fetch_json(url: str, ca_pem: str = "", body: object = None, bearer: st
 
 
 async def _request(url: str, ca_pem: str, body: object, bearer: str) -> tuple[int, bytes]:
-    await import_in_thread("aiohttp")
-    import aiohttp
-
-    headers = {"Accept": "application/json"}
+    headers = [("Accept", "application/json"), ("User-Agent", "pyconsul")]
     if bearer:
-        headers["Authorization"] = f"Bearer {bearer}"
-    context = await asyncio.to_thread(_context, ca_pem)  # plain HTTP may redirect to HTTPS
+        headers.append(("Authorization", f"Bearer {bearer.strip()}"))
+    tls = Tls.of(await asyncio.to_thread(_context, ca_pem))  # plain HTTP may redirect to HTTPS
+    request = Request("GET", url.strip(), headers, tls=tls)
+    if body is not None:
+        headers = [*headers, ("Content-Type", "application/json")]
+        request = request._replace(method="POST", headers=headers, body=json.dumps(body).encode())
     try:
-        async with (
-            aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context, force_close=True)) as session,
-            session.request(
-                "GET" if body is None else "POST", url, json=body, headers=headers, proxy=proxy_for(url)
-            ) as response,
-        ):
-            data = b""
-            while len(data) < RESPONSE_BYTES_MAX and (piece := await response.content.readany()):
-                data += piece
-            return response.status, data
-    except (aiohttp.ClientError, OSError, ValueError) as error:
-        raise _failed(url, str(error)) from error
+        head, content = await download(request, SECONDS_MAX, RESPONSE_BYTES_MAX)
+    except FetchError as error:
+        raise _failed(url, error.why) from error
+    return head.code, content
 
 
 def _failed(url: str, why: str) -> CallerError:

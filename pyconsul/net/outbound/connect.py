@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 from base64 import b64encode
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, closing
+from functools import cache
 from ipaddress import ip_address
 
 from pyconsul.codec.host_port import join_host_port
@@ -16,6 +18,9 @@ from pyconsul.net.outbound.message import Headers
 from pyconsul.net.outbound.stream import Stream
 from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls, secure
 from pyconsul.net.proxy import proxy_for
+from pyconsul.system.log import pairs
+
+log = logging.getLogger("agent")
 
 SOCKS = ("socks5", "socks5h")
 SOCKS_NO_LOGIN, SOCKS_PASSWORD = 0, 2
@@ -26,14 +31,30 @@ SOCKS_ERRORS = {
 }  # fmt: skip
 
 
-def proxy_of(scheme: str, address: str) -> Url | None:
-    """The proxy that the environment names for ``host:port``. Raises OSError."""
+def proxy_of(scheme: str, address: str, given: str | None = None) -> Url | None:
+    """The proxy that the environment names for ``host:port``. Raises OSError.
+
+    ``given``: the URL of another one, or empty for none.
+    """
     host, port = split_address(address)
+    source = f"{scheme.upper()}_PROXY" if given is None else "the configured proxy"
     try:
-        proxy = proxy_for(f"{scheme}://{join_host_port(host, port)}")
-        return parse_url(proxy, schemes=("http", "https", *SOCKS)) if proxy else None
+        text = proxy_for(f"{scheme}://{join_host_port(host, port)}") if given is None else given
+        proxy = parse_url(text, schemes=("http", "https", *SOCKS)) if text else None
     except (DecodeError, ValueError) as error:
-        raise OSError(f"cannot use {scheme.upper()}_PROXY for {address}: {error}") from error
+        raise OSError(f"cannot use {source} for {address}: {error}") from error
+    if proxy is not None and given is None:
+        _warn_once(source, proxy.address)
+    return proxy
+
+
+@cache
+def _warn_once(variable: str, proxy: str) -> None:
+    """The variable is often meant for other programs, and a proxy's refusal looks like that of the service."""
+    log.warning(
+        "Checks, watch handlers and logins go through a proxy: list in NO_PROXY the hosts to reach directly",
+        extra=pairs(variable=variable, proxy=proxy),
+    )
 
 
 def basic_authorization(header: str, url: Url) -> Headers:

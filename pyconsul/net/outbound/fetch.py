@@ -16,7 +16,7 @@ from pyconsul.net.outbound.connect import SOCKS, basic_authorization, connected,
 from pyconsul.net.outbound.http1 import ResponseReader, encode_head
 from pyconsul.net.outbound.http2 import Http2Connection
 from pyconsul.net.outbound.message import Body, Head, Headers
-from pyconsul.net.outbound.tls import Tls
+from pyconsul.net.outbound.tls import Tls, UntrustedError
 from pyconsul.system.lazy_import import import_in_thread
 
 REQUESTS_MAX = 10
@@ -39,12 +39,15 @@ _control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
 class Request(NamedTuple):
+    """``proxy``: its URL, or empty for none. By default, the environment says."""
+
     method: str
     url: str
     headers: Sequence[tuple[str, str]] = ()
     body: bytes = b""
     tls: Tls = Tls()
     follows_redirects: bool = True
+    proxy: str | None = None
 
 
 class Response(NamedTuple):
@@ -53,6 +56,18 @@ class Response(NamedTuple):
     code: int
     status: str
     tail: bytes
+
+
+class FetchError(ConnectionError):
+    """Its text is such as ``Get "http://web/": stopped after 10 redirects``, where ``why`` follows the colon.
+
+    ``is_final``: the request is invalid or the server untrusted, so that another attempt would fail, too.
+    """
+
+    def __init__(self, method: str, url: str, why: str, is_final: bool) -> None:
+        super().__init__(f"{method.capitalize()} {quote(url)}: {why}")
+        self.why = why
+        self.is_final = is_final
 
 
 class _Hop(NamedTuple):
@@ -66,29 +81,54 @@ class _Hop(NamedTuple):
 
 
 async def fetch(request: Request, timeout_s: float, tail_bytes: int) -> Response:
-    """Once the head of the response is there, nothing that happens to its body is an error.
+    """Once the head of the response is there, nothing that happens to its body is an error. Raises FetchError."""
+    head, tail, bytes_left = None, bytearray(), BODY_BYTES_MAX
+    try:
+        async with _response(request, timeout_s) as (head, body):
+            if request.method != "HEAD":
+                async for piece in body:
+                    tail += piece[-tail_bytes:]
+                    del tail[:-tail_bytes]
+                    bytes_left -= max(len(piece), PIECE_COST_BYTES)
+                    if bytes_left <= 0:
+                        break
+    except FetchError:
+        if head is None:
+            raise
+    return Response(head.code, head.status, bytes(tail))
 
-    Raises OSError with a text such as ``Get "http://web/": stopped after 10 redirects``.
-    """
-    shown, head, tail = without_password(request.url), None, bytearray()
+
+async def download(request: Request, timeout_s: float, bytes_max: int) -> tuple[Head, bytes]:
+    """The response with its whole body. Raises FetchError."""
+    content = bytearray()
+    async with _response(request, timeout_s) as (head, body):
+        async for piece in body:
+            content += piece
+            if len(content) > bytes_max:
+                raise DecodeError(f"the response is larger than {bytes_max} bytes")
+    return head, bytes(content)
+
+
+@asynccontextmanager
+async def _response(request: Request, timeout_s: float) -> AsyncIterator[tuple[Head, Body]]:
+    """The response after all redirects. The timeout and FetchError also cover the block that reads its body."""
+    shown, first = without_password(request.url), None
     try:
         async with asyncio.timeout(timeout_s):
             first = hop = _first_hop(request)
             for _ in range(REQUESTS_MAX):
-                async with _exchange(hop, request.tls) as (found, body):
-                    if not (request.follows_redirects and found.code in REDIRECTS and found.first("location")):
-                        head = found
-                        if hop.method != "HEAD":
-                            await _keep_tail(head, body, tail, tail_bytes)
-                        break
-                hop = _redirected(hop, found, first.url)
+                async with _exchange(hop, request) as (head, body):
+                    if not (request.follows_redirects and head.code in REDIRECTS and head.first("location")):
+                        is_compressed = head.first("content-encoding").lower() == "gzip"
+                        async with aclosing(_inflated(body) if is_compressed else body) as pieces:
+                            yield head, pieces
+                        return
+                hop = _redirected(hop, head, first.url)
                 shown = str(hop.url)
-        why = f"stopped after {REQUESTS_MAX} redirects"
+        raise DecodeError(f"stopped after {REQUESTS_MAX} redirects")
     except (OSError, DecodeError) as error:
         why = TIMED_OUT if isinstance(error, TimeoutError) else str(error)
-    if head is None:
-        raise ConnectionError(f"{request.method.capitalize()} {quote(shown)}: {why}")
-    return Response(head.code, head.status, bytes(tail))
+        raise FetchError(request.method, shown, why, first is None or isinstance(error, UntrustedError)) from error
 
 
 def _first_hop(request: Request) -> _Hop:
@@ -125,11 +165,11 @@ def _redirected(hop: _Hop, head: Head, origin: Url) -> _Hop:
 
 
 @asynccontextmanager
-async def _exchange(hop: _Hop, tls: Tls) -> AsyncIterator[tuple[Head, Body]]:
-    url = hop.url
+async def _exchange(hop: _Hop, request: Request) -> AsyncIterator[tuple[Head, Body]]:
+    url, tls = hop.url, request.tls
     host = next((_ascii_authority(value) for name, value in hop.headers if name.lower() == "host"), "") or url.authority
     target, headers = (url.path or "/") + url.query, _headers(hop)
-    proxy = proxy_of(url.scheme, url.address)
+    proxy = proxy_of(url.scheme, url.address, request.proxy)
     async with AsyncExitStack() as stack:
         if proxy is None or url.scheme == "https" or proxy.scheme in SOCKS:
             security = tls if url.scheme == "https" else None
@@ -171,18 +211,6 @@ def _headers(hop: _Hop) -> Headers:
     if "close" not in options and not ("upgrade" in options and "upgrade" in given):
         headers.append(("Connection", "close"))
     return headers
-
-
-async def _keep_tail(head: Head, body: Body, tail: bytearray, tail_bytes: int) -> None:
-    """Reads the body into ``tail``, which is right whenever this is cancelled or fails."""
-    bytes_left = BODY_BYTES_MAX
-    async with aclosing(_inflated(body) if head.first("content-encoding").lower() == "gzip" else body) as pieces:
-        async for piece in pieces:
-            tail += piece[-tail_bytes:]
-            del tail[:-tail_bytes]
-            bytes_left -= max(len(piece), PIECE_COST_BYTES)
-            if bytes_left <= 0:
-                return
 
 
 async def _inflated(body: Body) -> Body:

@@ -21,7 +21,7 @@ QUOTED_BYTES_MAX = 100
 SWITCHING_PROTOCOLS = 101
 WITHOUT_BODY = (SWITCHING_PROTOCOLS, 204, 304)
 
-_KEPT = (b"content-length", b"transfer-encoding", b"content-encoding", b"location")
+_KEPT = (b"content-length", b"transfer-encoding", b"content-encoding", b"location", b"retry-after")
 _CONTROLS = bytes([*range(9), *range(10, 32), 127])
 _version = re.compile(rb"HTTP/\d\.\d").fullmatch
 _code = re.compile(rb"\d{3}").fullmatch
@@ -145,6 +145,8 @@ class ResponseReader:
             while left != 0:
                 self._buffer += b"" if self._buffer else await self._read()
                 piece = self._take(len(self._buffer) if left is None else min(left, len(self._buffer)))
+                if not piece and left is not None:
+                    raise DecodeError("unexpected EOF: the response ended within its body")
                 if not piece:
                     return
                 left = None if left is None else left - len(piece)

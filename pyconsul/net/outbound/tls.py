@@ -82,6 +82,16 @@ class Tls(NamedTuple):
     protocols: tuple[str, ...] = ANY_HTTP
     contexts: Contexts | None = None
 
+    @classmethod
+    def of(cls, context: ssl.SSLContext, server_name: str = "") -> Tls:
+        """HTTP/1 with a context that verifies as it is set to."""
+        verifies = context.verify_mode != ssl.CERT_NONE
+        return cls(verifies, server_name, ONLY_HTTP1, {(verifies, ONLY_HTTP1): context})
+
+
+class UntrustedError(ConnectionError):
+    """The server's certificate is not accepted."""
+
 
 async def secure(stream: Stream, host: str, tls: Tls) -> None:
     """Adds a layer of TLS to the connection. Raises OSError."""
@@ -97,13 +107,14 @@ async def secure(stream: Stream, host: str, tls: Tls) -> None:
         if transport is None:
             raise ConnectionResetError
     except (OSError, ValueError, DecodeError) as error:  # the last two: the name cannot be sent
-        raise ConnectionError(_handshake_error_text(error, name)) from error
+        failure = UntrustedError if isinstance(error, ssl.SSLCertVerificationError) else ConnectionError
+        raise failure(_handshake_error_text(error, name)) from error
     stream.transports.append(transport)
     session: ssl.SSLObject | None = transport.get_extra_info("ssl_object")
     if session is None:
         raise ConnectionError(_handshake_error_text(ConnectionResetError(), name))
     stream.protocol = session.selected_alpn_protocol() or ""
-    if tls.verifies:
+    if tls.verifies and not context.check_hostname:
         names = cast("Sequence[tuple[str, str]]", (session.getpeercert() or {}).get("subjectAltName", ()))
         verify_name(name, names)
 
@@ -136,4 +147,4 @@ def verify_name(name: str, alternative_names: Sequence[tuple[str, str]]) -> None
                 return
     valid = [value for kind, value in alternative_names if kind in ("DNS", "IP Address")]
     what = f"is valid for {', '.join(valid)}, not {name}" if valid else f"has no subject alternative name for {name}"
-    raise ConnectionError(f"tls: certificate verify failed: the certificate {what}")
+    raise UntrustedError(f"tls: certificate verify failed: the certificate {what}")

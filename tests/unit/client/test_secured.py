@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 import pyconsul
-from pyconsul.client.remedies import NAME_IT
+from pyconsul.client.remedies import NAME_IT, with_notes
 from pyconsul_cli.certificates import create_ca, create_certificate
 
 
@@ -63,3 +63,13 @@ async def test_an_unknown_authority_has_a_remedy(address: str) -> None:
 def test_a_file_that_is_not_there_is_named(tmp_path: Path) -> None:
     with pytest.raises(pyconsul.SettingsError, match=r"Error loading CA File: open .*/none.pem: no such file"):
         pyconsul.Client("https://127.0.0.1:1", ca_file=tmp_path / "none.pem")
+
+
+@pytest.mark.parametrize(("host", "is_named"), [("0.0.0.0", True), ("127.0.0.1", False)])
+async def test_a_proxy_that_is_not_used_is_named(monkeypatch: pytest.MonkeyPatch, host: str, is_named: bool) -> None:
+    monkeypatch.setenv("HTTP_PROXY", "127.0.0.1:2")
+    monkeypatch.setenv("NO_PROXY", "other")
+    async with pyconsul.AsyncClient(f"{host}:1", retry_s=0) as client:
+        with pytest.raises(pyconsul.RequestError, match="connection refused") as failed:
+            await client.leader()
+    assert ("HTTP_PROXY is set" in with_notes(failed.value)) == is_named

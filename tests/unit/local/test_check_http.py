@@ -146,9 +146,18 @@ async def test_secrets_follow_a_redirect_on_the_same_host_only(host: str, code: 
     assert asked[0].count(b"secret") == (2 if host == "127.0.0.1" else 0)
 
 
-async def test_the_proxy_of_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_proxy_of_the_environment(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     async with serving(OK + b"\r\n") as (proxy, asked):
         monkeypatch.setenv("HTTP_PROXY", f"u:p@{proxy}")
         monkeypatch.setenv("NO_PROXY", "other")
-        assert (await run_http(CheckDefinition(http="http://0.0.0.0:1/up"), LONG_S))[0] == PASSING
+        for _ in range(2):
+            assert (await run_http(CheckDefinition(http="http://0.0.0.0:1/up"), LONG_S))[0] == PASSING
+    assert caplog.text.count("list in NO_PROXY") == 1
     assert asked[0].startswith(b"GET http://0.0.0.0:1/up ") and b"Proxy-Authorization: Basic dTpw" in asked[0]
+
+
+@pytest.mark.parametrize("response", [b"", b"HTTP/1.1 429 Slow\r\nRetry-After: 0\r\n\r\n", b"HTTP/1.1 503 No\r\n\r\n"])
+async def test_a_check_never_retries(response: bytes) -> None:
+    async with serving(response) as (address, asked):
+        assert (await run_http(CheckDefinition(http=f"http://{address}"), LONG_S))[0] != PASSING
+    assert len(asked) == 1

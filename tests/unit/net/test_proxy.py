@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.net.proxy import proxy_for
+from pyconsul.net.proxy import METADATA_HOSTS, describe_route, proxy_for
 
 PROXIES = {"HTTPS_PROXY": "http://proxy:3128", "http_proxy": "proxy:80"}
 
@@ -32,3 +32,24 @@ PROXIES = {"HTTPS_PROXY": "http://proxy:3128", "http_proxy": "proxy:80"}
 def test_who_is_asked_by_a_proxy(url: str, excluded: str, proxy: str | None) -> None:
     assert proxy_for(url, {**PROXIES, "NO_PROXY": excluded}) == proxy
     assert proxy_for(url, {"NO_PROXY": excluded}) is None
+
+
+@pytest.mark.parametrize("host", [*METADATA_HOSTS, "Metadata.Google.Internal.", "::ffff:169.254.169.254"])
+def test_metadata_services_are_reached_directly(host: str) -> None:
+    assert proxy_for(f"http://[{host}]/" if ":" in host else f"http://{host}/", PROXIES) is None
+
+
+@pytest.mark.parametrize(
+    ("environ", "route"),
+    [
+        ({}, ""),
+        ({"HTTP_PROXY": "proxy:80"}, ""),
+        ({"https_proxy": "proxy:80", "no_proxy": "a"}, "a is reached directly, without HTTPS_PROXY"),
+        (
+            {"HTTPS_PROXY": "http://name:s3@cr3t@proxy:80/"},
+            "a is reached through the proxy proxy:80 of HTTPS_PROXY, unless NO_PROXY lists it",
+        ),
+    ],
+)
+def test_errors_can_name_the_route_without_its_password(environ: dict[str, str], route: str) -> None:
+    assert describe_route("https://a/b", environ) == route
