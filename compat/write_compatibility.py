@@ -57,6 +57,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | DNS: a host with IPv4 and IPv6 | ANY gives both, and SRV without translation the main address. Consul prefers IPv6 |
 | DNS: a prepared query with `use_cache`, without `cache_max_age` | is cached for outages only; in Consul for days |
 | `/v1/acl/…` at a client agent without `acl.enabled` | is forwarded to the servers. Consul responds with 401 |
+| a request to a cloud's metadata service | never takes a [proxy](reference/outbound-http.md). Consul's may |
 | a script check that times out | obeys `failures_before_critical`. In Consul it is critical at once |
 | DNS: an address that nobody has, below `arpa` | NXDOMAIN. Consul says SERVFAIL |
 | a session that locks more than 8,000 keys | is refused the next one. Consul has no limit |

@@ -33,8 +33,8 @@ class Request:
     body: bytes
 
 
-Respond = Callable[[Request], tuple[int, Any]]
-"""Returns the status and the body, which is sent as JSON unless it is text."""
+Respond = Callable[[Request], tuple[Any, ...]]
+"""Returns the status, the body, which is sent as JSON unless it is text, and any headers as pairs."""
 
 
 class Mock(ThreadingHTTPServer):
@@ -61,15 +61,16 @@ class _Handler(BaseHTTPRequestHandler):
         request = Request(self.command, path, dict(parse_qsl(query)), self.headers, body)
         self.server.requests.append(request)
         route = self.server.routes.get(path, lambda request: (404, ""))
-        status, content = route(request) if callable(route) else (200, route)
+        status, content, *headers = route(request) if callable(route) else (200, route)
         content = content if isinstance(content, bytes | str) else json.dumps(content)
         content = content.encode() if isinstance(content, str) else content
         self.send_response(status)
-        self.send_header("Content-Length", str(len(content)))
+        for name, value in {"Content-Length": len(content), **dict(headers)}.items():
+            self.send_header(name, str(value))
         self.end_headers()
         self.wfile.write(content)
 
-    do_GET = do_PUT = do_POST = respond
+    do_GET = do_PUT = do_POST = do_CONNECT = respond
 
     def log_message(self, *arguments: Any) -> None:
         """Tests read ``requests``."""
@@ -88,16 +89,16 @@ def serving(context: ssl.SSLContext | None = None) -> Iterator[Mock]:
 
 
 @pytest.fixture(autouse=True)
-def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mock]:
+def cloud(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mock]:
     """The mock at which all metadata services and APIs are. The home folder is ``tmp_path``, and there are no
     credentials or proxies. A test fails if it, or a Python that it starts, tries any host but loopback."""
     for name in list(os.environ):
         if name.startswith(("AWS_", "ECS_", "GOOGLE_", "GCE_", "CLOUDSDK_", "KUBE")) or name.lower().endswith("_proxy"):
             monkeypatch.delenv(name)
-    guard = tmp_path / "guard"
-    guard.mkdir()
+    guard = tmp_path_factory.mktemp("guard")
     shutil.copy(loopback_only.__file__, guard / "sitecustomize.py")
     monkeypatch.setattr(socket, "getaddrinfo", loopback_only.getaddrinfo)
+    monkeypatch.setattr(socket.socket, "connect", loopback_only.connect)
     with serving() as mock:
         for name, value in {
             "HOME": str(tmp_path),

@@ -6,8 +6,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable
-from functools import partial
-from typing import Any, BinaryIO, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, BinaryIO, Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from pyconsul.storage.large_files import SyncingWriter
@@ -16,6 +15,9 @@ from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
 from pyconsul_cli.backups.schedule import snapshot_names
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.extras import how_to_install
+
+if TYPE_CHECKING:
+    from pyconsul.net.outbound.aws import AwsSession
 
 T = TypeVar("T")
 
@@ -48,6 +50,7 @@ def storage_from_flags(context: Context) -> Storage:
         flags.string("aws-s3-key-prefix"),
         flags.string("aws-s3-region"),
         flags.string("aws-s3-endpoint"),
+        context.err,
     )
 
 
@@ -105,9 +108,9 @@ def _failed(verb: str, path: str, error: OSError) -> CommandError:
 
 
 class Bucket:
-    """Credentials come from boto3's usual chain: environment variables, ``~/.aws``, the instance role."""
+    """Credentials come from environment variables, ``~/.aws`` or the machine's role. ``warn`` prints a line."""
 
-    def __init__(self, bucket: str, prefix: str, region: str, endpoint: str) -> None:
+    def __init__(self, bucket: str, prefix: str, region: str, endpoint: str, warn: Callable[[str], None]) -> None:
         """Raises CommandError."""
         try:
             import boto3
@@ -117,37 +120,52 @@ class Bucket:
         self.name = f"s3://{bucket}/{prefix}"
         self._bucket = bucket
         self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
+        self._region, self._endpoint = region or None, endpoint or None
+        self._warn = warn
         self._errors = (errors.BotoCoreError, errors.ClientError, boto3.exceptions.Boto3Error)
-        try:
-            connect = partial(boto3.client, "s3", region_name=region or None, endpoint_url=endpoint or None)
-            self._client: Any = connect()
-            if not _is_amazon(self._client.meta.endpoint_url):  # variables and profiles can set the endpoint, too
-                self._client = connect(config=_without_checksums())
-        except (errors.BotoCoreError, ValueError) as error:
-            raise CommandError(f"Error in the settings for {self.name}: {error}") from error
+        self._connection: tuple[AwsSession, Any] | None = self._connect()
 
     def names(self) -> list[str]:
-        def listed() -> list[str]:
-            pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix)
+        def listed(client: Any) -> list[str]:
+            pages = client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix)
             return [found["Key"].removeprefix(self._prefix) for page in pages for found in page.get("Contents", ())]
 
         return self._request(listed)
 
     def write(self, name: str, file: BinaryIO) -> None:
         file.seek(0)
-        self._request(lambda: self._client.upload_fileobj(file, self._bucket, self._prefix + name))
+        self._request(lambda client: client.upload_fileobj(file, self._bucket, self._prefix + name))
 
     def read(self, name: str, file: BinaryIO) -> None:
-        self._request(lambda: self._client.download_fileobj(self._bucket, self._prefix + name, file))
+        self._request(lambda client: client.download_fileobj(self._bucket, self._prefix + name, file))
 
     def delete(self, name: str) -> None:
-        self._request(lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
+        self._request(lambda client: client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
-    def _request(self, request: Callable[[], T]) -> T:
+    def _connect(self) -> tuple[AwsSession, Any]:
+        """The session and its client."""
+        from pyconsul.net.outbound.aws import AwsSession
+
+        aws = AwsSession()
         try:
-            return request()
+            session = aws.open(self._region)
+            client = session.client("s3", endpoint_url=self._endpoint)
+            if not _is_amazon(client.meta.endpoint_url):  # variables and profiles can set the endpoint, too
+                client = session.client("s3", endpoint_url=self._endpoint, config=_without_checksums())
+        except (*self._errors, ValueError) as error:
+            raise CommandError(aws.explain(f"Error in the settings for {self.name}: {error}")) from error
+        for reason in aws.skipped:
+            self._warn(f"Warning for {self.name}: {reason}")
+        return aws, client
+
+    def _request(self, request: Callable[[Any], T]) -> T:
+        aws, client = self._connection = self._connection or self._connect()
+        try:
+            return request(client)
         except self._errors as error:
-            raise CommandError(f"Error asking {self.name}: {error}") from error
+            aws.close()
+            self._connection = None  # a source of credentials that was skipped may work by the next time
+            raise CommandError(aws.explain(f"Error asking {self.name}: {error}")) from error
 
 
 def _is_amazon(endpoint: str) -> bool:

@@ -4,49 +4,80 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from typing import Any
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, missing_extra, reading, scrubbed
 from pyconsul.agent.auto_join.http import API_SECONDS, metadata
+from pyconsul.agent.auto_join.retries import TEMPORARY_STATUSES, Retries
 from pyconsul.codec.redact import redact
 
 DESCRIBED_TASKS_MAX = 100
 """The limit of DescribeTasks."""
 
+_is_throttling = re.compile("Throttl|RequestLimitExceeded|TooManyRequests").search
+"""By an error's code: ECS and STS send theirs with status 400."""
+
 
 def addresses(pairs: Mapping[str, str]) -> list[str]:
     try:
-        import boto3
+        import boto3  # noqa: F401 - whether the extra is there
         from botocore import config, exceptions
     except ModuleNotFoundError:
         raise missing_extra("boto3", "aws") from None
+    from pyconsul.net.outbound.aws import AwsSession
+
     service = "ecs" if pairs.get("service") == "ecs" else "ec2"
     endpoint = pairs.get("endpoint") or None
     if endpoint and "://" not in endpoint:
         endpoint = f"https://{endpoint}"
     given = [pairs.get(key) or None for key in ("access_key_id", "secret_access_key", "session_token")]
-    settings = config.Config(connect_timeout=5, read_timeout=API_SECONDS, retries={"total_max_attempts": 2})
     region = pairs.get("region") or own_region()
+    once = {"mode": "standard", "total_max_attempts": 1}
     secrets: tuple[str | None, ...] = ()
-    try:
-        session = boto3.Session(*(given if given[0] and given[1] else ()), region_name=region)
-        credentials = session.get_credentials()
-        if credentials is None:
-            raise DiscoveryError("no credentials in the entry, the environment, ~/.aws or the role of this machine")
-        secrets = tuple(credentials.get_frozen_credentials()[:3])
-        with reading("the endpoint or the region"):
-            client = session.client(service, endpoint_url=endpoint, config=settings)
-        return list((_tasks if service == "ecs" else _instances)(client, pairs))
-    except exceptions.ClientError as error:
-        said = error.response.get("Error", {})
-        first_line = str(said.get("Message", "")).partition("\n")[0]  # the others repeat the request
-        text = f"{error.operation_name} failed: {said.get('Code')}: {first_line}"
-        raise DiscoveryError(scrubbed(text, *secrets)) from None
-    except (exceptions.ConnectionError, exceptions.ReadTimeoutError, exceptions.ProfileNotFound) as error:
-        raise DiscoveryError(scrubbed(redact(str(error)), *secrets)) from None
-    except exceptions.BotoCoreError as error:
-        raise DiscoveryError(f"boto3 failed with {type(error).__name__}") from None
+    with closing(AwsSession()) as aws:
+        aws.set_default_client_config(config.Config(connect_timeout=5, read_timeout=API_SECONDS, retries=once))
+        aws.register("before-call", _begin_request)
+        aws.register("needs-retry", _pause_before_retry)
+        try:
+            with reading("the settings in AWS_… or ~/.aws"):
+                session = aws.open(region, *(given if given[0] and given[1] else ()))
+            credentials = session.get_credentials()
+            if credentials is not None:
+                secrets = tuple(credentials.get_frozen_credentials()[:3])
+                with reading("the endpoint or the region"):
+                    client = session.client(service, endpoint_url=endpoint)
+                return list((_tasks if service == "ecs" else _instances)(client, pairs))
+            text = "no credentials in the entry, the environment, ~/.aws or the role of this machine"
+        except exceptions.ClientError as error:
+            said = error.response.get("Error", {})
+            first_line = str(said.get("Message", "")).partition("\n")[0]  # the others repeat the request
+            text = f"{error.operation_name} failed: {said.get('Code')}: {first_line}"
+        except (exceptions.ConnectionError, exceptions.ReadTimeoutError) as error:
+            text = redact(str(error))
+        except exceptions.BotoCoreError as error:
+            text = f"boto3 failed with {type(error).__name__}"
+        raise DiscoveryError(aws.explain(scrubbed(text, *secrets)))
+
+
+def _begin_request(context: dict[str, Any], **_: Any) -> None:
+    context["auto_join_retries"] = Retries()
+
+
+def _pause_before_retry(response: Any, caught_exception: Any, request_dict: Any, **_: Any) -> float | None:
+    """In place of botocore's retries, which have no limit of time and ignore ``Retry-After``."""
+    from botocore import exceptions
+
+    retries: Retries = request_dict["context"]["auto_join_retries"]
+    if caught_exception is not None:
+        is_lost = isinstance(caught_exception, exceptions.ConnectionError | exceptions.HTTPClientError)
+        return retries.next_pause() if is_lost and "CERTIFICATE_VERIFY_FAILED" not in str(caught_exception) else None
+    head, parsed = response
+    if head.status_code in TEMPORARY_STATUSES or _is_throttling(parsed.get("Error", {}).get("Code") or ""):
+        return retries.next_pause(head.headers.get("Retry-After", ""))
+    return None
 
 
 def instance_metadata_url() -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from pyconsul.codec.redact import HIDDEN
-from pyconsul.errors import RetryError
+from pyconsul.errors import ConfigError, RetryError
 from pyconsul.system.oserrors import errno_text
 
 MESSAGE_CHARACTERS_MAX = 500
@@ -32,6 +32,8 @@ def reading(what: str) -> Iterator[None]:
     """For a block that takes apart a file or a response: turns its errors into a DiscoveryError."""
     try:
         yield
+    except ConfigError as error:  # of codec.text, which repeats none of the text
+        raise DiscoveryError(f"{what}: {error}") from None
     except KeyError as error:
         raise DiscoveryError(f"{what}: the field {error} is missing") from None
     except (ValueError, TypeError, AttributeError, IndexError):

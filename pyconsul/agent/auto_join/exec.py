@@ -10,8 +10,9 @@ import socket
 import subprocess
 from collections.abc import Mapping, Sequence
 
-from pyconsul.agent.auto_join.errors import DiscoveryError
+from pyconsul.agent.auto_join.errors import DiscoveryError, reading
 from pyconsul.codec.join_entry import program_of
+from pyconsul.codec.text import decode_text
 from pyconsul.system.oserrors import exec_error, exit_text
 
 OUTPUT_BYTES_MAX = 256 * 1024
@@ -24,7 +25,7 @@ _HOST = re.compile(rf"{_LABEL}(?:\.{_LABEL})*\.?(?::\d{{1,5}})?")
 def addresses(line: str) -> list[str]:
     """``line``: what follows ``exec=``."""
     program = program_of(line)
-    words = output_of(_split(line), program).decode(errors="replace").split()
+    words = output_of(_split(line), program).split()
     for number, word in enumerate(words, 1):
         if not is_address(word):
             raise DiscoveryError(f"word {number} that {program} printed is not an address")
@@ -64,7 +65,7 @@ def is_address(word: str) -> bool:
     return True
 
 
-def output_of(command: Sequence[str], name: str, environ: Mapping[str, str] | None = None) -> bytes:
+def output_of(command: Sequence[str], name: str, environ: Mapping[str, str] | None = None) -> str:
     """The stdout of a program. ``name``: what errors call it."""
     try:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=environ)
@@ -77,4 +78,5 @@ def output_of(command: Sequence[str], name: str, environ: Mapping[str, str] | No
             raise DiscoveryError(f"{name} printed more than {OUTPUT_BYTES_MAX} bytes")
     if process.returncode:
         raise DiscoveryError(f"{name}: {exit_text(process.returncode)}. Run it by hand to see its messages")
-    return output
+    with reading(f"the output of {name}"):
+        return decode_text(output)

@@ -7,7 +7,6 @@ import os
 import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -16,6 +15,7 @@ import jwt
 from pyconsul.agent.auto_join.errors import DiscoveryError, reading
 from pyconsul.agent.auto_join.http import fetch, metadata
 from pyconsul.codec.join_entry import is_file_content
+from pyconsul.system.text_files import read_text
 
 SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 TOKEN_URL = "https://oauth2.googleapis.com/token"
@@ -79,8 +79,9 @@ def _access_token(file: str | None) -> str:
         raise DiscoveryError("credentials must be given as the path of a file, not as its content")
     if file:
         with reading(f"the credentials in {file}"):
-            url, form, secrets = _grant(json.loads(Path(file).read_bytes()))
-        response = fetch(url, method="POST", body=urlencode(form).encode(), secrets=secrets).decode()
+            url, form, secrets = _grant(json.loads(read_text(file)))
+        headers = {"Content-Type": "application/x-www-form-urlencoded"}
+        response = fetch(url, method="POST", headers=headers, body=urlencode(form).encode(), secrets=secrets).decode()
     else:
         response = _from_metadata("instance/service-accounts/default/token", "credentials_file")
     with reading("the response with the access token"):
@@ -100,6 +101,6 @@ def _grant(credentials: Any) -> tuple[str, dict[str, str], tuple[str, ...]]:
     headers = {"kid": credentials["private_key_id"]} if credentials.get("private_key_id") else None
     try:
         assertion = jwt.encode(claims, credentials["private_key"], "RS256", headers)
-    except jwt.PyJWTError:
+    except (jwt.PyJWTError, ValueError):  # the second: of older versions
         raise DiscoveryError("the private_key of the credentials is not an RSA key in PEM") from None
     return url, {"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion}, (assertion,)

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
-import ssl
-import urllib.request
+import time
 from collections.abc import Mapping
-from http.client import HTTPException
-from urllib.error import HTTPError, URLError
+from contextlib import suppress
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, scrubbed
-from pyconsul.net.proxy import proxy_for
-from pyconsul.system.oserrors import errno_text
+from pyconsul.agent.auto_join.retries import TEMPORARY_STATUSES, Retries
+from pyconsul.codec.url import without_password
+from pyconsul.net.outbound.fetch import FetchError, Request, download
+from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls
+from pyconsul.net.proxy import describe_route
 
 API_SECONDS = 20.0
 METADATA_SECONDS = 2.0
+RESPONSE_BYTES_MAX = 256 * 1024 * 1024
+HOST_TLS = Tls(protocols=ONLY_HTTP1)
 
 
 def fetch(
@@ -22,47 +26,52 @@ def fetch(
     *,
     method: str = "GET",
     headers: Mapping[str, str] | None = None,
-    body: bytes | None = None,
+    body: bytes = b"",
     secrets: tuple[str, ...] = (),
-    context: ssl.SSLContext | None = None,
+    tls: Tls = HOST_TLS,
     proxy: str | None = None,
-    timeout_seconds: float = API_SECONDS,
 ) -> bytes:
-    """The body of the response. Redirects are errors.
+    """The body of an API's response. Redirects are errors.
 
-    ``secrets``: those in the request. ``proxy``: empty for none; by default, the environment says.
+    ``secrets``: those in the request. ``proxy``: instead of the environment's.
     """
-    opener = urllib.request.OpenerDirector()
-    for handler in (
-        urllib.request.HTTPHandler(),
-        urllib.request.HTTPSHandler(context=context),
-        urllib.request.UnknownHandler(),
-        urllib.request.HTTPDefaultErrorHandler(),
-        urllib.request.HTTPErrorProcessor(),
-    ):
-        opener.add_handler(handler)
-    try:
-        if chosen := proxy_for(url) if proxy is None else proxy:
-            opener.add_handler(urllib.request.ProxyHandler({"http": chosen, "https": chosen}))
-        request = urllib.request.Request(url, body, dict(headers or {}), method=method)
-        with opener.open(request, timeout=timeout_seconds) as response:
-            return bytes(response.read())
-    except HTTPError as error:
-        with error:
-            why = f"status {error.code}{scrubbed(_message(error.read()), *secrets)}"
-    except OSError as error:
-        cause = error.reason if isinstance(error, URLError) else error
-        why = errno_text(cause) if isinstance(cause, ConnectionError) else str(cause)
-    except (HTTPException, ValueError) as error:
-        why = f"invalid URL, token or response ({type(error).__name__})"
-    raise DiscoveryError(f"{method} {url.partition('?')[0]}: {why}")
+    request = Request(method, url, _headers(headers), body, tls, follows_redirects=False, proxy=proxy)
+    return _send(request, secrets, API_SECONDS, may_be_absent=False)
 
 
 def metadata(url: str, headers: Mapping[str, str] | None = None, method: str = "GET") -> str:
     """From the metadata service of this machine, which a proxy would not reach."""
     secrets = tuple(value for name, value in (headers or {}).items() if name.endswith("token"))
-    found = fetch(url, method=method, headers=headers, secrets=secrets, proxy="", timeout_seconds=METADATA_SECONDS)
-    return found.decode()
+    request = Request(method, url, _headers(headers), tls=HOST_TLS, follows_redirects=False, proxy="")
+    return _send(request, secrets, METADATA_SECONDS, may_be_absent=True).decode()
+
+
+def _headers(given: Mapping[str, str] | None) -> list[tuple[str, str]]:
+    return [("User-Agent", "pyconsul"), *(given or {}).items()]
+
+
+def _send(request: Request, secrets: tuple[str, ...], timeout_seconds: float, may_be_absent: bool) -> bytes:
+    """``may_be_absent``: a server that does not respond is not asked again."""
+    retries = Retries()
+    while True:
+        try:
+            head, content = asyncio.run(download(request, timeout_seconds, RESPONSE_BYTES_MAX))
+        except FetchError as error:
+            why, retry_after = error.why, ""
+            is_temporary = not may_be_absent and not error.is_final
+        else:
+            if 200 <= head.code < 300:
+                return content
+            why, retry_after = f"status {head.code}{scrubbed(_message(content), *secrets)}", head.first("retry-after")
+            is_temporary = head.code in TEMPORARY_STATUSES
+        pause = retries.next_pause(retry_after) if is_temporary else None
+        if pause is None:
+            break
+        time.sleep(pause)
+    with suppress(ValueError):  # an invalid URL
+        if request.proxy is None and (route := describe_route(request.url)):
+            why += f"; {route}"
+    raise DiscoveryError(f"{request.method} {without_password(request.url).partition('?')[0]}: {why}")
 
 
 def _message(body: bytes) -> str:

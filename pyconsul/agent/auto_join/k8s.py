@@ -42,7 +42,7 @@ def _pods(access: Access, pairs: Mapping[str, str]) -> Iterator[Any]:
     }
     while True:
         asked = f"{url}?{urlencode({name: value for name, value in query.items() if value})}"
-        body = fetch(asked, headers=headers, secrets=(access.token,), context=access.context, proxy=access.proxy)
+        body = fetch(asked, headers=headers, secrets=(access.token,), tls=access.tls, proxy=access.proxy)
         page = json.loads(body)
         yield from page["items"] or ()
         query["continue"] = page.get("metadata", {}).get("continue")

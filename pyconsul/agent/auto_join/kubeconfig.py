@@ -13,9 +13,13 @@ from typing import Any
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, missing_extra, reading
 from pyconsul.agent.auto_join.exec import output_of
+from pyconsul.agent.auto_join.http import HOST_TLS
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.codec.join_entry import is_file_content
-from pyconsul.system.pem import use_pem
+from pyconsul.errors import ConfigError
+from pyconsul.net.outbound.tls import Tls
+from pyconsul.system.pem import blocks, use_pem, verifying_context
+from pyconsul.system.text_files import read_text
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
@@ -23,19 +27,9 @@ SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 @dataclass(frozen=True)
 class Access:
     url: str
-    context: ssl.SSLContext | None = None
+    tls: Tls = HOST_TLS
     token: str = field(default="", repr=False)
     proxy: str | None = None
-
-
-class _Context(ssl.SSLContext):
-    """Not Python's default one, which refuses the CA certificates of older clusters since 3.13."""
-
-    server_name: str | None = None
-
-    def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
-        options["server_hostname"] = self.server_name or options["server_hostname"]
-        return super().wrap_socket(*arguments, **options)
 
 
 def find_access(kubeconfig: str | None) -> Access:
@@ -45,7 +39,7 @@ def find_access(kubeconfig: str | None) -> Access:
     path = Path(kubeconfig or os.path.expanduser("~/.kube/config")).absolute()  # noqa: PTH111 - never raises
     try:
         with reading("error loading kubeconfig"):
-            cluster, user = _current(_parse(path.read_bytes()))
+            cluster, user = _current(_parse(read_text(path)))
     except DiscoveryError as error:
         host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT")
         if not host or not port:
@@ -57,8 +51,8 @@ def find_access(kubeconfig: str | None) -> Access:
         return _access(cluster, user, path.parent)
 
 
-def _parse(content: bytes) -> Any:
-    if content.lstrip().startswith(b"{"):
+def _parse(content: str) -> Any:
+    if content.lstrip().startswith("{"):
         with suppress(ValueError):  # YAML has braces, too
             return json.loads(content)
     try:
@@ -66,7 +60,7 @@ def _parse(content: bytes) -> Any:
     except ModuleNotFoundError:
         raise missing_extra("PyYAML", "k8s") from None
     try:
-        return yaml.safe_load(content)
+        return next((each for each in yaml.safe_load_all(content) if each is not None), None)  # Go reads only one
     except yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         raise DiscoveryError(f"error loading kubeconfig: invalid YAML in line {mark.line + 1 if mark else 1}") from None
@@ -96,20 +90,22 @@ def _access(cluster: Any, user: Any, folder: Path) -> Access:
         return bytes((folder / section[name]).read_bytes()) if section.get(name) else b""
 
     url, proxy = cluster["server"].rstrip("/"), cluster.get("proxy-url") or None
+    if proxy and "://" not in proxy:
+        proxy = f"http://{proxy}"
     if url.startswith("http://"):  # credentials are only sent by TLS
         return Access(url, proxy=proxy)
     for name in ("auth-provider", "username", "as"):
         if user.get(name):
             raise DiscoveryError(f'the user has "{name}", which is not supported: use a token, a certificate or exec')
-    token = (folder / user["tokenFile"]).read_text() if user.get("tokenFile") else user.get("token") or ""
+    token = read_text(folder / user["tokenFile"]) if user.get("tokenFile") else user.get("token") or ""
     ca = content(cluster, "certificate-authority")
     certificate, key = content(user, "client-certificate"), content(user, "client-key")
     if user.get("exec") and not token and not certificate:
         status = _run_plugin(user["exec"], cluster, ca, folder)
         token = status.get("token") or ""
         certificate, key = (status.get(name, "").encode() for name in ("clientCertificateData", "clientKeyData"))
-    context = _tls_context(cluster, ca, certificate, key)
-    return Access(url if "://" in url else f"https://{url}", context, token.strip(), proxy)
+    tls = Tls.of(_tls_context(cluster, ca, certificate, key), cluster.get("tls-server-name") or "")
+    return Access(url if "://" in url else f"https://{url}", tls, token.strip(), proxy)
 
 
 def _run_plugin(plugin: Any, cluster: Any, ca: bytes, folder: Path) -> Any:
@@ -126,18 +122,19 @@ def _run_plugin(plugin: Any, cluster: Any, ca: bytes, folder: Path) -> Any:
 
 
 def _tls_context(cluster: Any, ca: bytes, certificate: bytes, key: bytes) -> ssl.SSLContext:
-    context = _Context(ssl.PROTOCOL_TLS_CLIENT)
-    context.server_name = cluster.get("tls-server-name")
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    def pem(data: bytes) -> str:
+        return "".join(block.text for block in blocks(data))
+
     try:
         if cluster.get("insecure-skip-tls-verify") is True:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        elif ca:
-            context.load_verify_locations(cadata=ca.decode("ascii", "ignore"))
+        elif ca and not pem(ca):  # the host's CAs must not take its place
+            raise ConfigError("the certificate-authority is not in PEM")
         else:
-            context.load_default_certs()
+            context = verifying_context(pem(ca))
         if certificate:
-            use_pem(context, b"\n".join((certificate, key)).decode("ascii", "ignore"))
-    except ssl.SSLError as error:
+            use_pem(context, pem(certificate) + pem(key))
+    except (ssl.SSLError, ConfigError) as error:
         raise DiscoveryError(f"invalid certificate or key: {error}") from None
     return context

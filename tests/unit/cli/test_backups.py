@@ -19,12 +19,15 @@ from pyconsul.system.pem import use_pem
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.memory_server import server
 from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_s
-from pyconsul_cli.backups.storage import Folder
+from pyconsul_cli.backups.storage import Bucket, Folder
 from pyconsul_cli.certificates import create_ca, create_certificate
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.progress import Progress
+from tests.support.clouds import Mock, cloud
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
+
+__all__ = ["cloud"]
 
 ARCHIVES = ROOT / "tests/unit/state/archive/data"
 DAY = 86_400.0
@@ -161,6 +164,8 @@ def test_a_bucket(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
 
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.setenv(name, "test")
+    monkeypatch.delenv("AWS_ENDPOINT_URL")
+    monkeypatch.setattr("pyconsul.net.outbound.aws._Transport.send", lambda *_, **__: None)  # moto takes its place
     place = ("-aws-s3-bucket=backups", "-aws-s3-region=us-east-1", "-aws-s3-key-prefix=/a/")
     with moto.mock_aws(), server() as consul:
         take = ("snapshot", "agent", f"-http-addr={consul.url}", "-interval=0", "-retain=1", *place)
@@ -175,6 +180,23 @@ def test_a_bucket(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
         assert kept["Key"].startswith("a/consul-2")
         code, out, _ = run("snapshot", "drill", *place)
         assert code == 0 and "All 1 keys are there." in out
+
+
+@pytest.mark.slow
+def test_a_bucket_looks_for_credentials_again_after_a_failure(
+    cloud: Mock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pytest.importorskip("boto3")
+    monkeypatch.setenv("AWS_PROFILE", "backups")
+    cloud.routes["/b"] = "<ListBucketResult><Contents><Key>a</Key></Contents></ListBucketResult>"
+    warnings: list[str] = []
+    bucket = Bucket("b", "", "us-east-1", cloud.url, warnings.append)
+    assert warnings == ['Warning for s3://b/: there is no profile "backups"']
+    with pytest.raises(CommandError, match='Unable to locate credentials; there is no profile "backups"'):
+        bucket.names()
+    (tmp_path / ".aws").mkdir()
+    (tmp_path / ".aws/credentials").write_text("[backups]\naws_access_key_id=A\naws_secret_access_key=b", "utf-16")
+    assert bucket.names() == ["a"]
 
 
 class PlainStore(BaseHTTPRequestHandler):
@@ -217,7 +239,7 @@ class PlainStore(BaseHTTPRequestHandler):
 def test_a_store_that_wants_plain_bodies(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, by_flag: bool
 ) -> None:
-    boto3 = pytest.importorskip("boto3")
+    pytest.importorskip("boto3")
     authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], ["127.0.0.1"], True)
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
@@ -232,7 +254,7 @@ def test_a_store_that_wants_plain_bodies(
     url = f"https://127.0.0.1:{store.server_port}"
     (tmp_path / "config").write_text("" if by_flag else f"[default]\nendpoint_url = {url}\n")
     monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
-    monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)  # it has read the profiles already
+    monkeypatch.delenv("AWS_ENDPOINT_URL")
     endpoint = [f"-aws-s3-endpoint={url}"] if by_flag else []
     with server() as consul:
         take = ("snapshot", "agent", f"-http-addr={consul.url}", "-interval=0", "-aws-s3-bucket=b", *endpoint)

@@ -84,7 +84,7 @@ def test_a_user(cloud, tmp_path, monkeypatch, path):
     [
         (USER, (400, {"error": "invalid_grant", "error_description": "s3cr3t-2 expired"}), "400: hidden expired"),
         (USER, (200, {"access_token": "other-s3cr3t"}), "status 401: wrong: Bearer hidden"),
-        (USER, (200, {"access_token": "a\ns3cr3t"}), "invalid URL, token or response"),
+        (USER, (200, {"access_token": "a\ns3cr3t"}), 'invalid header field value for "Authorization"'),
         (USER, (200, "s3cr3t"), "the response with the access token: invalid format"),
         (USER, (302, "s3cr3t"), "status 302"),
         ({"type": "authorized_user"}, None, "the field 'client_id' is missing"),
