@@ -12,6 +12,7 @@ from pyconsul.testing.processes import AgentProcess, Cluster, run_command, wait_
 pytestmark = pytest.mark.slow
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
+PROMETHEUS = 'telemetry { prometheus_retention_time = "1m", disable_hostname = true }'
 WEB = json.dumps({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).encode()
 
 
@@ -42,7 +43,7 @@ def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Pat
     acl = f'acl {{ enabled = true, default_policy = "deny", {tokens} }}'
     with Cluster(tmp_path, size=1, extra=["-hcl", acl], token=MANAGEMENT) as cluster:
         cluster.start()
-        server, client = cluster.agents[0], cluster.new_client(2)
+        server, client = cluster.agents[0], cluster.new_client(2, ["-hcl", PROMETHEUS])
         client.start()
         wait_for("the client is in the catalog", lambda: client.name in server.synced_nodes())
         made = server.request("PUT", "/v1/acl/token", b'{"ServiceIdentities": [{"ServiceName": "web"}]}').json()
@@ -52,6 +53,7 @@ def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Pat
         server.request("DELETE", f"/v1/acl/token/{made['AccessorID']}")
         client.request("PUT", "/v1/agent/check/fail/service:web")
         assert "refuse the registration of service web: ACL not found" in doctor(client)
+        assert b"consul_agent_sync_failing 1" in client.request("GET", "/v1/agent/metrics?format=prometheus").body
         wait_for("the server knows of it", lambda: f"{client.name} cannot sync" in doctor(server))
         client.request("PUT", "/v1/agent/service/register", WEB.replace(b'"web"', b'"web", "Port": 1'))
         wait_for("it syncs again", lambda: "cannot sync" not in doctor(server))
