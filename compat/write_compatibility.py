@@ -43,8 +43,8 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | `0.0.0.0` as a client address | serves [IPv4 and `::1`](reference/addresses.md); in Consul, all IPv6 addresses too |
 | a server that cannot be reached from `bind_addr` | is dialed from another address, with a warning. Consul fails |
 | an address to join without a port | is also tried at 8301 or 8302, after the configured port |
-| a clone with the name and ID of a live node | [changes nothing](reference/repair.md#an-agent-cannot-sync). In Consul it removes the node's services |
-| a damaged file of a check | makes its service [critical](reference/repair.md#a-local-file-is-damaged). Consul drops the check |
+| a clone with the name and ID of a live node | [changes nothing](reference/repair.md#an-agent-cannot-sync) |
+| a damaged file of a check | makes its service [critical](reference/repair.md#a-local-file-is-damaged) |
 | a full disk | writes are refused with 503, reads still work |
 | a [cached leaf certificate](design/agent-cache.md#without-servers) | needs `service:write` for each request |
 | a binding rule that compares a [missing claim](reference/access-control.md#missing-claims) | grants nothing |
