@@ -22,12 +22,13 @@ from pyconsul.server.backend import ReadMode
 
 
 def _roots(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> Answer:
-    """They need no permission, so all tokens share one entry."""
+    """They need no permission, so all tokens share the entry of the own datacenter."""
     call.options = read_options(call)
     if call.options.mode is ReadMode.CONSISTENT:
         return forward()
-    is_remote = call.datacenter not in ("", call.api.backend.datacenter)
-    key = CacheKey(AGENT_ROOTS.encode(), ((b"dc", call.datacenter.encode()),) if is_remote else (), "", vital=True)
+    key = CacheKey(AGENT_ROOTS.encode(), (), "", vital=True)
+    if call.datacenter not in ("", call.api.backend.datacenter):
+        key = key._replace(parameters=((b"dc", call.datacenter.encode()),), token=call.effective_token)
     return in_task(cached_response(cache, call, key, CacheControl()))
 
 

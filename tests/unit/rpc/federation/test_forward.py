@@ -12,6 +12,7 @@ import pytest
 from pyconsul.api.blocking import response_of
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import GlobalEndpoint
+from pyconsul.api.mesh.authorize import DecisionsRead
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred, StreamedResponse
@@ -29,7 +30,7 @@ _OF_NO_DATACENTER = {
     f"{method.decode()} {route.template}"
     for route in ROUTES
     for method, endpoint in route.endpoints.items()
-    if isinstance(endpoint, GlobalEndpoint)
+    if isinstance(endpoint, GlobalEndpoint | DecisionsRead)
 }
 
 
