@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.testing.processes import Cluster, run_command, wait_for
+from tests.support import loopback_only
 from tests.support.clouds import AWS_ENTRY, aws, cloud, run_instance
 
 __all__ = ["aws", "cloud"]
@@ -61,6 +62,9 @@ def test_bootstrap_finds_the_cluster_and_wan_has_its_own_port(tmp_path: Path) ->
         for entry in (f"exec=touch%20{tmp_path}/ran", "provider=aws"):
             assert first.request("PUT", f"/v1/agent/join/{entry}").status == 500
         assert not (tmp_path / "ran").exists() and "discover" not in first.log()
+        refused = Path(os.environ[loopback_only.REFUSED])
+        assert set(refused.read_text().split()) == {"ran", "provider=aws"}  # they were taken for host names
+        refused.unlink()
 
 
 def test_a_killed_agent_leaves_no_command_behind(tmp_path: Path) -> None:
