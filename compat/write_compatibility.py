@@ -45,6 +45,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 | an address to join without a port | is also tried at 8301 or 8302, after the configured port |
 | a clone with the name and ID of a live node | [changes nothing](reference/repair.md#an-agent-cannot-sync) |
 | a damaged file of a check | makes its service [critical](reference/repair.md#a-local-file-is-damaged) |
+| an address template | [keeps its result of 0.3.0](reference/addresses.md#templates) where Consul's would do harm |
 | a full disk | writes are refused with 503, reads still work |
 | a [cached leaf certificate](design/agent-cache.md#without-servers) | needs `service:write` for each request |
 | a binding rule that compares a [missing claim](reference/access-control.md#missing-claims) | grants nothing |

@@ -18,7 +18,7 @@ from pyconsul.codec.dns_label import dns_label_warning
 from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config import checks as checks
-from pyconsul.config.addresses import ListenAddress, Network, is_any
+from pyconsul.config.addresses import UNIX_PREFIX, ListenAddress, Network, is_any
 from pyconsul.config.ca import check_config
 from pyconsul.config.certificate_purposes import purpose_warnings
 from pyconsul.config.interfaces import lacks_ipv4, private_ipv4, public_ipv6
@@ -49,7 +49,7 @@ from pyconsul.config.setting import default
 from pyconsul.config.sources import DEV, Sources, error_list, from_command_line, from_files
 from pyconsul.config.tls import build_tls, key_permission_warnings
 from pyconsul.config.unserved import REQUEST_LIMITS_MODES
-from pyconsul.config.values import UNIX_PREFIX, Values
+from pyconsul.config.values import Values
 from pyconsul.errors import CallerError, ConfigError, StorageError
 from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
@@ -208,6 +208,7 @@ class _Builder:
                 ("Serf Advertise WAN", wan),
             )
         )
+        self._warnings += dict.fromkeys(self._values.warnings)
         self._warn_without_ipv4(where)
         self._warnings += key_permission_warnings(config.tls)
         self._warnings += purpose_warnings(config.tls, is_server=config.server, has_https=bool(where.https))
@@ -374,7 +375,7 @@ class _Builder:
             raise ConfigError(f"No {kind} address found")
         if len(candidates) > 1:
             listed = ", ".join(f"{each.ip} ({each.name})" for each in candidates)
-            routed = set(self._network.default_routes())
+            routed = {route.interface for route in self._network.default_routes()}
             likely = next((each for each in candidates if each.name in routed), candidates[0])
             raise ConfigError(
                 f"Multiple {kind} addresses found. Please configure one with 'bind' and/or 'advertise'.\n"

@@ -12,6 +12,12 @@ from pyconsul.errors import StorageError
 
 _IFF_UP = 0x1
 _IFF_LOOPBACK = 0x8
+_OTHER_FLAGS = {
+    "broadcast": 0x2,
+    "pointtopoint": 0x10,
+    "running": 0x40,
+    "multicast": 0x8000 if sys.platform == "darwin" else 0x1000,
+}
 
 
 class _SockAddr(ctypes.Structure):
@@ -56,6 +62,8 @@ def getifaddrs() -> list[InterfaceAddress]:
                         prefix_length=int(mask).bit_count() if mask is not None else ip.max_prefixlen,
                         up=bool(item.ifa_flags & _IFF_UP),
                         loopback=bool(item.ifa_flags & _IFF_LOOPBACK),
+                        other_flags=frozenset(name for name, bit in _OTHER_FLAGS.items() if item.ifa_flags & bit),
+                        index=libc.if_nametoindex(item.ifa_name),
                     )
                 )
             entry = item.ifa_next

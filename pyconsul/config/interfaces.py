@@ -6,6 +6,7 @@ import ipaddress
 import socket
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
@@ -40,15 +41,20 @@ NOT_PUBLIC_V6 = tuple(
     )
 )
 
+_ANY = "00000000"
+"""0.0.0.0 in the table of routes."""
+
 
 class InterfaceAddress(msgspec.Struct, frozen=True):
-    """An address of an interface."""
+    """An address of an interface. ``name`` may be an alias, such as ``eth0:1``. ``other_flags``: by Go's names."""
 
     name: str
     ip: IpAddress
     prefix_length: int
     up: bool = True
     loopback: bool = False
+    other_flags: frozenset[str] = frozenset()
+    index: int = 0
 
     @property
     def private(self) -> bool:
@@ -61,6 +67,11 @@ class InterfaceAddress(msgspec.Struct, frozen=True):
         return not self.private and not self.ip.is_multicast and not self.ip.is_unspecified
 
 
+class DefaultRoute(NamedTuple):
+    interface: str
+    has_gateway: bool = True
+
+
 def host_interfaces() -> list[InterfaceAddress]:
     """All IP addresses of this host, in the system's order. Raises StorageError if the system call fails."""
     from pyconsul.config.getifaddrs import getifaddrs  # lazily: ctypes is not needed with -bind
@@ -68,14 +79,14 @@ def host_interfaces() -> list[InterfaceAddress]:
     return getifaddrs()
 
 
-def default_route_names(table: Path = Path("/proc/net/route")) -> list[str]:
-    """The interfaces with a default route; empty on systems other than Linux."""
+def default_routes(table: Path = Path("/proc/net/route")) -> list[DefaultRoute]:
+    """The default routes of IPv4, the preferred one first; empty on systems other than Linux."""
     try:
         lines = table.read_text().splitlines()[1:]
     except OSError:
         return []
     rows = [line.split() for line in lines]
-    return [row[0] for row in rows if len(row) > 7 and row[1] == "00000000" and row[7] == "00000000"]
+    return [DefaultRoute(row[0], row[2] != _ANY) for row in rows if len(row) > 7 and row[1] == row[7] == _ANY]
 
 
 def has_ipv6() -> bool:

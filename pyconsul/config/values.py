@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import msgspec
@@ -11,7 +12,7 @@ import msgspec
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.join_entry import command_of, is_lookup, redact_entry
 from pyconsul.codec.quote import quote
-from pyconsul.config.addresses import ListenAddress, Network, expand_template, parse_ip
+from pyconsul.config.addresses import UNIX_PREFIX, ListenAddress, Network, parse_ip
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.schema import ANY, BOOL, DURATION, DURATIONS, FLOAT, INT, MAP, STRING, Tree, leaves, look_up
 from pyconsul.config.setting import keys_of
@@ -20,7 +21,7 @@ from pyconsul.errors import ConfigError, DecodeError
 
 Section = TypeVar("Section", bound=msgspec.Struct)
 
-UNIX_PREFIX = "unix://"
+_ADDRESS_FUNCTION = re.compile("Get(All|Default|Private|Public|Interface)")
 
 
 class Values:
@@ -30,6 +31,7 @@ class Values:
         self.tree = tree
         self.network = network
         self.errors: list[str] = []
+        self.warnings: list[str] = []
 
     def raise_errors(self) -> None:
         """Raises ConfigError with all errors found so far."""
@@ -144,10 +146,20 @@ class Values:
     def expand(self, name: str, text: str) -> str:
         """The text with its templates replaced; empty if a template is invalid."""
         try:
-            return expand_template(text, self.network)
+            return self._expanded(name, text)
         except ConfigError as error:
             self.errors.append(f"{name}: error parsing {quote(text)}: {error}")
             return ""
+
+    def _expanded(self, name: str, text: str, redact: Callable[[str], str] = str) -> str:
+        """Raises ConfigError."""
+        if "{{" not in text:
+            return text.strip()
+        from pyconsul.config.templates.expand import expand  # lazily: most configurations have no template
+
+        expanded, warning = expand(name, text, self.network, redact)
+        self.warnings += filter(None, [warning])
+        return expanded
 
     def addresses(self, name: str, text: str) -> list[str]:
         """IP addresses and ``unix://`` paths, separated by spaces; empty if one of them is invalid.
@@ -195,10 +207,13 @@ class Values:
 
     def _lookup(self, path: str, entry: str) -> str:
         """It stays one entry when its templates are replaced. Their errors would repeat its secrets."""
+        is_command = command_of(entry) is not None  # docker and kubectl take templates of their own
+        if is_command and not _ADDRESS_FUNCTION.search(entry):
+            return entry.strip()
         try:
-            return expand_template(entry, self.network)
+            return self._expanded(path, entry, redact_entry)
         except ConfigError:
-            if command_of(entry) is not None:  # docker and kubectl take templates of their own
+            if is_command:
                 return entry
             why = "a template in {{ }} is invalid or finds no address"
             self.errors.append(f"{path}: error parsing {quote(redact_entry(entry))}: {why}")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable
+from ipaddress import ip_address
 from typing import Any, cast
 
 import msgspec
@@ -27,6 +28,9 @@ from pyconsul.codec.join_entry import parse_pairs, redact_entry
 from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.url import parse_url
 from pyconsul.codec.utf8 import to_text
+from pyconsul.config.addresses import Network
+from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.templates.expand import expand
 from pyconsul.dns.backend import LocalDnsBackend
 from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.wire import read_records
@@ -398,6 +402,13 @@ def join_entry(data: bytes, turn: Turn) -> None:
     parse_pairs(to_text(data))
 
 
+def address_template(data: bytes, turn: Turn) -> None:
+    """A value of ``bind_addr``."""
+    interfaces = [InterfaceAddress("eth0", ip_address(ip), 24) for ip in ("10.0.0.1", "127.0.0.1", "fd00::1")]
+    network = Network(lambda: interfaces, lambda: [DefaultRoute("eth0")])
+    expand("bind_addr", to_text(data), network)
+
+
 TARGETS: dict[str, Target] = {
     "http": http,
     "http-response": http_response,
@@ -425,4 +436,5 @@ TARGETS: dict[str, Target] = {
     "archive": archive,
     "rules": rules,
     "join-entry": join_entry,
+    "address-template": address_template,
 }

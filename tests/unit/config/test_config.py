@@ -20,7 +20,7 @@ from pyconsul.config.addresses import ListenAddress, Network
 from pyconsul.config.build import load, read, validate_files
 from pyconsul.config.checks import CHANGE_BYTES_MAX, check_protection, check_start
 from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
-from pyconsul.config.interfaces import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
@@ -29,7 +29,11 @@ from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
 
 DATA = Path(__file__).parent / "data"
-HOST = Network(lambda: [InterfaceAddress("eth0", ipaddress.ip_address("10.1.2.3"), 24)], lambda: ["eth0"], lambda: True)
+HOST = Network(
+    lambda: [InterfaceAddress("eth0", ipaddress.ip_address("10.1.2.3"), 24)],
+    lambda: [DefaultRoute("eth0")],
+    lambda: True,
+)
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 
 Write = Callable[[str, str], str]
@@ -82,10 +86,8 @@ def test_what_cannot_be_bound_is_named(given: str, why: str) -> None:
 @pytest.mark.parametrize(
     ("given", "why"),
     [
-        ('{{ range GetAllInterfaces }}{{ attr "address" . }}{{ end }}', '"range" is not supported. Use a function'),
-        ("{{- with $all := GetPrivateInterfaces -}}{{ end }}", '"with" is not supported'),
-        ("{{ $ip := GetPrivateIP }}{{ $ip }}", '"$ip" is not supported'),
-        ('{{ attr "address" (GetPrivateInterfaces) }}', '"(GetPrivateInterfaces)" is not supported'),
+        ('{{ range GetAllInterfaces }}{{ attr "address" . }}', "{{range}} without {{end}}"),
+        ('{{ GetPrivateInterfaces | attr "adress" }}', 'unsupported attribute name "adress": choose from address,'),
         ("{{ GetPrivateIp }}", 'function "GetPrivateIp" not defined'),
     ],
 )

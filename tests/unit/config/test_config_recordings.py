@@ -18,7 +18,7 @@ from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.addresses import Network
 from pyconsul.config.build import load, validate_files
 from pyconsul.config.checks import check_start
-from pyconsul.config.interfaces import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
 from pyconsul.errors import ConfigError
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.storage.text_file import TextFile
@@ -109,7 +109,7 @@ def network_of(case: dict[str, Any]) -> Network:
         interfaces = [LO]
     else:
         interfaces = [LO, V0]
-    return Network(lambda: interfaces, lambda: ["v0"])
+    return Network(lambda: interfaces, lambda: [DefaultRoute("v0")])
 
 
 @pytest.fixture
