@@ -14,6 +14,7 @@ import msgspec
 from pyconsul.gossip.foreign import SERVER_ROLE
 from pyconsul.gossip.member import endpoint_text
 from pyconsul.gossip.messages import Ack, Alive, Ping
+from pyconsul.system.limits import limit_reached
 
 if TYPE_CHECKING:
     from pyconsul.gossip.serf import Serf
@@ -46,9 +47,13 @@ class NameConflicts:
     def add(self, claim: Alive) -> None:
         """Records an alive message that was rejected for its address."""
         key = claim.node, claim.address, claim.port
-        if key not in self._rivals and len(self._rivals) < RIVALS_MAX:
-            self._rivals[key] = _Rival(claim, self._serf.context.random.getrandbits(32))
-            self._ping(key)
+        if key in self._rivals:
+            return
+        if len(self._rivals) >= RIVALS_MAX:
+            limit_reached("gossip.name_conflicts", RIVALS_MAX, "further ones are not tracked")
+            return
+        self._rivals[key] = _Rival(claim, self._serf.context.random.getrandbits(32))
+        self._ping(key)
 
     def ack(self, ack: Ack) -> None:
         for rival in self._rivals.values():

@@ -19,6 +19,7 @@ from pyconsul.errors import CallerError, ConfigError
 from pyconsul.net.outbound.fetch import FetchError, Request, download
 from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.failures import report
+from pyconsul.system.limits import limit_reached
 from pyconsul.system.pem import verifying_context
 
 if TYPE_CHECKING:
@@ -47,6 +48,8 @@ async def fetch_json(url: str, ca_pem: str = "", body: object = None, bearer: st
     semaphores = _semaphores.setdefault(
         asyncio.get_running_loop(), defaultdict(lambda: asyncio.Semaphore(CONCURRENCY_MAX))
     )
+    if semaphores[host].locked():
+        limit_reached("identity_provider_requests", CONCURRENCY_MAX, f"further logins that need {host} wait")
     try:
         async with asyncio.timeout(SECONDS_MAX), semaphores[host]:
             status, data = await _request(url, ca_pem, body, bearer)
