@@ -21,7 +21,8 @@ def methods() -> set[Method[Any, Any]]:
     """All that agents ask of each other."""
     packages = (pyconsul.net, pyconsul.rpc.forwarding, pyconsul.server)
     names = {each.name for package in packages for each in walk_packages(package.__path__, f"{package.__name__}.")}
-    modules = [import_module(name) for name in names - {first_release.__name__}]
+    names -= {first_release.__name__, "pyconsul.net.outbound.aws"}  # the second needs an optional package
+    modules = [import_module(name) for name in names]
     return {value for module in modules for value in vars(module).values() if isinstance(value, Method)}
 
 
