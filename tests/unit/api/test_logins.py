@@ -435,6 +435,8 @@ async def test_every_algorithm_of_a_key_counts_unless_some_are_named(
 async def test_a_missing_claim_grants_nothing(
     issuer: Issuer, fields: dict[str, str], granted: bool, warned: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
+    if "matches" in fields.get("Selector", ""):
+        pytest.importorskip("re2")
     mappings = {"ClaimMappings": {"team": "team", "iss": "iss"}, "ListClaimMappings": {"groups": "groups"}}
     site = await trusting(
         issuer, Config={"JWTValidationPubKeys": issuer.public, "BoundAudiences": "consul", **mappings}
@@ -447,7 +449,8 @@ async def test_a_missing_claim_grants_nothing(
 
 
 def test_a_missing_claim_fails_a_claim_assertion() -> None:
-    static = {"claim_assertions": ['value.node matches "^${node}$"']}
+    static = {"claim_assertions": ['value.banned != "${node}"']}
     settings = agent_config(auto_config={"authorization": {"static": static}}).introductions
-    assert not failed_assertion(settings, {"value": {"node": "n1"}}, "n1")
-    assert failed_assertion(settings, {"value": {"node": None}}, "n1")
+    assert not failed_assertion(settings, {"value": {"banned": "n2"}}, "n1")
+    assert failed_assertion(settings, {"value": {"banned": "n1"}}, "n1")
+    assert failed_assertion(settings, {"value": {"banned": None}}, "n1")
