@@ -43,7 +43,19 @@ class CallerError(PyconsulError):
 
 
 class ConfigError(CallerError):
-    """A flag, a configuration file or the environment is wrong; the text names it and the remedy."""
+    """A flag, a configuration file or the environment is wrong; the text names it and the remedy.
+
+    ``remedy``: is appended to the text, and exempt from redaction. Pass each value in it through ``redact`` first.
+    """
+
+    def __init__(self, text: str, status: int = 400, *, remedy: str = "") -> None:
+        super().__init__(text + remedy, status)
+        self.remedy = remedy
+
+    @property
+    def problem(self) -> str:
+        """The text before the remedy. It may repeat input."""
+        return str(self).removesuffix(self.remedy)
 
 
 class PeerError(PyconsulError):

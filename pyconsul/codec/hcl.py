@@ -69,8 +69,8 @@ def repair_comments(text: str) -> str:
     return "".join(parts) + text[done:]
 
 
-def _fail(line: int, column: int, reason: str) -> NoReturn:
-    raise ConfigError(f"At {line}:{column}: {reason}")
+def _fail(line: int, column: int, reason: str, remedy: str = "") -> NoReturn:
+    raise ConfigError(f"At {line}:{column}: {reason}", remedy=remedy)
 
 
 class _Scanner:
@@ -317,8 +317,8 @@ class _Parser:
             else:
                 if self._is_secret(keys[0]):
                     written = [written[0], HIDDEN] if len(keys) > 1 else [HIDDEN] if self._is_secret() else written
-                expected = f"key '{' '.join(written)}' expected start of object ('{{') or assignment ('=')"
-                _fail(token.line, token.column, expected)
+                expected = " expected start of object ('{') or assignment ('=')"
+                _fail(token.line, token.column, f"key '{' '.join(written)}'", expected)
 
     def _value(self, *, in_list: bool = False) -> object:
         token = self._token

@@ -64,11 +64,11 @@ def _follows_flag(words: Sequence[object], at: int) -> bool:
 
 @contextmanager
 def redacted_errors() -> Iterator[None]:
-    """Redacts the message of a ConfigError as it propagates."""
+    """Redacts the part of a ConfigError that may repeat input, as it propagates."""
     try:
         yield
     except ConfigError as error:
-        error.args = (redact(str(error)),)
+        error.args = (redact(error.problem) + error.remedy,)
         raise
 
 

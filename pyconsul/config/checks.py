@@ -12,7 +12,7 @@ import msgspec
 
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.quote import quote
-from pyconsul.codec.redact import redacted_errors
+from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config.addresses import ListenAddress, is_any
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sections import Limits, Ports
@@ -203,7 +203,7 @@ def check_setup(config: RuntimeConfig) -> None:
     """Checks log level, TLS and what is in the data directory."""
     if config.log.level.upper() not in LOG_LEVELS:
         valid = " ".join(LOG_LEVELS)
-        raise ConfigError(f"Invalid log level: {config.log.level}. Valid log levels are: [{valid}]")
+        raise ConfigError(f"Invalid log level: {config.log.level}", remedy=f". Valid log levels are: [{valid}]")
     check_tls(config.tls, config.server)
     if config.introductions.enabled:
         from pyconsul.config.auto_config import check_auto_config  # lazily: most agents never need it
@@ -216,9 +216,10 @@ def check_setup(config: RuntimeConfig) -> None:
             "See https://www.consul.io/docs/upgrade-specific.html for more information."
         )
     if has_consuls_state(config) and not has_own_state(config):
+        steps = TAKE_OVER_IN_CONTAINER.format(redact(config.data_dir)) if "PYCONSUL_IMAGE" in os.environ else TAKE_OVER
         raise ConfigError(
-            f"{config.data_dir} holds the data of a Consul server, which pyconsul does not read. Nothing was changed.\n"
-            + (TAKE_OVER_IN_CONTAINER.format(config.data_dir) if "PYCONSUL_IMAGE" in os.environ else TAKE_OVER)
+            f"{config.data_dir} holds the data of a Consul server, which pyconsul does not read.",
+            remedy=f" Nothing was changed.\n{steps}",
         )
 
 

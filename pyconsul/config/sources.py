@@ -219,7 +219,7 @@ def _decoded(name: str, text: str, kind: str, warnings: list[str]) -> Tree:
         if document.unknown:
             raise ConfigError(error_list([f"invalid config key {visible(path)}" for path in document.unknown]))
     except ConfigError as error:
-        raise ConfigError(f"failed to parse {name}: {error}") from error
+        raise ConfigError(f"failed to parse {name}: {error.problem}", remedy=error.remedy) from error
     warnings += (f"{name}: {each}" for each in repeated_keys(CONFIG, given))
     return document.tree
 

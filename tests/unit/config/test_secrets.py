@@ -1,15 +1,19 @@
 """What is said about a configuration does not repeat its secrets."""
 
+import ast
 import json
 import logging
+import re
 from pathlib import Path
 
 import pytest
 
+import pyconsul
 from pyconsul.agent.debug_config import debug_config
 from pyconsul.agent.validation import check_all
 from pyconsul.codec.redact import redact
 from pyconsul.config.build import load
+from pyconsul.config.checks import TAKE_OVER_IN_CONTAINER
 from pyconsul.errors import ConfigError
 from pyconsul.logs.log_lines import json_line, text_line
 
@@ -129,3 +133,49 @@ def test_the_log(line_of):
 def test_agent_self(text):
     shown = debug_config(configuration("-hcl", text.replace("SECRET", SECRET)), "id")
     assert SECRET not in json.dumps(shown)
+
+
+@pytest.mark.parametrize("name", ["data", f"token={SECRET}", f"me:{SECRET}@a", f"exec=find {SECRET}"])
+def test_only_the_data_directory_is_redacted_in_the_steps_for_data_of_consul(name, monkeypatch):
+    monkeypatch.setenv("PYCONSUL_IMAGE", "1")
+    Path(name, "raft/wal").mkdir(parents=True)
+    found = refusal("-server", f"-data-dir={name}")
+    assert found.endswith(TAKE_OVER_IN_CONTAINER.format(redact(name))) and SECRET not in found
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "exec=find SECRET",
+        "exec=find 'a' SECRET",
+        r"exec=find \"a\" SECRET",
+        "provider=os password = SECRET",
+        "token=SECRET",
+        "https://me:SECRET@a",
+        "-----BEGIN EC PRIVATE KEY-----SECRET",
+        GOSSIP_KEY,
+    ],
+)
+@pytest.mark.parametrize(
+    ("before", "remedy"),
+    [("retry_join", " expected start of object ('{') or assignment ('=')"), ("log_level =", ". Valid log levels")],
+)
+def test_the_remedy_after_a_redacted_value_is_kept(before, value, remedy):
+    found = refusal("-hcl", f'{before} "{value.replace("SECRET", SECRET)}"')
+    assert remedy in found and SECRET not in found
+
+
+def test_no_text_of_the_source_looks_like_a_secret_unless_it_is_exempt_from_redaction():
+    """Errors, warnings and the log are searched for secrets as a whole, as they may quote other programs."""
+    candidate = re.compile(r'"[^"\n]*(?:token|secret|passw|key|encrypt|exec)\w*=|[A-Z]=|"[^"\n]*\w@\w')
+    damaged = set()
+    for path in Path(pyconsul.__file__).parent.rglob("*.py"):
+        source = path.read_text()
+        if path.name == "redact.py" or not candidate.search(source):
+            continue
+        nodes = list(ast.walk(ast.parse(source)))
+        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+        texts = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
+        damaged.update(text for text in texts if isinstance(text, str) and redact(text) != text)
+    help_of_retry_join = "Member to join, provider=… or exec=…; retried until one works."
+    assert damaged == {TAKE_OVER_IN_CONTAINER, help_of_retry_join}
