@@ -192,8 +192,22 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     https_handshake_seconds: float = setting(
         "limits.https_handshake_timeout", "5s", "How long a TLS handshake with a client may take.", live=True
     )
-    kv_max_value_size: int = setting("limits.kv_max_value_size", 524288, "Bytes of a value.")
-    txn_max_req_len: int = setting("limits.txn_max_req_len", 524288, "Bytes of a transaction.")
+    kv_max_value_size: int = setting(
+        "limits.kv_max_value_size",
+        524288,
+        "Maximum size of a value in bytes. A client agent without this key takes its servers' limit if that is larger.",
+    )
+    txn_max_req_len: int = setting(
+        "limits.txn_max_req_len",
+        524288,
+        "Maximum size of a transaction in bytes. A client agent without this key takes its servers' limit if that is "
+        "larger.",
+    )
+    explicit_sizes: tuple[str, ...] = ()
+    """Those of ``SIZE_LIMITS`` that the configuration sets."""
+
+
+SIZE_LIMITS = ("kv_max_value_size", "txn_max_req_len")
 
 
 class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
