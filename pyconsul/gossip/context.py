@@ -32,7 +32,10 @@ class Datagram(msgspec.Struct, frozen=True):
 
 class OpenStream(msgspec.Struct, frozen=True):
     """Connect, send ``message`` (encoded by ``encode_stream``, in a thread if it is long), read one message; then call
-    ``stream_reply`` or ``stream_failed`` with ``id``. ``deadline``: monotonic seconds, for all of it."""
+    ``stream_reply`` or ``stream_failed`` with ``id``. ``deadline``: monotonic seconds, for all of it.
+
+    Call ``stream_connected`` before waiting for the reply.
+    """
 
     id: int
     address: bytes

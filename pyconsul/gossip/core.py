@@ -154,6 +154,7 @@ class GossipCore:
             self.prober.indirect_ping(message, source)
         elif isinstance(message, Nack):
             self.prober.nack(message)
+            self.serf.name_conflicts.nack(message)
         elif isinstance(message, Alive):
             allowed = swim.config.allowed
             if allowed is None or allowed(source[0]):
@@ -194,6 +195,11 @@ class GossipCore:
     def _stream(self, peer: Endpoint, message: bytes) -> OpenStream:
         return OpenStream(self.context.token(), *peer, message, self.context.now + self.swim.timings.stream_timeout)
 
+    def stream_connected(self, now: float, stream: int) -> None:
+        """The peer's host has accepted the connection. It does so for a paused process, too."""
+        self.context.enter(now)
+        self.serf.name_conflicts.stream_changed(stream, is_open=True)
+
     def stream_reply(self, now: float, stream: int, message: StreamMessage) -> OpenStream | None:
         """Handles the response on a stream. Raises PeerError if either side refuses the other.
 
@@ -207,6 +213,8 @@ class GossipCore:
         pending = self._push_pulls.pop(stream, None)
         if pending is None:
             self.prober.stream_reply(stream, message)
+            if isinstance(message, Ack):
+                self.serf.name_conflicts.ack(message)
             return None
         if isinstance(message, Err):
             raise PeerError(f"remote error: {message.text}")
@@ -221,6 +229,7 @@ class GossipCore:
     def stream_failed(self, now: float, stream: int) -> None:
         self.context.enter(now)
         self._push_pulls.pop(stream, None)
+        self.serf.name_conflicts.stream_changed(stream, is_open=False)
         if stream == self._reading:
             self._reading = None
             self.mixing.read_done(())

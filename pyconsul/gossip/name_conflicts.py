@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from pyconsul.gossip.address_change import AddressChange, is_same_server
 from pyconsul.gossip.foreign import SERVER_ROLE
 from pyconsul.gossip.member import endpoint_text
-from pyconsul.gossip.messages import Ack, Alive, Ping
+from pyconsul.gossip.messages import Ack, Alive, Nack, Ping
 from pyconsul.system.limits import limit_reached
 
 if TYPE_CHECKING:
@@ -29,12 +30,16 @@ RIVALS_MAX = 256
 
 
 class _Rival(msgspec.Struct):
-    """``seq``: of all pings to it. ``pings_left``: until it is forgotten, unless it acks."""
+    """``seq``: of all pings to it. ``pings_left``: until it is forgotten, unless it acks.
+
+    ``change``: decides whether it is the same server at a new address. A rival gets only one such decision.
+    """
 
     claim: Alive
     seq: int
     pings_left: int = FIRST_PINGS
     acks: int = 0
+    change: AddressChange | None = None
 
 
 class NameConflicts:
@@ -47,7 +52,11 @@ class NameConflicts:
     def add(self, claim: Alive) -> None:
         """Records an alive message that was rejected for its address."""
         key = claim.node, claim.address, claim.port
-        if key in self._rivals:
+        if (rival := self._rivals.get(key)) is not None:
+            if claim.incarnation > rival.claim.incarnation:
+                rival.claim = claim
+                if rival.change is not None:
+                    rival.change.claim = claim
             return
         if len(self._rivals) >= RIVALS_MAX:
             limit_reached("gossip.name_conflicts", RIVALS_MAX, "further ones are not tracked")
@@ -61,8 +70,32 @@ class NameConflicts:
                 is_own = rival.claim.node == self._serf.me
                 if not rival.acks or (is_own and not rival.acks % REPEAT_PINGS):
                     self._tell_servers([rival.claim, self._serf.swim.own_claim()] if is_own else [rival.claim])
+                if not rival.acks and not is_own:
+                    self._begin_change(rival)
                 rival.acks += 1
                 rival.pings_left = MISSED_PINGS_MAX
+            elif rival.change is not None:
+                rival.change.ack(ack.seq)
+
+    def nack(self, nack: Nack) -> None:
+        for change in self._changes():
+            change.nack(nack.seq)
+
+    def stream_changed(self, stream: int, is_open: bool) -> None:
+        """A stream of this member was accepted by its peer, or has ended."""
+        for change in self._changes():
+            change.stream_changed(stream, is_open)
+
+    def _changes(self) -> Iterator[AddressChange]:
+        return (rival.change for rival in self._rivals.values() if rival.change is not None)
+
+    def _begin_change(self, rival: _Rival) -> None:
+        serf, claim = self._serf, rival.claim
+        node = serf.swim.nodes.get(claim.node)
+        is_rival = self._is_rival(claim.node, claim.address, claim.port)
+        if node is not None and is_rival and is_same_server(serf.members[claim.node], claim):
+            rival.change = AddressChange(serf, node, claim)
+            rival.change.start()
 
     def rivals(self, running: bool = False) -> Iterator[tuple[str, str]]:
         """Name and address of each rival. ``running``: only of those that have acked."""
@@ -79,6 +112,8 @@ class NameConflicts:
         rival, swim = self._rivals[key], self._serf.swim
         if not rival.pings_left or not self._is_rival(*key):
             del self._rivals[key]
+            if rival.change is not None:
+                rival.change.stop()
             return
         rival.pings_left -= 1
         name, address, port = key
@@ -86,7 +121,7 @@ class NameConflicts:
         self._serf.context.after(PING_SECONDS, lambda: self._ping(key))
 
     def _tell_servers(self, claims: list[Alive]) -> None:
-        """Nobody gossips a rejected claim on. A server that gets it rejects it, too, and so knows the rival."""
+        """The claim of a clone is not gossiped on. A server that gets it rejects it, too, and so knows the rival."""
         serf = self._serf
         for server in serf.members.of_role(SERVER_ROLE):
             node = serf.swim.nodes.get(server.name)

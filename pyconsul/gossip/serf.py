@@ -55,6 +55,7 @@ class SerfConfig(msgspec.Struct, kw_only=True):
 
     tags: dict[str, str]
     timings: Timings
+    is_wan: bool = False
     merge_check: MergeCheck | None = None
     reconnect_timeout_of: Callable[[Member, float], float] | None = None
 

@@ -226,6 +226,13 @@ class Swim:
         elif meta_changed:
             self.delegate.node_updated(node)
 
+    def move(self, node: Node, claim: Alive) -> None:
+        """Accepts a claim that was rejected only for its address. The member fails at the old one, and joins again."""
+        old, new = endpoint_text(node.address, node.port), endpoint_text(claim.address, claim.port)
+        self.context.info(LOGGER, f"memberlist: {node.name} has moved to {new}, no acks received from {old}")
+        self._dead(Dead(node.incarnation, node.name, self.me), None)
+        self._accept_alive(node, claim, claim.port)
+
     def _has_room(self, claim: Alive) -> bool:
         if len(self.order) < MEMBERS_MAX:
             return True

@@ -23,7 +23,7 @@ from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.serf_messages import encode_tags
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig
-from pyconsul.gossip.timings import LAN, Timings
+from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.system.clock import seeded_random
 
 PORT = 8301
@@ -71,6 +71,8 @@ class Cluster:
         self._heap: list[tuple[float, int, Callable[[], None]]] = []
         self._numbers = itertools.count()
         self._groups: dict[bytes, int] = {}
+        self.cuts: set[frozenset[bytes]] = set()
+        """Pairs of addresses that do not hear each other."""
         self.on_event: Callable[[Host, GossipEvent], None] | None = None
         for number in range(size):
             self.add(number)
@@ -81,9 +83,11 @@ class Cluster:
         tags: dict[str, str] | None = None,
         check: MergeCheck | None = None,
         keeps_apart: bool = False,
+        name: str = "",
     ) -> Host:
+        """``number`` gives the address, and the name unless there is one. The host replaces others that have either."""
         address = bytes((10, number >> 16 & 255, number >> 8 & 255, number & 255))
-        name = f"m{number}"
+        name = name or f"m{number}"
         swim = SwimConfig(
             name=name,
             address=address,
@@ -93,7 +97,9 @@ class Cluster:
             compression=False,
             keeps_apart=keeps_apart,
         )
-        serf = SerfConfig(tags=tags or {"n": str(number)}, timings=self.timings, merge_check=check)
+        serf = SerfConfig(
+            tags=tags or {"n": str(number)}, timings=self.timings, is_wan=self.timings is WAN, merge_check=check
+        )
         core = GossipCore(swim, serf, seeded_random(self.random.getrandbits(32)))
         host = Host(name, address, core)
         self.hosts[address] = host
@@ -197,7 +203,7 @@ class Cluster:
         heapq.heappush(self._heap, (when, next(self._numbers), work))
 
     def _connected(self, a: bytes, b: bytes) -> bool:
-        return self._groups.get(a) == self._groups.get(b)
+        return self._groups.get(a) == self._groups.get(b) and not (self.cuts and frozenset((a, b)) in self.cuts)
 
     def _do(self, host: Host, work: Callable[[], None]) -> None:
         """Work of a host: later when it is paused, never when it crashed."""
@@ -286,4 +292,5 @@ class Cluster:
 
         self._at(effect.deadline, fail)  # the target may crash meanwhile; no effect after a reply
         connected = self._segment(SYN_RETRY) + self._segment(SYN_RETRY)
+        self._at(self.now + connected, lambda: self._do(host, lambda: host.core.stream_connected(self.now, effect.id)))
         self._at(self.now + connected + self._segment(DATA_RETRY), lambda: self._do(target, serve))

@@ -57,18 +57,24 @@ class Exchanges:
         while effect is not None:
             stream = effect.id
             try:
-                reply = await self._exchange((effect.address, effect.port), effect.message, effect.deadline)
+                reply = await self._exchange((effect.address, effect.port), effect.message, effect.deadline, stream)
                 effect = core.stream_reply(self._clock.monotonic(), stream, reply)
             finally:
                 core.stream_failed(self._clock.monotonic(), stream)  # no effect after a reply
                 self._flush()
 
-    async def _exchange(self, peer: Endpoint, message: bytes, deadline: float) -> StreamMessage:
-        """Raises PeerError."""
+    async def _exchange(self, peer: Endpoint, message: bytes, deadline: float, stream_id: int = 0) -> StreamMessage:
+        """``stream_id``: 0 unless the core has asked for the stream. Raises PeerError."""
+
+        async def read(reader: asyncio.StreamReader) -> StreamMessage:
+            if stream_id:
+                self._core.stream_connected(self._clock.monotonic(), stream_id)
+            return await stream.read(reader)
+
         with self._streams.open(initiator=True) as stream:
             data = await stream.encode(message)
             timeout = max(0.0, deadline - self._clock.monotonic())
-            return await exchange(address_text(peer[0]), peer[1], data, stream.read, timeout)
+            return await exchange(address_text(peer[0]), peer[1], data, read, timeout)
 
     async def try_request(self, effect: OpenStream) -> None:
         """Like ``request``, but only logs a failure."""

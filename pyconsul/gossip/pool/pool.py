@@ -140,6 +140,7 @@ class GossipPool:
         serf = SerfConfig(
             tags=dict(config.tags),
             timings=config.timings,
+            is_wan=config.pool == "wan",
             merge_check=config.merge_check,
             reconnect_timeout_of=config.reconnect_timeout_of,
         )

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+from msgspec.structs import replace
+
+from pyconsul.gossip.address_change import FAILED_ROUNDS, ROUNDS_MAX
+from pyconsul.gossip.context import Log
 from pyconsul.gossip.member import ALIVE, LEFT, VERSIONS
 from pyconsul.gossip.messages import Ack, Alive, Dead, Ping
 from pyconsul.gossip.name_conflicts import MISSED_PINGS_MAX, PING_SECONDS
@@ -60,3 +65,50 @@ def test_a_member_with_a_rival_can_still_leave(bench: Bench) -> None:
     bench.hear(Dead(1, "p1", "p1"))
     bench.advance(30)
     assert bench.member("p1").status == LEFT
+
+
+SERVER = Alive(1, "p1", address_of(1), 8301, encode_tags({"role": "consul", "id": "a", "dc": "dc1"}), VERSIONS)
+
+
+def claim_the_server(bench: Bench) -> None:
+    bench.hear(SERVER, replace(SERVER, address=RIVAL.address, incarnation=5))
+    ack(bench)
+
+
+def let_the_rival_ack(bench: Bench, rounds: int) -> None:
+    for _ in range(rounds):
+        pings = [ping for address, ping in bench.sent(Ping) if address == RIVAL.address]
+        bench.hear(*(Ack(ping.seq) for ping in pings[-2:]), source=66)
+        bench.advance(PING_SECONDS)
+
+
+def log_of(bench: Bench) -> str:
+    return "\n".join(effect.text for effect in bench.other if isinstance(effect, Log))
+
+
+@pytest.mark.parametrize("sign", ["none", "late ack", "ack by TCP", "refutation"])
+def test_any_sign_of_life_in_the_last_round_keeps_a_server_at_its_address(bench: Bench, sign: str) -> None:
+    claim_the_server(bench)
+    [ping] = [ping for address, ping in bench.sent(Ping) if address == SERVER.address]
+    let_the_rival_ack(bench, FAILED_ROUNDS - 1)
+    if sign == "late ack":
+        bench.hear(Ack(ping.seq))
+    elif sign == "ack by TCP":
+        bench.core.stream_reply(bench.now, bench.streams[0].id, Ack(ping.seq))
+    elif sign == "refutation":
+        bench.hear(replace(SERVER, incarnation=2))
+    let_the_rival_ack(bench, 1)
+    assert bench.member("p1").address == (RIVAL if sign == "none" else SERVER).address
+
+
+def test_the_probes_of_an_old_address_end_if_no_witness_replies(bench: Bench) -> None:
+    bench.meet(2)
+    claim_the_server(bench)
+    let_the_rival_ack(bench, ROUNDS_MAX)
+    assert "other members do not confirm" in log_of(bench)
+
+
+def test_a_move_causes_a_warning_if_another_datacenter_runs_consul(bench: Bench) -> None:
+    bench.hear(Alive(1, "far.dc2", address_of(9), 8301, encode_tags({"role": "consul", "dc": "dc2"}), VERSIONS))
+    claim_the_server(bench)
+    assert "far.dc2 runs Consul" in log_of(bench) and "Not accepting" not in log_of(bench)

@@ -1,0 +1,199 @@
+"""Tells a server that has moved to another address from a clone of one that still runs.
+
+Both claim the name and node ID of a member. Raft follows gossip's addresses, so a mistake gives one vote to two
+processes. Every doubt therefore ends in favour of the old address. docs/design/gossip.md, "A server at a new address".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from pyconsul.formats import FIFTH, FIRST, format_of
+from pyconsul.gossip.context import OpenStream
+from pyconsul.gossip.foreign import SERVER_ROLE
+from pyconsul.gossip.member import ALIVE, LEFT, Member, Node, endpoint_text
+from pyconsul.gossip.messages import Alive, Dead, IndirectPing, Ping
+from pyconsul.gossip.serf_messages import decode_tags
+from pyconsul.gossip.swim import LOGGER
+
+if TYPE_CHECKING:
+    from pyconsul.gossip.serf import Serf
+
+FAILED_ROUNDS = 5
+"""The old address must fail so many rounds of probes."""
+ROUNDS_MAX = 30
+ROUND_SECONDS_MIN = 1.0
+NACK_SECONDS = 0.5
+"""How long a round waits for nacks after the probe timeout."""
+
+
+def is_same_server(member: Member, claim: Alive) -> bool:
+    """Whether member and claim are both of a server, with the same node ID."""
+    old, new = member.tags, decode_tags(claim.meta)
+    return old.get("role") == new.get("role") == SERVER_ROLE and bool(old.get("id")) and old["id"] == new.get("id")
+
+
+class _Round(msgspec.Struct):
+    """One probe of the old address by every path, and one ping of the rival.
+
+    ``awaited``: the sequence numbers of the indirect pings without a nack so far; ``awaited_max``: how many may remain.
+    ``is_held``: the old address has accepted the TCP ping, and neither answered nor closed it.
+    """
+
+    end: float
+    stream: int
+    rival_seq: int
+    awaited: set[int]
+    awaited_max: int
+    is_held: bool = False
+    has_rival_acked: bool = False
+
+
+class AddressChange:
+    """Probes the address of ``node``, and gives its name to the rival if nothing lives there.
+
+    ``claim``: the rival's latest one.
+    """
+
+    def __init__(self, serf: Serf, node: Node, claim: Alive) -> None:
+        self.claim = claim
+        self._serf = serf
+        self._node = node
+        self._old = node.address, node.port
+        self._incarnation = node.incarnation
+        self._datacenter = serf.members[node.name].tags.get("dc")
+        self._seqs: set[int] = set()
+        self._round: _Round | None = None  # None when the decision is made
+        self._rounds = 0
+        self._failed_rounds = 0
+
+    def start(self) -> None:
+        """Begins to probe, unless the datacenter has older agents.
+
+        Those take a minute to learn an address, so a faster rolling restart would leave them without servers.
+        """
+        others = (each for each in self._serf.members.values() if each.name != self._node.name)
+        older = [each for each in others if each.status == ALIVE and _is_older_agent(each)]
+        if local := [each for each in older if each.tags.get("dc") == self._datacenter]:
+            self._give_up(f"{local[0].name} runs Consul, or pyconsul before 0.4.0")
+            return
+        if older:
+            self._serf.context.warn(
+                LOGGER,
+                f"memberlist: {older[0].name} runs Consul, or pyconsul before 0.4.0, and may need two minutes to learn "
+                f"the new address of {self._node.name}. Wait a minute before you move the next server",
+            )
+        self._begin_round()
+
+    def stop(self) -> None:
+        self._round = None
+
+    # --- replies -----------------------------------------------------------------------------------------------
+
+    def ack(self, seq: int) -> None:
+        """An ack of the old address counts however late it is, and by whichever path it comes."""
+        if self._round is None:
+            return
+        if seq in self._seqs:
+            self._give_up("its old address answers, so this is a clone")
+        elif seq == self._round.rival_seq:
+            self._round.has_rival_acked = True
+            swim, node, claim = self._serf.swim, self._node, self.claim
+            if self._failed_rounds and claim.incarnation <= node.incarnation:
+                # The rival refutes this. Its claim then outranks all that is still gossiped about the old address.
+                swim.send(claim.address, claim.port, [Dead(node.incarnation, node.name, swim.me).encode()])
+
+    def nack(self, seq: int) -> None:
+        if self._round is not None:
+            self._round.awaited.discard(seq)
+
+    def stream_changed(self, stream: int, is_open: bool) -> None:
+        current = self._round
+        if current is not None and stream == current.stream and (is_open or self._serf.context.now < current.end):
+            current.is_held = is_open
+
+    # --- rounds ------------------------------------------------------------------------------------------------
+
+    def _begin_round(self) -> None:
+        swim, context, name = self._serf.swim, self._serf.context, self._node.name
+        address, port = self._old
+        source = swim.config.address, swim.me, swim.config.port
+        seconds = max(ROUND_SECONDS_MIN, swim.timings.probe_timeout + NACK_SECONDS)
+        witnesses, needed = self._witnesses()
+        rival_seq = context.random.getrandbits(32)
+        current = _Round(context.now + seconds, context.token(), rival_seq, set(), len(witnesses) - needed)
+        self._round = current
+        self._rounds += 1
+        context.after(seconds, self._end_round)
+        swim.send(self.claim.address, self.claim.port, [Ping(name, rival_seq, *source).encode()])
+        ping = Ping(name, self._new_seq(), *source).encode()
+        swim.send(address, port, [ping])
+        context.emit(OpenStream(current.stream, address, port, ping, current.end + seconds))
+        for witness in witnesses:
+            current.awaited.add(seq := self._new_seq())
+            swim.send(witness.address, witness.port, [IndirectPing(seq, address, port, name, True, *source).encode()])
+
+    def _new_seq(self) -> int:
+        self._seqs.add(seq := self._serf.context.random.getrandbits(32))
+        return seq
+
+    def _witnesses(self) -> tuple[Sequence[Member | Node], int]:
+        """The members to ask for indirect pings, and how many of them must send a nack.
+
+        A server in the LAN pool needs all other servers, failed ones too: those may be beyond a partition, and form a
+        quorum with the original there. Elsewhere no vote is at stake, and one nack shows that this agent is not alone.
+        """
+        serf, name = self._serf, self._node.name
+        if serf.config.tags.get("role") == SERVER_ROLE and not serf.config.is_wan:
+            servers = serf.members.of_role(SERVER_ROLE)
+            peers = [each for each in servers if each.name not in (serf.me, name) and each.status != LEFT]
+            return peers, len(peers)
+        others = serf.swim.random_nodes(
+            serf.swim.timings.indirect_checks, lambda node: node.alive and node.name != name
+        )
+        return others, int(len(serf.members) > 2)
+
+    def _end_round(self) -> None:
+        serf, node, current = self._serf, self._node, self._round
+        if current is None or serf.swim.nodes.get(node.name) is not node or (node.address, node.port) != self._old:
+            self.stop()
+            return
+        has_failed = current.has_rival_acked and len(current.awaited) <= current.awaited_max
+        self._failed_rounds += has_failed
+        if current.is_held:
+            self._give_up("its old address accepts connections, as that of a paused or overloaded agent does")
+        elif node.alive and node.incarnation > self._incarnation:
+            self._give_up("it still gossips from its old address, so this is a clone")
+        elif has_failed and self._failed_rounds >= FAILED_ROUNDS and self._is_claim_sound():
+            self.stop()
+            serf.swim.move(node, self.claim)
+        elif self._rounds >= ROUNDS_MAX:
+            self._give_up("other members do not confirm that its old address is dead, or several agents claim its name")
+        else:
+            if has_failed and self._failed_rounds == 1:
+                serf.swim.queue.push(self.claim.encode())  # so that all members probe now, not one after the other
+            self._begin_round()
+
+    def _is_claim_sound(self) -> bool:
+        """Of two rivals, each could be admitted by some of the servers."""
+        node, member = self._node, self._serf.members.get(self._node.name)
+        rivals = sum(name == node.name for name, _ in self._serf.name_conflicts.rivals(running=True))
+        is_newer = self.claim.incarnation > node.incarnation
+        return rivals == 1 and is_newer and member is not None and is_same_server(member, self.claim)
+
+    def _give_up(self, reason: str) -> None:
+        self.stop()
+        self._serf.context.warn(
+            LOGGER,
+            f"memberlist: Not accepting {self._node.name} at {endpoint_text(self.claim.address, self.claim.port)} "
+            f"until it has been failed at {endpoint_text(*self._old)} for "
+            f"{self._serf.config.timings.dead_node_reclaim_time:g}s: {reason}",
+        )
+
+
+def _is_older_agent(member: Member) -> bool:
+    """A plain Serf agent has no datacenter, and needs no servers."""
+    return "dc" in member.tags and (format_of(member.tags) or FIRST) < FIFTH

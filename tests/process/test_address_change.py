@@ -1,0 +1,41 @@
+"""A server with the data of another one at a new address: a clone while the original lives, else the same server."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
+
+pytestmark = pytest.mark.slow
+
+
+def start_copy(cluster: Cluster, original: AgentProcess, number: int) -> AgentProcess:
+    copy = cluster.add(cluster.new_agent(number, ["-node", original.name]))
+    shutil.copytree(original.data_dir, copy.data_dir, dirs_exist_ok=True)
+    copy.start()
+    return copy
+
+
+def voter_hosts(agent: AgentProcess) -> set[str]:
+    servers = agent.request("GET", "/v1/operator/raft/configuration").json()["Servers"]
+    return {server["Address"].rpartition(":")[0] for server in servers if server["Voter"]}
+
+
+def test_a_moved_server_votes_and_the_clone_of_a_paused_one_does_not(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, extra=["-hcl", "autopilot { min_quorum = 3 }"]) as cluster:
+        leader, (first, second) = cluster.leader(), cluster.followers()
+        first.terminate()
+        moved = start_copy(cluster, first, 4)
+        accepted = f"{first.name} has moved to {moved.address}:"
+        wait_for("the probes admit it", lambda: accepted in leader.log() and accepted in second.log())
+        voters = {leader.address, second.address, moved.address}
+        wait_for("Raft has its new address", lambda: voter_hosts(leader) == voters)
+
+        second.pause()
+        clone = start_copy(cluster, second, 5)
+        wait_for("the leader refuses the clone", lambda: "its old address accepts connections" in leader.log())
+        moved.kv_put("key", b"committed by the leader and the moved server")
+        assert voter_hosts(leader) == voters and not clone.leader_address()
