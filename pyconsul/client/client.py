@@ -119,7 +119,7 @@ class AsyncClient:
         Once connected, it reconnects and resumes through outages of any length, and the logger ``pyconsul`` warns.
         ``addresses``: further agents of the datacenter to change to, with the same token and TLS settings. ``stale``:
         also follows a server that has no leader. Raises PermissionDenied, also when the token is revoked later, and
-        StatusError 404 if the agents are Consul or an older pyconsul.
+        StatusError 404 at the start if the agents are Consul or an older pyconsul.
         """
         query = [*(("kv", each) for each in _several(kv)), *(("service", each) for each in _several(services))]
         if not query:

@@ -210,6 +210,7 @@ class _Retry:
         self._connected_at = math.inf
         self._failures = 0
         self._pause_s = PAUSE_FIRST_S
+        self._was_connected = False
         self._without_stream: set[str] = set()
         self._logged: set[tuple[str, int]] = set()
         """The failures of this outage, by address and kind."""
@@ -222,7 +223,7 @@ class _Retry:
         if self._logged:
             self._requests.warn([f"Connected to {url}"])
         self._logged.clear()
-        self._without_stream.clear()
+        self._was_connected = True
         self._connected_at, self._deadline = self._now(), math.inf
 
     async def failed(self, error: RequestError | StatusError) -> None:
@@ -233,9 +234,11 @@ class _Retry:
         self._failures += 1
         address, count = self.address, len(self._addresses)
         kind = error.code if isinstance(error, StatusError) else error.refused
-        if kind == MISSING:  # during an upgrade, another agent may have the endpoint
+        if kind == MISSING:  # during an upgrade, another agent may have the endpoint, or the newer server comes back
             self._without_stream.add(address)
-        mendable = len(self._without_stream) < count if kind == MISSING else is_retryable(True, error)
+            mendable = self._was_connected or len(self._without_stream) < count
+        else:
+            mendable = is_retryable(True, error)
         if not mendable or (self._failures >= count and self._now() >= self._deadline):
             raise error
         if (address, kind) not in self._logged:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+import pyconsul
+from pyconsul.formats import THIRD
 from pyconsul.testing.processes import PYCONSUL, Cluster, sees, wait_for
 from tests.process.forwarded_requests import Everything
 from tests.releases.released import RELEASES, Release, each_release
@@ -47,4 +50,35 @@ def test_a_client_agent(tmp_path: Path, release: Release, newer: str) -> None:
         instance = {"Node": "far", "Address": "10.0.0.1", "Service": {"Service": "followed"}}
         assert server.request("PUT", "/v1/catalog/register", json.dumps(instance).encode()).status == 200
         wait_for("a cached read follows the change", lambda: cached() == ["far"])
+    cluster.assert_no_tracebacks()
+
+
+def test_a_stream_at_a_client_agent_finds_the_newer_server_and_outlasts_its_absence(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    without_streams = next(each for each in RELEASES if each.format == THIRD).program(tmp_path / "release")
+    with Cluster(tmp_path, 3) as cluster:
+        for server in cluster.agents:
+            server.command = [*without_streams, "agent"]
+        older, _, upgraded = cluster.agents
+        cluster.start()
+        agent = cluster.add(cluster.new_client(9))
+        agent.start()
+        agent.wait_for_leader()
+        upgraded.terminate()
+        agent.wait_for_leader()  # from now on, it uses an older server
+        upgraded.command = [*PYCONSUL, "agent"]
+        upgraded.start()
+        search = "/v1/internal/ui/instance-search"
+        wait_for("a route of the newer server", lambda: agent.request("GET", search).status == 200)
+        with ThreadPoolExecutor(1) as pool, pyconsul.Client(agent.http_url) as client:
+            events = client.follow("app/")
+            assert next(events).kind == "end-of-snapshot"
+            following = pool.submit(next, events)
+            upgraded.kill9()
+            wait_for("the reader is refused", lambda: following.done() or "has no /v1/stream" in caplog.text)
+            older.kv_put("app/a", b"1")
+            upgraded.start()
+            event = following.result(60)
+            assert (event.kind, event.keys[0].key) == ("change", "app/a")
     cluster.assert_no_tracebacks()

@@ -3,7 +3,7 @@
 All requests go to one server until it fails, has no leader, or is found sick (server_monitor.py). Then the next server
 is tried; after all have failed, there is a backoff. A request fails for good when ``rpc_hold_timeout`` has passed since
 its first failure. Reads and session renewals are always retried. Another write that may have reached the log is never
-retried, because it might be applied twice.
+retried, because it might be applied twice. A request for a route that the server lacks goes to a newer server.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from weakref import WeakSet
 
 import msgspec
 
+from pyconsul.api.app import NO_ENDPOINT
 from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.api.catalog.health_stream import STREAMING_HEAD
 from pyconsul.api.query import wait_of, with_less_wait
@@ -35,6 +36,7 @@ from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
 from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
+from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller
 from pyconsul.system.time_slices import TimeSlices
@@ -48,6 +50,7 @@ NO_SERVERS = "No known Consul servers"
 
 _NO_LEADER = str(NoLeaderError()).encode()
 """The first words of the error of a server that has done nothing with the request."""
+_NO_ENDPOINT = NO_ENDPOINT.encode()
 _RENEWAL = b"/v1/session/renew/"
 
 DEFAULT_WAIT_SECONDS = 300.0
@@ -148,6 +151,7 @@ class ClientRpc:
 
     def leave(self, address: str, reason: str) -> None:
         """Moves the repeatable requests from this server to the current one, and ends its streams."""
+        self.servers.failed(address)
         for request in self.in_flight[address]:
             if request.repeatable:
                 self._time_slices.later(partial(request.move_from, address))
@@ -168,7 +172,9 @@ class _RetriedRequest:
         "_number",
         "_patience",
         "_sent_at",
+        "_server",
         "_timer",
+        "_too_old",
         "_tried",
         "address",
         "client",
@@ -181,6 +187,9 @@ class _RetriedRequest:
         self.rpc = rpc
         self.repeatable = repeatable
         self.address = ""
+        self._server: ServerInfo | None = None
+        self._too_old: ServerInfo | None = None
+        """The last server that did not know the request."""
         self.finished = False
         self._tried = 0
         self._began = self._sent_at = 0.0
@@ -194,7 +203,8 @@ class _RetriedRequest:
 
     def attempt(self) -> None:
         self._timer = None
-        server = self.rpc.servers.current
+        servers = self.rpc.servers
+        server = self._server = (self._too_old and servers.newer_than(self._too_old)) or servers.current
         if server is None:
             asyncio.get_running_loop().call_soon(self.fail, CallerError(NO_SERVERS, 500))
             return
@@ -268,6 +278,15 @@ class _RetriedRequest:
         if retries:
             self._retry_later()
         return retries
+
+    def retry_at_newer_server(self) -> bool:
+        """The server does not know the request. Returns whether there is a newer one. Other requests stay."""
+        if self._server is None or self.rpc.servers.newer_than(self._server) is None:
+            return False
+        self._too_old = self._server
+        self.withdraw()
+        self._retry()
+        return True
 
     def _server_failed(self) -> None:
         self.withdraw()
@@ -392,6 +411,10 @@ class HttpExchange(_RetriedRequest):
             self._patience = (wait_of(call.target) or DEFAULT_WAIT_SECONDS) - rpc.hold_seconds
         return self.retry_refused(self._body is None)
 
+    def _retry_unknown_route(self) -> bool:
+        """The agent's cache gets the 404: its fallback for older servers also works while the newer ones are down."""
+        return self._body is None and FILLS_CACHE not in self._call.headers and self.retry_at_newer_server()
+
     def _on_reply(self, failure: RpcFailure | RpcError | None, result: bytes) -> None:
         if self.finished:
             return
@@ -405,6 +428,8 @@ class HttpExchange(_RetriedRequest):
             self.fail(error)
             return
         if answer.status == 500 and answer.body.startswith(_NO_LEADER) and self._retry_without_leader():
+            return
+        if answer.status == 404 and answer.body.startswith(_NO_ENDPOINT) and self._retry_unknown_route():
             return
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pyconsul.formats import FIRST
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 
@@ -36,6 +37,10 @@ class ServerList:
     def current(self) -> ServerInfo | None:
         return self._servers[0] if self._servers else None
 
+    def newer_than(self, older: ServerInfo) -> ServerInfo | None:
+        """The first server that has a newer format."""
+        return next((each for each in self._servers if (each.format or FIRST) > (older.format or FIRST)), None)
+
     def addresses(self) -> set[str]:
         return {server.rpc_address for server in self._servers}
 
@@ -48,12 +53,11 @@ class ServerList:
         self._servers = kept + new
 
     def failed(self, address: str) -> None:
-        """Moves on to the next server, if ``address`` is the current one.
+        """Moves this server to the end.
 
         Many requests fail together when a server dies; only the first one has an effect.
         """
-        if len(self._servers) > 1 and self._servers[0].rpc_address == address:
-            self._servers.append(self._servers.pop(0))
+        self._servers.sort(key=lambda server: server.rpc_address == address)
 
     def prefer(self, address: str) -> None:
         """Makes this server the current one, if it is known."""

@@ -174,6 +174,12 @@ def test_it_goes_on_to_other_agents(follow: Follow) -> None:
     assert local.requests[0][1]["x-consul-token"] == "secret"
 
 
+def test_a_reader_that_was_connected_waits_while_only_older_servers_are_left(follow: Follow) -> None:
+    with scripted_agent(body(change(1)) + END, refusal(404, b""), Open(body(change(2)))) as agent:
+        assert [each.index for each in follow(agent.address, 2)] == [1, 2]
+    assert agent.last_ids == [None, "1", "1"]
+
+
 def test_the_token_does_not_go_to_another_agent_unencrypted() -> None:
     settings = settings_of("https://a:8501/behind", "secret")
     other = settings.at("b:8501")

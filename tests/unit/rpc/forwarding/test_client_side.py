@@ -6,8 +6,10 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
+import msgspec
 import pytest
 
+from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.errors import CallerError, PyconsulError, RpcError
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
@@ -40,12 +42,12 @@ class Answering:
 
 
 class FakeServer:
-    """Answers ``/now…`` at once with ``body``, ``/pieces`` with all of ``pieces``, ``/sum`` with the size of what was
-    sent, everything else never; remembers what it was asked."""
+    """Answers ``/now…`` at once with ``status`` and ``body``, ``/pieces`` with all of ``pieces``, ``/sum`` with the
+    size of what was sent, everything else never; remembers what it was asked."""
 
     def __init__(self, name: str, logger: Any) -> None:
         self.name = name
-        self.body = name.encode()
+        self.status, self.body = 200, name.encode()
         self.pieces: list[bytes] = []
         self.taken = 0
         """So many pieces were fetched, or taken of what was sent."""
@@ -66,7 +68,7 @@ class FakeServer:
         self.calls.append(call)
         answering = Answering()
         if call.target.startswith(b"/now"):
-            done(HttpAnswer(200, b"", False, self.body), None)
+            done(HttpAnswer(self.status, b"", False, self.body), None)
         elif call.target == b"/pieces":
             done(HttpAnswer(200, b"", False, b"", True), self.body_in_pieces())
         elif body is not None:
@@ -353,3 +355,50 @@ async def test_a_closed_connection_with_a_waiting_request_is_freed_without_the_c
             connection.transport.abort()
         del connection
     waiting.cancel()
+
+
+@pytest.fixture
+async def mixed(start: Start) -> Any:
+    """A client, three servers without the route ``/now``, of which it uses the first, and two newer ones with it."""
+    formats = {"old": 3, "oldest": None, "middle": 4, "new": 5, "also new": 5}
+    servers = [await start(name) for name in formats]
+    for server in servers[:3]:
+        server.status, server.body = 404, b"Invalid URL path: not a recognized HTTP API endpoint\n"
+    client = client_of(*(msgspec.structs.replace(info(s.name, s.port), format=formats[s.name]) for s in servers))
+    yield client, servers
+    client.pool.close()
+
+
+@pytest.mark.parametrize("method", [b"GET", b"DELETE"])
+async def test_a_route_that_the_server_lacks_is_asked_of_newer_ones(mixed: Any, method: bytes) -> None:
+    client, servers = mixed
+    await servers[3].listener.stop()
+    assert (await client.request("n", method, b"/now")).body == b"also new"
+    assert [len(each.calls) for each in servers] == [1, 0, 1, 0, 1]
+    assert client.servers.current.name == "old" and not client.addresses_in_use()
+
+
+async def test_a_newer_server_that_was_left_as_sick_is_asked_last(mixed: Any) -> None:
+    client, servers = mixed
+    client.leave(f"127.0.0.1:{servers[3].port}", "it is behind")
+    assert (await client.request("n", b"GET", b"/now")).body == b"also new"
+
+
+async def test_unreachable_newer_servers_are_an_outage_until_gossip_drops_them(mixed: Any) -> None:
+    client, servers = mixed
+    client.hold_seconds = 0.0
+    for server in servers[3:]:
+        await server.listener.stop()
+    with pytest.raises(RpcError, match="connection refused"):
+        await client.request("n", b"GET", b"/now")
+    client.servers.update([each for each in client.servers if each.format != 5])
+    assert (await client.request("n", b"GET", b"/now")).status == 404
+
+
+async def test_a_request_of_the_cache_and_one_for_a_missing_record_stay_at_an_older_server(mixed: Any) -> None:
+    client, servers = mixed
+    answered = asyncio.get_running_loop().create_future()
+    client.http("n", b"GET", b"/now", {FILLS_CACHE: b""}, b"", 0, lambda answer, _: answered.set_result(answer))
+    assert (await answered).status == 404
+    servers[0].body = b""
+    assert (await client.request("n", b"GET", b"/now")).status == 404

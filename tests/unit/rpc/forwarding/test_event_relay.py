@@ -47,3 +47,10 @@ def test_lasting_failures_and_our_own_clients_keep_the_status(status, agent):
 
 def test_the_server_is_asked_for_the_status():
     assert relay({b"user-agent": b"curl"}).headers == {b"user-agent": b"pyconsul"}
+
+
+def test_a_standard_client_that_resumes_outlasts_a_time_with_only_older_servers():
+    resumes, refusal = {b"last-event-id": b"7"}, text_response(404, "Invalid URL path")
+    response = relay(resumes).relayed(refusal)
+    assert response.status == 200 and response.body.startswith(b"id: 7\nevent: end") and b":503," in response.body
+    assert relay({**resumes, b"user-agent": b"pyconsul"}).relayed(refusal).status == 404
