@@ -79,7 +79,7 @@ LISTS = (
     "/v1/internal/ui/nodes",
     "/v1/internal/ui/services",
     "/v1/internal/ui/sessions",
-    "/v1/internal/ui/instance-search?has=e",
+    "/v1/internal/ui/instance-search?has=e" + "&lacks=none" * 31,
     "/v1/coordinate/nodes",
     "/v1/session/list",
     "/v1/query",
@@ -212,6 +212,7 @@ def reads(address: str) -> Iterator[tuple[str, Callable[[], object]]]:
         yield f"{path}, indented and compressed", partial(ask, address, f"{path}{more}pretty", gzip="gzip")
         if path in LISTS:
             yield f"{path}, half of it", partial(ask, address, path, LIMITED)
+    yield "a very long tag", partial(ask, address, "/v1/health/service/web?tag=" + "A" * 500_000)
     for path in NEAR:
         yield f"{path}, by distance", partial(ask, address, f"{path}?near=n0001")
         yield f"{path}, half of it by distance", partial(ask, address, f"{path}?near=n0002", LIMITED)

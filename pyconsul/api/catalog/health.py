@@ -16,6 +16,7 @@ from pyconsul.api.catalog.queries import (
     has_tags,
     node_meta_filter,
     records_query,
+    tag_filter,
     watch_tables,
 )
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
@@ -54,7 +55,7 @@ def state(call: Call) -> CatalogQuery:
 
 
 def service(call: Call) -> CatalogQuery | StreamQuery:
-    name, tags = call.argument_text, call.query.all("tag")
+    name, tags = call.argument_text, tag_filter(call)
 
     def index(store: Store) -> int:
         return store.catalog.service_index(name)

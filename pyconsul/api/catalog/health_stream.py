@@ -18,7 +18,7 @@ from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.blocking import wait_seconds
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import serialize_health
-from pyconsul.api.catalog.queries import CatalogQuery, has_tags
+from pyconsul.api.catalog.queries import CatalogQuery, has_tags, tag_filter
 from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec import json
@@ -69,7 +69,7 @@ ROWS = _Rows()
 class _TaggedSubject(HealthSubject, frozen=True):
     """Only the instances with all of ``tags``."""
 
-    tags: tuple[str, ...] = ()
+    tags: frozenset[str] = frozenset()
 
     def scope(self, access: ResolvedToken) -> Hashable:
         scope = HealthSubject.scope(self, access)
@@ -93,7 +93,7 @@ class StreamQuery:
         call.options = msgspec.structs.replace(call.options, index=0)
         self.index, self.watch, self._head = plain.index, plain.watch, plain.head
         self._call = call
-        self._subject = _TaggedSubject(call.argument, connect, tags=() if connect else tuple(call.query.all("tag")))
+        self._subject = _TaggedSubject(call.argument, connect, tags=frozenset() if connect else tag_filter(call))
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         if refusal := self._call.api.consensus.health.refusal(ReadMode.STALE):

@@ -18,6 +18,7 @@ from pyconsul.api.catalog.queries import (
     has_tags,
     node_meta_filter,
     records_query,
+    tag_filter,
     watch_tables,
 )
 from pyconsul.api.chunked_json import Chunks, scan
@@ -119,7 +120,7 @@ class Tags:
 
 
 def service(call: Call) -> CatalogQuery:
-    name, tags = call.argument_text, call.query.all("tag")
+    name, tags = call.argument_text, tag_filter(call)
 
     def index(store: Store) -> int:
         return store.catalog.service_index(name)

@@ -218,9 +218,11 @@ def has_meta(node: Node, wanted: dict[str, str]) -> bool:
     return all(meta.get(key) == value for key, value in wanted.items())
 
 
-def has_tags(service: Service, tags: Sequence[str]) -> bool:
-    """Whether the service has all of the tags, ignoring case."""
-    if not tags:
-        return True
-    own = {tag.lower() for tag in service.tags or ()}
-    return all(tag.lower() in own for tag in tags)
+def tag_filter(call: Call) -> frozenset[str]:
+    """The tags that ``tag`` requires, in lower case. As a set, their number adds no work for each instance."""
+    return frozenset(map(str.lower, call.query.all("tag")))
+
+
+def has_tags(service: Service, wanted: frozenset[str]) -> bool:
+    """Whether the service has all tags of a ``tag_filter``, ignoring case."""
+    return not wanted or wanted <= {tag.lower() for tag in service.tags or ()}

@@ -48,6 +48,9 @@ from pyconsul.system.clock import random_uuid
 Change = Callable[[list[Source]], list[Source] | None]
 """Returns the new local sources of a destination; None: nothing to change."""
 
+NAMES_IN_ONE_STEP_MAX = 4
+"""Each name of a match scans all intentions. If there are more, each takes a step of its own."""
+
 NOT_FOUND = "Intention not found"
 
 INTENTION = Reader(
@@ -180,13 +183,17 @@ def match_query(call: Call) -> tuple[str, dict[str, str]]:
 def match(call: Call) -> CatalogQuery:
     """For each name, the intentions with this source or destination, by precedence."""
     by, names = match_query(call)
-    return intentions_query(
-        call,
-        lambda store: {
-            name: [serialize_intention(rule) for rule in matching_intentions(store, by, at)]
-            for name, at in names.items()
-        },
-    )
+
+    def encode(store: Store) -> Chunks:
+        members = []
+        for name, service in names.items():
+            if len(names) > NAMES_IN_ONE_STEP_MAX:
+                yield b""
+            rules = [serialize_intention(rule) for rule in matching_intentions(store, by, service)]
+            members.append(json.encode({name: rules})[1:-1])
+        yield b"{%b}" % b",".join(members)
+
+    return _encoded_query(call, encode)
 
 
 def check(call: Call) -> CatalogQuery:

@@ -11,6 +11,7 @@ from functools import partial
 from pyconsul.api.blocking import buffered, in_task
 from pyconsul.api.cached_connect import FROM_CACHE
 from pyconsul.api.call import Call, token_of
+from pyconsul.api.catalog.ui_search import INSTANCE_SEARCH
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
@@ -23,6 +24,8 @@ from pyconsul.rpc.forwarding.event_relay import EventRelay, asks_for_events
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
 from pyconsul.rpc.forwarding.request_settings import SETTINGS_HEADER, RequestSettings
 from pyconsul.rpc.forwarding.response_body import ResponseBody
+
+_SEARCH = INSTANCE_SEARCH.encode()
 
 
 class ForwardedResponse(Deferred):
@@ -62,7 +65,7 @@ class ForwardedResponse(Deferred):
 
 
 class ForwardedBlockingQuery(ForwardedResponse):
-    """A forwarded blocking query."""
+    """A forwarded blocking query or search, which ends when its client half-closes."""
 
     __slots__ = ()
 
@@ -107,7 +110,7 @@ def forward_request(rpc: ClientRpc, node: str, api: Api, request: Request, query
         request.headers[b"x-consul-token"] = api.tokens.default.encode()
     if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
         request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
-    blocks = request.method == b"GET" and query.get("index") not in ("", "0")
+    blocks = request.method == b"GET" and (query.get("index") not in ("", "0") or request.target.startswith(_SEARCH))
     return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, node, request)
 
 
