@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import itertools
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, asynccontextmanager
 from functools import partial
 
+from pyconsul.agent.auto_join.lookup import lookups
 from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, RetryError
@@ -21,6 +23,9 @@ REJOIN_PAUSE_SECONDS = 2.0
 REJOIN_PAUSE_SECONDS_MAX = 30.0
 LOOKUP_SECONDS = 60.0
 BOOTSTRAP_LOOKUP_SECONDS = 10.0
+
+Source = Callable[[], Awaitable[Sequence[str]]]
+"""Gives the addresses for one attempt to join."""
 
 
 def join_error_text(errors: Sequence[str]) -> str:
@@ -51,23 +56,32 @@ async def join_once(pool: GossipPool, address: str) -> list[str]:
     return name_conflict_warnings(pool)
 
 
-async def discover(entry: str, logger: logging.Logger, cluster: str, timeout_seconds: float) -> list[str]:
-    """The addresses that ``provider=…`` or ``exec=…`` stands for. After an error, which is logged, there are none."""
-    from pyconsul.agent.auto_join.lookup import look_up  # most agents never need it
+@asynccontextmanager
+async def discovery(entry: str, logger: logging.Logger, cluster: str, timeout_seconds: float) -> AsyncIterator[Source]:
+    """The source for ``provider=…`` or ``exec=…``. After an error, which is logged, it has no addresses."""
 
-    try:
-        found = await look_up(entry, timeout_seconds)
-    except RetryError as error:
-        logger.error("Cannot discover address", extra=pairs(cluster=cluster, address=redact_entry(entry), error=error))
-        return []
-    logger.info("Discovered servers", extra=pairs(cluster=cluster, servers=" ".join(found)))
-    return found
+    async def discover() -> Sequence[str]:
+        found = await anext(results)
+        if isinstance(found, RetryError):
+            fields = pairs(cluster=cluster, address=redact_entry(entry), error=found)
+            logger.error("Cannot discover address", extra=fields)
+            return []
+        logger.info("Discovered servers", extra=pairs(cluster=cluster, servers=" ".join(found)))
+        return found
+
+    async with aclosing(lookups(entry, timeout_seconds)) as results:
+        yield discover
 
 
 async def discover_before_bootstrap(config: JoinConfig, logger: logging.Logger) -> list[str]:
     """The addresses of all lookups in ``retry_join``. The agent's start waits for them, so they get less time."""
-    lookups = (discover(entry, logger, "LAN", BOOTSTRAP_LOOKUP_SECONDS) for entry in filter(is_lookup, config.retry))
-    return [address for found in await asyncio.gather(*lookups) for address in found]
+
+    async def once(entry: str) -> Sequence[str]:
+        async with discovery(entry, logger, "LAN", BOOTSTRAP_LOOKUP_SECONDS) as discover:
+            return await discover()
+
+    results = await asyncio.gather(*map(once, filter(is_lookup, config.retry)))
+    return [address for found in results for address in found]
 
 
 def has_other_members(pool: GossipPool) -> bool:
@@ -123,15 +137,19 @@ class RetryJoin:
         self._logger.info("Joining cluster...", extra=pairs(cluster=self._name))
         async with asyncio.TaskGroup() as group:
             for lookup in self._lookups:
-                group.create_task(self._retry(lookup))
+                group.create_task(self._retry_lookup(lookup))
             if self._addresses:
-                await self._retry(None)
+                await self._retry()
 
-    async def _retry(self, lookup: str | None) -> None:
-        """The attempts of one source; None is that of the plain addresses."""
+    async def _retry_lookup(self, lookup: str) -> None:
+        async with discovery(lookup, self._logger, self._name, LOOKUP_SECONDS) as discover:
+            await self._retry(lookup, discover)
+
+    async def _retry(self, lookup: str | None = None, discover: Source | None = None) -> None:
+        """The attempts of one source: by default, that of the plain addresses."""
         logger, name = self._logger, self._name
         for attempt in itertools.count(1):
-            addresses = await discover(lookup, logger, name, LOOKUP_SECONDS) if lookup else self._addresses
+            addresses = await discover() if discover else self._addresses
             joined, errors = await self._pool.join(addresses) if addresses else (0, [])
             if joined and (not errors or has_other_members(self._pool)):
                 self._has_joined = True

@@ -1,6 +1,10 @@
-"""The process of one lookup: reads the request from stdin, and prints a list of addresses or an error text as JSON.
+"""The process for the lookups of one entry, which it reads from stdin.
 
-It leads a process group, which it ends when it is done, or when the agent is gone.
+It imports the provider once, since an upgrade may replace the files, and forks a worker for each lookup: at once, and
+then at each signal ``AGAIN``. A worker prints a list of addresses or an error text as JSON. ``END`` and a line with the
+worker's exit code follow.
+
+Each of these processes leads a process group, which ends with it, or when the agent is gone.
 """
 
 from __future__ import annotations
@@ -12,24 +16,48 @@ import signal
 import sys
 import threading
 import traceback
+from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
-from pyconsul.agent.auto_join.errors import DiscoveryError
+from pyconsul.agent.auto_join.errors import DiscoveryError, no_result_within
+from pyconsul.system.lazy_import import STANDARD_LIBRARY
+
+AGAIN = signal.SIGUSR1
+END = b"\0"
+
+LAZY_MODULES = {"aws": ("boto3", "pyconsul.net.outbound.aws"), "k8s": ("yaml",)}
+"""What providers import inside functions."""
 
 
 def main() -> None:
-    module, argument, environ = json.load(sys.stdin.buffer)
+    module, argument, environ, timeout_seconds = json.load(sys.stdin.buffer)
     os.environ.clear()  # Python's start may have added a locale
     os.environ.update(environ)
     to_agent = os.dup(1)
     nowhere = os.open(os.devnull, os.O_RDWR)
     for descriptor in (0, 1, 2):  # what libraries and programs print may hold credentials
         os.dup2(nowhere, descriptor)
-    threading.Thread(target=_end_with_agent, args=(to_agent,), daemon=True).start()
+    signal.pthread_sigmask(signal.SIG_BLOCK, [AGAIN])
+    threading.Thread(target=_end_with_agent, args=(to_agent, None), daemon=True).start()
+    for name in (*STANDARD_LIBRARY, f"{__package__}.{module}", *LAZY_MODULES.get(module, ())):
+        with suppress(Exception):  # a lookup that needs the module imports it again, and reports the error
+            import_module(name)
+    while True:
+        if (worker := os.fork()) == 0:
+            _work(to_agent, module, argument, timeout_seconds)
+        _, status = os.waitpid(worker, 0)
+        os.write(to_agent, b"%b%d\n" % (END, os.waitstatus_to_exitcode(status)))
+        signal.sigwait([AGAIN])
+
+
+def _work(to_agent: int, module: str, argument: Any, timeout_seconds: float) -> None:
+    """One lookup. Does not return."""
+    os.setpgid(0, 0)
     try:
-        with os.fdopen(to_agent, "w", closefd=False) as output:
-            output.write(f"\n{json.dumps(_result(module, argument))}")
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [AGAIN])  # programs would inherit the mask
+        threading.Thread(target=_end_with_agent, args=(to_agent, timeout_seconds), daemon=True).start()
+        _print(to_agent, _result(module, argument))
     finally:
         _end_group()
 
@@ -44,12 +72,22 @@ def _result(module: str, argument: Any) -> list[str] | str:
         return f"unexpected {type(error).__name__} at {place.filename}:{place.lineno}"
 
 
-def _end_with_agent(pipe: int) -> None:
-    """Waits until the pipe has no reader: an agent that is killed cannot clean up."""
+def _print(pipe: int, result: list[str] | str) -> None:
+    with os.fdopen(pipe, "w", closefd=False) as output:
+        output.write(f"\n{json.dumps(result)}")
+
+
+def _end_with_agent(pipe: int, timeout_seconds: float | None) -> None:
+    """Waits until the pipe has no reader, since an agent that is killed cannot clean up, or until the timeout."""
     poll = select.poll()
     poll.register(pipe, select.POLLHUP)
-    poll.poll()
-    _end_group()
+    try:
+        if timeout_seconds is None:
+            poll.poll()
+        elif not poll.poll(1000 * timeout_seconds):
+            _print(pipe, no_result_within(timeout_seconds))
+    finally:
+        _end_group()
 
 
 def _end_group() -> None:

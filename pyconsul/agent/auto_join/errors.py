@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.redact import HIDDEN
 from pyconsul.errors import ConfigError, RetryError
 from pyconsul.system.oserrors import errno_text
@@ -18,6 +19,10 @@ class DiscoveryError(RetryError):
 
 def missing_extra(package: str, extra: str) -> DiscoveryError:
     return DiscoveryError(f'the package {package} is missing: install pyconsul with its extra "{extra}"')
+
+
+def no_result_within(timeout_seconds: float) -> str:
+    return f"no result within {format_seconds(timeout_seconds)}"
 
 
 def scrubbed(message: str, *secrets: str | None) -> str:

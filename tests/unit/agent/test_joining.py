@@ -51,13 +51,12 @@ class Network:
         self.up, self.results = up, results
         self.reached: list[str] = []
         self.gave_up = 0
-        monkeypatch.setattr("pyconsul.agent.auto_join.lookup.look_up", self.look_up)
+        monkeypatch.setattr("pyconsul.agent.joining.lookups", self.lookups)
 
-    async def look_up(self, entry: str, timeout_seconds: float) -> list[str]:
-        result = self.results[entry.removeprefix("exec=").split()[0]].pop(0)
-        if result is None:
-            raise DiscoveryError("it failed")
-        return await result() if callable(result) else result
+    async def lookups(self, entry: str, timeout_seconds: float) -> Any:
+        while True:
+            result = self.results[entry.removeprefix("exec=").split()[0]].pop(0)
+            yield DiscoveryError("it failed") if result is None else await result() if callable(result) else result
 
     def members(self) -> list[Any]:
         return [SimpleNamespace(name=name, status=ALIVE) for name in self.reached]

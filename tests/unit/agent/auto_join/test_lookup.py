@@ -4,18 +4,27 @@ import asyncio
 import os
 import socket
 import sys
+from contextlib import aclosing
 from pathlib import Path
 
 import pytest
 
 from pyconsul.agent.auto_join import exec as command
 from pyconsul.agent.auto_join.errors import DiscoveryError
-from pyconsul.agent.auto_join.lookup import look_up
+from pyconsul.agent.auto_join.lookup import lookups
 from pyconsul.config.build import load
 from pyconsul.errors import ConfigError
 from pyconsul.testing.config import agent_config
 
 ADDRESSES = ["10.0.0.1", "10.0.0.1:9301", "::1", "[::1]", "[fe80::1%3]:9301", "a.example.", "a:9301", "localhost"]
+
+
+async def look_up(entry, timeout_seconds):
+    async with aclosing(lookups(entry, timeout_seconds)) as results:
+        result = await anext(results)
+    if isinstance(result, DiscoveryError):
+        raise result
+    return result
 
 
 @pytest.fixture
@@ -108,6 +117,28 @@ async def test_an_error_comes_back():
 async def test_the_time_limit():
     with pytest.raises(DiscoveryError, match="discover-exec: no result within 10ms"):
         await look_up("exec=sleep 600", 0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fault", "error", "processes"),
+    [
+        ("exit 3", "exit status 3", 1),
+        ("sleep 600", "no result within 3s", 1),
+        ("kill -9 $PPID", "ended without a result: signal: killed", 1),
+        ("kill -9 $process", "ended without a result: signal: killed", 2),
+    ],
+)
+async def test_lookups_share_a_process_until_it_dies(tmp_path, fault, error, processes):
+    script = tmp_path / "find"
+    prelude = f"process=$(cut -d' ' -f4 /proc/$PPID/stat); echo $process >> {tmp_path}/processes\n"
+    async with aclosing(lookups(f"exec=sh {script}", 3)) as results:
+        script.write_text(prelude + fault)
+        assert error in str(await anext(results))
+        script.write_text(prelude + "seq -f '10.0.0.1:%g' 9000")  # more than a pipe holds
+        assert len(await anext(results)) == 9000
+    used = set((tmp_path / "processes").read_text().split())
+    assert len(used) == processes and not any(Path("/proc", each).exists() for each in used)
 
 
 @pytest.mark.slow
