@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.info import Stats
+from pyconsul.agent.inherited_settings import ONLY_SERVERS_TRANSLATE, with_limits_of_servers
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.rpc_tls import configure_outgoing_tls
 from pyconsul.api.endpoint import Route
@@ -25,6 +26,7 @@ from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.local.catalog_diff import given_secret
+from pyconsul.model.addresses import TRANSLATES_TAG
 from pyconsul.model.catalog import Coordinate
 from pyconsul.rpc.forwarding.agent_certificate import RETRY_SECONDS_MAX, AutoEncryptClient
 from pyconsul.rpc.forwarding.ca import ClientCa
@@ -55,6 +57,7 @@ class ClientAgent(MemberAgent):
 
     def _make_core(self) -> None:
         self.servers = ServerList(self._random)
+        self._has_http = self._warned_of_translation = False
         self.rpc = ClientRpc(
             self.servers, self._clock, self._random, self.config.rpc_hold_seconds, metrics=self.metrics
         )
@@ -125,6 +128,11 @@ class ClientAgent(MemberAgent):
         yield from super()._background_tasks(config)
         if config.tls.auto_encrypt:
             yield "auto_encrypt", self._certificate.run
+
+    def _make_http(self, config: RuntimeConfig) -> None:
+        super()._make_http(config)
+        self._has_http = True
+        self._inherit_settings()
 
     def _routes(self) -> Iterable[Route]:
         return client_routes(ROUTES, self.rpc, self.node_name)
@@ -199,12 +207,15 @@ class ClientAgent(MemberAgent):
 
     def _configured(self, config: RuntimeConfig) -> None:
         self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds
+        self._inherit_settings()
 
     # The servers
 
     def _members_event(self, event: GossipEvent) -> None:
         joined_server = self._log_servers(event)
         self._update_servers()
+        if any(member.tags.get("role") == SERVER_ROLE for member in event.members):
+            self._inherit_settings()
         if joined_server:
             self.local.sync.schedule_full_sync()
         for member in event.members:
@@ -215,3 +226,16 @@ class ClientAgent(MemberAgent):
     def _update_servers(self) -> None:
         found = (server_of(member) for member in self.lan.members(SERVER_ROLE) if member.status == ALIVE)
         self.servers.update([each for each in found if each is not None and each.datacenter == self.datacenter])
+
+    def _inherit_settings(self) -> None:
+        """Failed servers count, too: during an outage, a large write must not be refused for its size."""
+        if not self._has_http:
+            return
+        servers = [member.tags for member in self.lan.members(SERVER_ROLE) if member.status in (ALIVE, FAILED)]
+        config = with_limits_of_servers(self.config, servers)
+        if config.limits != self.http.api.config.limits:
+            self.http.configure(config)
+        differs = not config.translate_wan_addrs and any(TRANSLATES_TAG in tags for tags in servers)
+        if differs and not self._warned_of_translation:
+            self._warned_of_translation = True
+            self._logger.warning(ONLY_SERVERS_TRANSLATE)

@@ -16,11 +16,14 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.agent.certificate_expiry import warn_of_expiry
 from pyconsul.agent.coordinates import send_coordinates
+from pyconsul.agent.data_owner import warn_of_other_owner
 from pyconsul.agent.definitions import register_configured
 from pyconsul.agent.dns import AgentDns
 from pyconsul.agent.gauges import count_event, gossip_gauges
 from pyconsul.agent.http import AgentHttp
+from pyconsul.agent.inherited_settings import setting_tags
 from pyconsul.agent.joining import joins
+from pyconsul.agent.lazy_modules import lazy_modules
 from pyconsul.agent.local_node import own_node
 from pyconsul.agent.operations import AgentOperations
 from pyconsul.agent.settings import agent_tokens, gossip_config
@@ -50,6 +53,7 @@ from pyconsul.server.membership import NEW_LEADER, server_of
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Clock, Random, SystemClock, system_random
 from pyconsul.system.failures import UNEXPECTED
+from pyconsul.system.lazy_import import preload_soon
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import NamedWork, Tasks
 from pyconsul.telemetry.names import SYNC_FAILING
@@ -238,6 +242,7 @@ class MemberAgent(AgentOperations):
             await self._start_parts(self.config)
 
     async def _start_parts(self, config: RuntimeConfig) -> None:
+        warn_of_other_owner(self._data_dir, self._logger)
         await self._start_core()
         await self._start_gossip()
         await self.local.tls.configure(config)
@@ -261,6 +266,7 @@ class MemberAgent(AgentOperations):
         """The background tasks that run as long as the agent."""
         clock, logger, lan = self._clock, self._logger, self.lan
         yield from joins(config.join, lan, self.wan, logger, partial(self._fail, RetryError(JOIN_EXHAUSTED)))
+        yield "preload", lambda: preload_soon(lazy_modules(config), logger)
         yield "telemetry", self.telemetry.run
         yield "certificate expiry", partial(warn_of_expiry, lambda: files_of_tls(self.config.tls), clock, logger)
         if not config.disable_coordinates:
@@ -270,6 +276,7 @@ class MemberAgent(AgentOperations):
             )
 
     def _make_lan(self, tags: dict[str, str]) -> None:
+        tags = tags | setting_tags(self.config)
         self.lan = GossipPool(
             gossip_config(self.config, tags, self.node_id, self._data_dir, self._logger, wan=False),
             self._clock, self._random, self._lan_event, self._part_logger,

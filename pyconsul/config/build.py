@@ -26,6 +26,7 @@ from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sections import (
+    SIZE_LIMITS,
     AclConfig,
     AclTokens,
     Addresses,
@@ -257,7 +258,8 @@ class _Builder:
 
     def _limits(self) -> Limits:
         rate = self._values.number("limits.rpc_rate")
-        return self._values.build(Limits, rpc_rate=rate if rate >= 0 else math.inf)
+        explicit = tuple(name for name in SIZE_LIMITS if self._values.is_set(f"limits.{name}"))
+        return self._values.build(Limits, rpc_rate=rate if rate >= 0 else math.inf, explicit_sizes=explicit)
 
     def _raft_verification(self) -> RaftVerification:
         settings = self._values.build(RaftVerification)

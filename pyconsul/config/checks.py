@@ -15,7 +15,7 @@ from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config.addresses import ListenAddress, is_any
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.sections import Limits, Ports
+from pyconsul.config.sections import SIZE_LIMITS, Limits, Ports
 from pyconsul.config.sources import path_exists
 from pyconsul.config.tls import check_tls
 from pyconsul.errors import ConfigError, DecodeError
@@ -142,7 +142,7 @@ def check_bootstrap(config: RuntimeConfig) -> list[str]:
 
 def clamp_limits(limits: Limits) -> tuple[Limits, list[str]]:
     """Clamps the size limits to what fits into a log entry. Returns them with a warning for each one clamped."""
-    sizes = {"kv_max_value_size": limits.kv_max_value_size, "txn_max_req_len": limits.txn_max_req_len}
+    sizes = {name: getattr(limits, name) for name in SIZE_LIMITS}
     warnings = [
         f"limits.{name} = {size}: {CHANGE_BYTES_MAX} bytes count, as a change must fit into one entry of the log"
         for name, size in sizes.items()

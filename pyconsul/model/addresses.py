@@ -16,6 +16,9 @@ ANY_FAMILY = (IPV6, IPV4)
 Tagged = Mapping[str, Any] | None
 """A node's tagged addresses are strings, a service's are objects with address and port."""
 
+TRANSLATES_TAG = "translate_wan_addrs"
+"""The gossip tag of an agent that has this setting, from format 5 on."""
+
 
 def choose_address(main: str, tagged: Tagged, families: tuple[str, ...], *, wan: bool) -> str:
     """The address of the first family that has one, else the main one. ``wan``: as seen from another datacenter."""

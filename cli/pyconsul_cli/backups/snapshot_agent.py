@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import signal
 import time
 from typing import Any
@@ -13,6 +14,7 @@ from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.times import format_time
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
 from pyconsul.system.clock import GracePeriod, SystemClock
+from pyconsul.system.lazy_import import preload
 from pyconsul_cli.backups.save import SavedSnapshot, save_snapshot
 from pyconsul_cli.backups.schedule import (
     OVERDUE_INTERVALS,
@@ -24,6 +26,7 @@ from pyconsul_cli.backups.schedule import (
 )
 from pyconsul_cli.backups.storage import Storage, storage_from_flags
 from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.lazy_modules import OF_DAEMONS
 from pyconsul_cli.progress import Progress, format_size
 
 SECOND_NS = 1_000_000_000
@@ -65,6 +68,7 @@ class SnapshotAgent:
 
     async def run(self) -> None:
         """Takes snapshots until SIGTERM or SIGINT."""
+        preload(OF_DAEMONS, logging.getLogger("snapshot-agent"))
         working = asyncio.ensure_future(self._work())
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):

@@ -18,6 +18,7 @@ from pyconsul.client.http.settings import Settings
 from pyconsul.errors import ConfigError, PyconsulError
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.descriptors import raise_limit
+from pyconsul.system.lazy_import import preload
 from pyconsul.system.log import pairs
 from pyconsul_cli.docker_network.agent_store import SESSION_TTL_S, AgentStore
 from pyconsul_cli.docker_network.data_plane import DataPlane
@@ -32,6 +33,7 @@ from pyconsul_cli.docker_network.overlay.records import Host
 from pyconsul_cli.docker_network.overlay.view import View
 from pyconsul_cli.docker_network.plugin import Plugin
 from pyconsul_cli.docker_network.segments import Segments
+from pyconsul_cli.lazy_modules import OF_DAEMONS
 
 RETRY_S = 1.0
 REGISTER_S = SESSION_TTL_S / 6
@@ -92,6 +94,7 @@ class Daemon:
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
         asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._wants_new_key.set)
+        await asyncio.to_thread(preload, OF_DAEMONS, logger)
         await self._plugin.start()
         await self._names.start()
         logger.info("Waiting for the engine's calls", extra=pairs(socket=self._options.plugin_socket))

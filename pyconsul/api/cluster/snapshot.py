@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from pyconsul.api.call import Call
@@ -13,6 +11,7 @@ from pyconsul.api.state_query import read_head
 from pyconsul.api.warning_head import warning_head
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.system.lazy_import import import_in_thread
 
 if TYPE_CHECKING:
     from pyconsul.server.archives import Archives
@@ -21,8 +20,7 @@ HEAD = b"Content-Type: application/x-gzip\r\n"
 
 
 async def _archives(api: Api) -> Archives:
-    # Rarely needed and slow to import, so a thread imports it: that would block the event loop.
-    await asyncio.to_thread(import_module, "pyconsul.server.archives")
+    await import_in_thread("pyconsul.server.archives")
     from pyconsul.server.archives import Archives
 
     return Archives(api.consensus, api.clock, api.time_slices)

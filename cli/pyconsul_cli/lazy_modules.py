@@ -1,0 +1,14 @@
+"""What commands import at first use. The snapshot agent and the Docker plugin preload it (system/lazy_import.py)."""
+
+OF_DAEMONS = (
+    "ctypes",
+    "difflib",
+    "pyconsul.client.aio",
+    "pyconsul.client.http.tls",
+    "pyconsul.config.getifaddrs",
+    "pyconsul.net.proxy",
+    "pyconsul.system.text_files",
+    "pyconsul_cli.hints",
+    "pyconsul_cli.output",
+    "shlex",
+)

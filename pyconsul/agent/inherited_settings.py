@@ -1,0 +1,40 @@
+"""Settings of the servers that matter at client agents, which learn of them by gossip tags.
+
+Up to 0.2.0, a server applied its own size limits and ``translate_wan_addrs`` to forwarded requests, so there are
+clusters in which only the servers have them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from pyconsul.config.checks import CHANGE_BYTES_MAX
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import SIZE_LIMITS, Limits
+from pyconsul.config.setting import default
+from pyconsul.model.addresses import TRANSLATES_TAG
+
+ONLY_SERVERS_TRANSLATE = (
+    "The servers have translate_wan_addrs, but this agent does not: it returns the LAN addresses of other "
+    "datacenters. Set translate_wan_addrs = true here, too"
+)
+
+
+def setting_tags(config: RuntimeConfig) -> dict[str, str]:
+    """The gossip tags for these settings. An agent with the defaults has none."""
+    tags = {TRANSLATES_TAG: "1"} if config.translate_wan_addrs else {}
+    for name in SIZE_LIMITS if config.server else ():
+        if (size := getattr(config.limits, name)) > getattr(default(Limits), name):
+            tags[name] = str(size)
+    return tags
+
+
+def with_limits_of_servers(config: RuntimeConfig, tags_of_servers: Sequence[Mapping[str, str]]) -> RuntimeConfig:
+    """Raises each size limit that a client agent's configuration does not set to the largest of the servers."""
+    sizes = {}
+    for name in set(SIZE_LIMITS) - set(config.limits.explicit_sizes):
+        advertised = [int(tags[name]) for tags in tags_of_servers if tags.get(name, "").isdecimal()]
+        sizes[name] = min(max([getattr(config.limits, name), *advertised]), CHANGE_BYTES_MAX)
+    return msgspec.structs.replace(config, limits=msgspec.structs.replace(config.limits, **sizes))

@@ -1,0 +1,42 @@
+"""The modules that an agent does not import at its start, but preloads after it (system/lazy_import.py).
+
+``tests/process/test_replaced_files.py`` fails for an import inside a function that these lists do not cover.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from importlib.util import find_spec
+
+from pyconsul.config.runtime_config import RuntimeConfig
+
+OF_ALL_AGENTS = (
+    "cryptography.hazmat.backends.openssl",  # by cryptography itself
+    "ctypes",
+    "h2.connection",
+    "html",
+    "pwd",
+    "pyconsul.agent.debug_config",
+    "pyconsul.api.mesh.config_rules.by_kind",
+    "pyconsul.codec.filter_compiler",
+    "pyconsul.config.getifaddrs",
+    "pyconsul.config.templates.expand",
+    "pyconsul.gossip.cipher",
+    "pyconsul.server.certificates",
+    "tempfile",
+    "termios",
+)
+OF_SERVERS = ("pyconsul.docker.rules", "pyconsul.docker.scan", "pyconsul.server.archives")
+
+
+def lazy_modules(config: RuntimeConfig) -> Iterator[str]:
+    """Without large libraries that this configuration cannot use. A reload changes none of these conditions."""
+    yield from OF_ALL_AGENTS
+    if find_spec("re2") is not None:
+        yield "re2"
+    if config.server:
+        yield from OF_SERVERS
+    if config.server and (config.acl.enabled or config.introductions.enabled):
+        yield "jwt"
+    if config.enable_local_script_checks:  # Docker checks
+        yield "aiohttp"

@@ -1,0 +1,142 @@
+"""Long-running processes go on when an upgrade replaces their files."""
+
+import json
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+import pyconsul
+from pyconsul.testing.processes import PYCONSUL, Cluster, wait_for
+from tests.process.installation import Installation
+from tests.support import netns
+
+pytestmark = pytest.mark.slow
+
+TOKEN = "11111111-2222-3333-4444-555555555555"
+ACLS = f'acl {{ enabled = true  tokens {{ initial_management = "{TOKEN}" }} }}'
+PRELOADED = "All modules are loaded"
+
+FOR_TERMINALS = {
+    "pyconsul.config.key_hints",
+    *(f"pyconsul_cli.{name}" for name in ("completion", "help", "kv_hints", "secured_hints", "suggest")),
+}
+UNUSED_BY_RUNNING_AGENTS = FOR_TERMINALS | {
+    "pyconsul.agent.client_agent",
+    "pyconsul.agent.server_agent",
+    "pyconsul.client.http.tls",
+    "pyconsul.local.consul_files",
+    *(f"pyconsul_cli.{name}" for name in ("agent_client", "hints", "output")),
+}
+ONLY_FOR_SERVERS = {"jwt", "pyconsul.docker.rules", "pyconsul.docker.scan", "pyconsul.server.archives"}
+UNUSED_BY_DAEMONS = FOR_TERMINALS | {
+    "pyconsul.client.holders",
+    "pyconsul.gossip.cipher",
+    "pyconsul_cli.backups.drill",
+    "re2",
+}
+LOADED_AT_THE_START_FOR_S3 = {"boto3", "botocore.config", "botocore.exceptions", "pyconsul.net.outbound.aws"}
+
+
+@pytest.fixture
+def installation(tmp_path):
+    return Installation(tmp_path / "installation")
+
+
+@contextmanager
+def running(command, log):
+    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+            print(log.read_text())
+
+
+def first_uses(agent):
+    check = {"HTTP": f"{agent.http_url}/v1/status/leader", "Interval": "1s"}
+    intention = {"SourceName": agent.name, "DestinationName": "db", "Action": "allow"}
+    return [
+        ("GET", "/ui/", None),
+        ("GET", "/v1/agent/self", None),
+        ("GET", "/v1/agent/host", None),
+        ("GET", "/v1/agent/metrics", None),
+        ("GET", "/v1/agent/services?filter=Service+matches+w", None),
+        ("GET", "/v1/catalog/nodes?filter=Node+matches+d", None),
+        ("GET", "/v1/agent/connect/ca/leaf/web", None),
+        ("PUT", "/v1/config", {"Kind": "service-defaults", "Name": "web"}),
+        ("PUT", "/v1/acl/token", {"ExpirationTTL": "1h"}),
+        ("POST", "/v1/connect/intentions", intention),
+        ("POST", "/v1/operator/raft/verify", None),
+        ("PUT", "/v1/agent/service/register", {"Name": "web", "Check": check}),
+        ("PUT", "/v1/agent/reload", None),
+    ]
+
+
+def test_agents_serve_features_that_they_have_not_used_before(tmp_path, installation):
+    (folder := tmp_path / "conf.d").mkdir()
+    flags = ["-ui", "-log-level=debug", "-enable-local-script-checks", f"-config-dir={folder}", "-hcl", ACLS]
+    with Cluster(tmp_path, 1, flags, token=TOKEN) as cluster:
+        server, client = agents = cluster.agents[0], cluster.new_client(9)
+        for agent in agents:
+            agent.command = [*installation.program, "agent"]
+            agent.start()
+        wait_for("the preload", lambda: all(PRELOADED in agent.log() for agent in agents))
+        assert installation.unloaded(server.pid) - UNUSED_BY_RUNNING_AGENTS == set()
+        assert installation.unloaded(client.pid) - UNUSED_BY_RUNNING_AGENTS - ONLY_FOR_SERVERS == set()
+        installation.replace()
+        cluster.wait_until_whole()
+        (folder / "new.hcl").write_text('node_meta { rack = "1" }', encoding="utf-16")
+        for agent in agents:
+            for method, path, body in first_uses(agent):
+                response = agent.request(method, path, json.dumps(body).encode() if body else b"")
+                assert response.status == 200, (agent.name, path, response.body)
+        wait_for("passing checks", lambda: len(client.request("GET", "/v1/health/service/web?passing").json()) == 2)
+        assert client.request("PUT", "/v1/snapshot", client.request("GET", "/v1/snapshot").body).status == 200
+        assert (client.terminate(), server.terminate()) == (0, 1)
+        assert [installation.late_imports(agent.pid) for agent in agents] == [set(), set()]
+    cluster.assert_no_tracebacks()
+
+
+def test_auto_join_goes_on_with_its_lookups(tmp_path, installation, one_server):
+    addresses, client = tmp_path / "addresses", one_server.new_client(9, ["-retry-interval=200ms", "-log-level=debug"])
+    client.command = [*installation.program, "agent"]
+    client.arguments[client.arguments.index("-retry-join") + 1] = f"exec=cat {addresses}"
+    client.start()
+    wait_for("a failed lookup", lambda: "Cannot discover address" in client.log() and PRELOADED in client.log())
+    installation.replace()
+    addresses.write_text(one_server.agents[0].address)
+    client.wait_for_leader()
+
+
+def test_a_standby_snapshot_agent_takes_over(tmp_path, installation, one_server):
+    log, url = tmp_path / "snapshots.log", one_server.agents[0].http_url
+    command = [*installation.program, "snapshot", "agent", f"-http-addr={url}", f"-local-path={tmp_path}"]
+    with pyconsul.Client(url) as client:
+        lock = client.lock("consul-snapshot/lock")
+        lock.acquire()
+        with running(command, log) as process:
+            wait_for("the standby", lambda: "Waiting for the lock" in log.read_text())
+            assert installation.unloaded(process.pid) - UNUSED_BY_DAEMONS - LOADED_AT_THE_START_FOR_S3 == set()
+            installation.replace()
+            lock.release()
+            wait_for("a snapshot", lambda: "Saved snapshot" in log.read_text() or process.poll())
+            process.terminate()
+            assert (process.wait(), installation.late_imports(process.pid)) == (0, set())
+
+
+def test_the_docker_plugin_becomes_ready_when_its_agent_comes_later(tmp_path, installation):
+    if reason := netns.reason_against():
+        pytest.skip(reason)
+    log = tmp_path / "plugin.log"
+    host = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo up && exec "$0" "$@"'
+    plugin = [*installation.program, "docker-network", f"-data-dir={tmp_path}/plugin", "-http-addr=127.0.0.1:8500"]
+    with running(["unshare", "--net", "--mount", "sh", "-c", host, *plugin], log) as process:
+        wait_for("the plugin", lambda: "Waiting for the engine's calls" in log.read_text())
+        assert installation.unloaded(process.pid) - UNUSED_BY_DAEMONS == set()
+        installation.replace()
+        agent = ["nsenter", f"--target={process.pid}", "--net", "env", f"TMPDIR={tmp_path}", *PYCONSUL, "agent", "-dev"]
+        with running(agent, tmp_path / "agent.log"):
+            wait_for("the plugin is ready", lambda: "Ready" in log.read_text() or process.poll())
+            process.terminate()
+            assert (process.wait(), installation.late_imports(process.pid)) == (0, set())
