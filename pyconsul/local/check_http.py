@@ -9,6 +9,7 @@ from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.net.outbound.fetch import Request, fetch
 from pyconsul.net.outbound.message import with_defaults
 from pyconsul.net.outbound.tls import ANY_HTTP
+from pyconsul.net.proxy import proxy_note
 
 DEFAULT_HEADERS = [("User-Agent", "Consul Health Check"), ("Accept", "text/plain, text/*, */*")]
 TOO_MANY_REQUESTS = 429
@@ -23,8 +24,7 @@ async def run_http(definition: CheckDefinition, timeout_s: float, tls: CheckTls 
     try:
         response = await fetch(request, timeout_s, definition.output_limit)
     except OSError as error:
-        return CRITICAL, str(error)
-    output = f"HTTP {request.method} {request.url}: {response.status} Output: {to_text(response.tail)}"
-    if 200 <= response.code < 300:
-        return PASSING, output
-    return WARNING if response.code == TOO_MANY_REQUESTS else CRITICAL, output
+        return CRITICAL, f"{error}{proxy_note(request.url)}"
+    status = PASSING if 200 <= response.code < 300 else WARNING if response.code == TOO_MANY_REQUESTS else CRITICAL
+    note = "" if status == PASSING else proxy_note(request.url)  # before the body, whose end may be cut off
+    return status, f"HTTP {request.method} {request.url}: {response.status}{note} Output: {to_text(response.tail)}"

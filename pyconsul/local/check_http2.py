@@ -15,6 +15,7 @@ from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.net.outbound.connect import connected, proxy_of
 from pyconsul.net.outbound.http2 import Http2Connection
 from pyconsul.net.outbound.tls import ONLY_HTTP2
+from pyconsul.net.proxy import proxy_note
 from pyconsul.system.lazy_import import import_in_thread
 
 RESPONSE_BYTES_MAX = 65_536
@@ -65,10 +66,11 @@ async def run_grpc(definition: CheckDefinition, timeout_s: float, tls: CheckTls 
             status = await _health(Http2Connection(stream), "https" if security else "http", authority, service)
     except GrpcError as error:
         return CRITICAL, str(error)
-    except TimeoutError:
-        return CRITICAL, str(GrpcError("DeadlineExceeded", "context deadline exceeded"))
     except OSError as error:
-        return CRITICAL, str(GrpcError("Unavailable", f"connection error: {error}"))
+        note = proxy_note(f"https://{address}")
+        if isinstance(error, TimeoutError):
+            return CRITICAL, str(GrpcError("DeadlineExceeded", f"context deadline exceeded{note}"))
+        return CRITICAL, str(GrpcError("Unavailable", f"connection error: {error}{note}"))
     if status != "SERVING":
         return CRITICAL, f"gRPC {target} serving status: {status}"
     return PASSING, f"gRPC check {target}: success"

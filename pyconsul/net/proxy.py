@@ -47,6 +47,14 @@ def describe_route(url: str, environ: Mapping[str, str] = os.environ) -> str:
     return f"{parts.hostname} is reached directly, without {name}" if _variable(name, environ) else ""
 
 
+def proxy_note(url: str) -> str:
+    """For the output of a failed check, since a proxy's refusal looks like that of the service. Empty without one."""
+    try:
+        return f" ({describe_route(url)})" if proxy_for(url) else ""
+    except ValueError:  # the check's error says that the URL is invalid
+        return ""
+
+
 def _variable(name: str, environ: Mapping[str, str]) -> str:
     return environ.get(name.upper()) or environ.get(name.lower()) or ""
 

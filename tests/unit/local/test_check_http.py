@@ -156,6 +156,17 @@ async def test_the_proxy_of_the_environment(monkeypatch: pytest.MonkeyPatch, cap
     assert asked[0].startswith(b"GET http://0.0.0.0:1/up ") and b"Proxy-Authorization: Basic dTpw" in asked[0]
 
 
+@pytest.mark.parametrize("response", [b"", b"HTTP/1.1 403 Forbidden\r\n\r\n"])
+async def test_a_failed_check_names_its_proxy_without_the_password(monkeypatch, response):
+    async with serving(response) as (proxy, _):
+        monkeypatch.setenv("HTTP_PROXY", f"u:s3cr3t@{proxy}")
+        monkeypatch.setenv("NO_PROXY", "other")
+        status, output = await run_http(CheckDefinition(http="http://0.0.0.0:1/up"), LONG_S)
+        _, direct = await run_http(CheckDefinition(http=f"http://{proxy}/up"), LONG_S)
+    assert status == CRITICAL and f"through the proxy {proxy} of HTTP_PROXY, unless NO_PROXY lists it" in output
+    assert "s3cr3t" not in output and "PROXY" not in direct
+
+
 @pytest.mark.parametrize("response", [b"", b"HTTP/1.1 429 Slow\r\nRetry-After: 0\r\n\r\n", b"HTTP/1.1 503 No\r\n\r\n"])
 async def test_a_check_never_retries(response: bytes) -> None:
     async with serving(response) as (address, asked):
