@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import datetime
 import shlex
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from pyconsul.formats import FIFTH, FOURTH, format_of
+from pyconsul.gossip.foreign import is_ours
+from pyconsul.model.addresses import TRANSLATES_TAG
 from pyconsul.model.sync import SYNC_ERROR, SYNC_REFUSED_TAG
 from pyconsul_cli import listeners
 from pyconsul_cli.commands.secure import is_host_name
@@ -23,7 +27,7 @@ _YEAR_1970 = "1970"
 class AgentProbe(NamedTuple):
     """The result of probing an agent.
 
-    - ``version``: pyconsul's own; empty before 0.2.0.
+    - ``version``: pyconsul's own; empty before 0.2.0, and for Consul.
     - ``self_info``: its ``/v1/agent/self``; None if that cannot be read.
     - ``anonymous_access``: what its ports allow without a token, by ``http`` or ``https``. Ports that are
       closed, or that only its own host reaches, are missing.
@@ -37,6 +41,24 @@ class AgentProbe(NamedTuple):
     anonymous_access: Mapping[str, Sequence[str]]
     expiries: Mapping[int, datetime.datetime]
     member: Mapping[str, Any] = MappingProxyType({})
+
+    @property
+    def tags(self) -> Mapping[str, str]:
+        return self.member.get("Tags") or {}
+
+    @property
+    def is_consul(self) -> bool:
+        return "build" in self.tags and not is_ours(self.tags)
+
+    @property
+    def format(self) -> int:
+        """The data format that it advertises, or 0."""
+        return format_of(self.tags) or 0
+
+    @property
+    def translates(self) -> bool | None:
+        """Its ``translate_wan_addrs``; None where that is not known."""
+        return TRANSLATES_TAG in self.tags if self.format >= FIFTH else self.setting("TranslateWANAddrs")
 
     def setting(self, *names: str) -> Any:
         """A setting of its configuration; None where it is not known."""
@@ -99,9 +121,36 @@ def find(
     yield from _gossip_keys(pools)
     yield from _certificates(agents, now)
     yield from _datacenters(datacenters)
-    if len({agent.version for agent in agents}) > 1:
-        versions = ", ".join(f"{agent.name} has {agent.version or 'one before 0.2.0'}" for agent in agents)
+    if len(datacenters) > 1:
+        yield from _translation(agents)
+    ours = [agent for agent in agents if not agent.is_consul]
+    if len({agent.version for agent in ours}) > 1:
+        versions = ", ".join(f"{agent.name} has {agent.version or 'one before 0.2.0'}" for agent in ours)
         yield Finding(f"The agents have different versions: {versions}.", "Update the older ones, one after the other.")
+
+
+def agent_notes(agents: Sequence[AgentProbe], datacenters: Datacenters) -> Iterator[str]:
+    """What needs no remedy now."""
+    versions = Counter(agent.tags["build"].partition(":")[0] for agent in agents if agent.is_consul)
+    if versions:
+        yield f"Agents of Consul: {', '.join(f'{count} with {name}' for name, count in sorted(versions.items()))}."
+    if len(datacenters) <= 1:
+        yield from (f"{finding.what} {finding.remedy}" for finding in _translation(agents))
+
+
+def _translation(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
+    """Client agents before 0.3.0 get their server's setting, and those of Consul never did."""
+    lacking = [
+        agent
+        for agent in agents
+        if agent.tags.get("role") == "node" and agent.format >= FOURTH and agent.translates is False
+    ]
+    if lacking and any(agent.tags.get("role") == "consul" and agent.translates for agent in agents):
+        yield Finding(
+            f"The servers have translate_wan_addrs, but not {_names(lacking)}: programs there get the LAN addresses "
+            "of other datacenters.",
+            "Set translate_wan_addrs = true on these client agents, too.",
+        )
 
 
 def local_note(agents: Sequence[AgentProbe]) -> str:
@@ -143,7 +192,7 @@ def _syncs(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     for agent in agents:
         if cause := (agent.self_info or {}).get("Stats", {}).get("agent", {}).get(SYNC_ERROR):
             yield Finding(f"{agent.name} cannot sync, and {stale}: {cause}.", see)
-        elif agent.self_info is None and SYNC_REFUSED_TAG in (agent.member.get("Tags") or {}):
+        elif agent.self_info is None and SYNC_REFUSED_TAG in agent.tags:
             tagged.append(agent)
     if tagged:
         yield Finding(
@@ -280,8 +329,7 @@ def _encrypted(agent: AgentProbe) -> str:
 
 
 def _is_server_without_tls(agent: AgentProbe) -> bool:
-    tags = agent.member.get("Tags") or {}
-    return tags.get("role") == "consul" and "use_tls" not in tags
+    return agent.tags.get("role") == "consul" and "use_tls" not in agent.tags
 
 
 def _gossip_keys(pools: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:

@@ -55,7 +55,10 @@ STATE = re.compile(
 VOTER_LINE = re.compile(r'^ {8}"[0-9a-f-]{36}",?\n', re.M)
 """Whether the third server has its vote yet is a matter of time."""
 LATER_TAGS = re.compile(r",ap=default|(?<=,build=1.16.1:)pyconsul|,format=\d+|,pyconsul=[\d.]+")
-OWN_LINES = re.compile(r'^ *(?:"DataFormat"|"PyconsulVersion"|Data Format|Pyconsul):.*\n', re.M)
+OWN_LINES = re.compile(
+    r'^ *(?:"DataFormat"|"PyconsulVersion"|Data Format|Pyconsul|Stored Format|Way Back):.*\n|,\s*"StoredData": {[^}]*}',
+    re.M,
+)
 PARTITION = re.compile(r"  (?:Partition|default  )(?=  (?:Segment|<))")
 PEER_COLUMNS = re.compile(r"^(Node .*  RaftProtocol|.*  (?:true|false)   3)  .*$", re.M)
 """What 1.16, whose form we print, shows beyond the recorded 1.10."""

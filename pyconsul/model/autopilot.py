@@ -14,6 +14,7 @@ from pyconsul.codec.fields import (
     Kind,
 )
 from pyconsul.model.common import INDEXES
+from pyconsul.model.format_status import FormatStatus
 from pyconsul.model.server_health import Problem
 
 _DURATION_TEXT = DURATION._replace(read=lambda value: format_duration(DURATION.read(value)), serialize=None)
@@ -81,6 +82,7 @@ class PlainAutopilotState(msgspec.Struct, array_like=True, frozen=True):
 
 
 class AutopilotState(PlainAutopilotState, frozen=True):
-    """``problems``: what the sick servers report, by their IDs, the cause first."""
+    """``problems``: what the sick servers report, by their IDs, the cause first. ``stored``: of the data."""
 
     problems: dict[str, list[Problem]] = {}
+    stored: FormatStatus | None = None

@@ -6,6 +6,7 @@ When all servers have the same version, or a command needs nothing new, a write 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
@@ -22,6 +23,9 @@ from pyconsul.state.fsm.commands import Command, FormatSet, NodeOp, R, Txn, enco
 from pyconsul.state.fsm.first_release import encode_for_first_release
 from pyconsul.state.fsm.required_format import Requirement, newest_format, required_format, without_dispensable
 from pyconsul.state.fsm.since import COMMANDS
+from pyconsul.system.log import pairs
+
+log = logging.getLogger("agent.server")
 
 PROBE_SECONDS = 10.0
 """How often servers that advertise no format are probed: they may have been upgraded."""
@@ -131,7 +135,12 @@ class FormatGate:
     def refresh(self) -> None:
         """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft
-        self.format = raft.machine.store.format
+        before, self.format = self.format, raft.machine.store.format
+        if self.format > max(before, SECOND):  # an empty state has the second format, whatever the log has
+            log.info(
+                "data format in use, with no way back to versions before oldest_version",
+                extra=pairs(format=self.format, oldest_version=RELEASES[self.format]),
+            )
         # Before it has applied the log of former leaders, a leader does not know the format.
         is_known = not raft.is_leader or raft.leads_and_caught_up
         oldest = self.oldest()

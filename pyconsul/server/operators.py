@@ -10,6 +10,7 @@ from typing import cast
 from pyconsul.errors import CallerError, LeadershipLostError, NotLeaderError, RetryError
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
+from pyconsul.model.format_status import OLDER_LEADER, OLDER_SERVERS, FormatStatus
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.verification import Verification
 from pyconsul.net.rpc import Reply, RpcServer
@@ -73,7 +74,9 @@ class Operators:
         state = await self._consensus.at_leader(rpc_methods.PLAIN_AUTOPILOT_STATE, None, here)
         if state is None or isinstance(state, AutopilotState):
             return state
-        return AutopilotState(state.healthy, state.failure_tolerance, state.servers)
+        current = self._consensus.store.format
+        stored = FormatStatus(current, OLDER_LEADER if formats.oldest() > current else OLDER_SERVERS)
+        return AutopilotState(state.healthy, state.failure_tolerance, state.servers, stored=stored)
 
     async def remove_peer(self, id_: str | None, address: str) -> None:
         request = RemovePeerRequest(id_, address)

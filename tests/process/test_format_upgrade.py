@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 import pyconsul
 from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.formats import FIFTH
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
+from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for
 from tests.releases.released import RELEASES, Release
 
 pytestmark = pytest.mark.slow
@@ -48,6 +49,34 @@ def test_no_restart_restore_or_recovery_closes_the_way_back(tmp_path: Path, rele
         server.kv_put("kept", b"1")
         switch(server, program)
         assert server.kv_get("kept") == b"1"
+    cluster.assert_no_tracebacks()
+
+
+def test_commands_and_the_log_show_the_way_back_at_each_step_of_an_upgrade(tmp_path: Path) -> None:
+    program = LAST_WITHOUT_TIMELINE.program(tmp_path / "release")
+    with Cluster(tmp_path, 2) as cluster:
+        for server in cluster.agents:
+            server.command = [*program, "agent"]
+        cluster.start()
+        first, second = cluster.agents
+
+        def shown(pattern: str, *servers: AgentProcess) -> bool:
+            commands = (["operator", "autopilot", "state"], ["doctor"])
+            outputs = (run_command(*words, address=each.address).stdout for each in servers for words in commands)
+            return all(re.search(pattern, output) for output in outputs)
+
+        wait_for("format 4", lambda: first.request("GET", "/v1/history/?facts").status == 200)
+        switch(first, PYCONSUL)
+        wait_for("a mixed cluster", lambda: shown("open to 0.3.0 until all servers are upgraded", first))
+        switch(second, PYCONSUL)
+        wait_for("the delay", lambda: shown(r"open to 0.3.0 for another 2[34]h\w+, until format 5", first, second))
+        closed = "format=5 oldest_version=0.4.0"
+        assert closed not in first.log() + second.log()
+        for server in cluster.agents:
+            server.arguments += NO_DELAY
+            server.restart()
+        wait_for("format 5", lambda: shown("closed to versions before 0.4.0", first))
+        wait_for("both logs", lambda: closed in first.log() and closed in second.log())
     cluster.assert_no_tracebacks()
 
 

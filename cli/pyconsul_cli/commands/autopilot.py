@@ -130,6 +130,10 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
         if meta:
             lines.append("      Meta")
             lines += [f'         "{name}": "{value}"' for name, value in sorted(meta.items())]
+    if stored := found.get("StoredData"):
+        from pyconsul_cli.way_back import way_back
+
+        lines += [f"{'Stored Format:':<30}{stored['Format']}", f"{'Way Back:':<30}{way_back(stored)}"]
     return [*lines, ""]
 
 
@@ -157,7 +161,8 @@ COMMANDS = {
         flags=(FORMAT_FLAG,),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Shows how healthy autopilot finds the servers, and how many may fail before the cluster stops.",
+        about="Shows how healthy autopilot finds the servers, how many may fail before the cluster stops, and whether "
+        "the format of the data still allows a downgrade.",
         examples=("operator autopilot state",),
     ),
 }

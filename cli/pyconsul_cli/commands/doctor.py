@@ -34,10 +34,11 @@ def run(context: Context) -> int:
 
     from pyconsul.gossip.member import ALIVE, FAILED
     from pyconsul_cli import sick_servers
-    from pyconsul_cli.diagnostics import find, local_note, secured
+    from pyconsul_cli.diagnostics import agent_notes, find, local_note, secured
     from pyconsul_cli.hints import leaderless
     from pyconsul_cli.history_note import history_note
     from pyconsul_cli.terminal import one_line
+    from pyconsul_cli.way_back import way_back_notes
 
     context.no_arguments()
     client = context.client()
@@ -77,7 +78,8 @@ def run(context: Context) -> int:
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
         context.explain(f"{together}\n")
-    for note in (*replica_notes, *health_notes):
+    format_notes = [] if why else way_back_notes(client)
+    for note in (*replica_notes, *health_notes, *agent_notes(agents, datacenters), *format_notes):
         context.explain(f"Note: {one_line(note)}\n")
     if local := local_note(agents):
         context.explain(f"{one_line(local)}\n")
@@ -285,12 +287,14 @@ COMMANDS = {
         sets="C",
         about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "
         "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
-        "keys, permissions of everybody, different versions, a primary_datacenter that is not in force, a cluster "
+        "keys, permissions of everybody, different versions of pyconsul, translate_wan_addrs on the servers only, "
+        "a primary_datacenter that is not in force, a cluster "
         "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
         "leader, it first says why, and what helps. It names the servers whose state differed in the last "
         "verification, and the sick ones: those with a full or stalled disk, and those that are behind the leader. "
         "It names agents that cannot sync to the catalog, and those that have the same node name. "
-        "Notes name those that were not compared or were repaired, and say for how long, and for whom, "
+        "Notes name the servers that were not compared or were repaired, and the agents of Consul. They say whether "
+        "the format of the data still allows a downgrade, and for how long, and for whom, "
         "former values of keys stay readable. It changes nothing.\n\n"
         "It exits with 0 when nothing is open, with 2 when something is, a server differs or is sick, or there is no "
         "leader, and with 1 when the agent cannot be asked.",

@@ -159,6 +159,7 @@ async def autopilot_state(call: Call) -> Response:
             "Servers": {server.id: _state_fields(server) | _problem_fields(state, server) for server in state.servers},
             "Leader": leader[0] if leader else "",
             "Voters": [*(server.id for server in state.servers if server.leader and server.voter), *others],
+            **({"StoredData": state.stored.serialize()} if state.stored else {}),
         }
     )
 

@@ -231,4 +231,5 @@ def autopilot_state(value: Any) -> Any:
         "Servers": servers,
         "Leader": value["Leader"],
         "Voters": value["Voters"],
+        **({"StoredData": value["StoredData"]} if value["StoredData"] else {}),
     }

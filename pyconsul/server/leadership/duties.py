@@ -9,6 +9,8 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 
+import msgspec
+
 from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.replication import ReplicationStatus
@@ -86,7 +88,8 @@ class LeaderDuties:
 
     def autopilot_state(self) -> AutopilotState | None:
         """Autopilot's state; None if this server is not the leader."""
-        return self._loop.autopilot.state if self._loop is not None else None
+        state = self._loop.autopilot.state if self._loop is not None else None
+        return state and msgspec.structs.replace(state, stored=self._formats.status())
 
     def replication_status(self) -> ReplicationStatus | None:
         return self.secondary.status() if self.secondary is not None else None

@@ -6,6 +6,8 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pyconsul.config.sections import KeyHistory
+from pyconsul.formats import FORMAT
+from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_SERVERS, FormatStatus
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
@@ -53,6 +55,21 @@ class FormatPolicy:
         """Whether this leader has founded the cluster, with servers that all read this format."""
         return number <= (self._founders_read or 0)
 
+    def status(self) -> FormatStatus:
+        """The time left is a lower bound: duties ask every ten seconds, and a new leader begins the delay again."""
+        current, oldest = self._consensus.store.format, self._oldest_reader()
+        if current >= FORMAT:
+            return FormatStatus(current, NEWEST)
+        if not self._settings.enabled:
+            return FormatStatus(current, HISTORY_DISABLED)
+        if oldest is None or oldest <= current:
+            return FormatStatus(current, OLDER_SERVERS)
+        now = self._clock.monotonic()
+        since = min((at for number, at in self._upgraded_at.items() if current < number <= oldest), default=now)
+        is_new = self._founders_read is None or self.was_founded_with(current + 1)
+        left = 0 if is_new else self._settings.upgrade_delay_seconds - (now - since)
+        return FormatStatus(current, DELAY, oldest, max(0, int(left)))
+
     def _is_due(self, number: int) -> bool:
         oldest = self._oldest_reader()
         if self._founders_read is None:
@@ -63,9 +80,10 @@ class FormatPolicy:
         if self.was_founded_with(number):
             return True
         now, delay_s = self._clock.monotonic(), self._settings.upgrade_delay_seconds
-        if not self._upgraded_at and delay_s > 0:
+        current = self._consensus.store.format
+        if delay_s > 0 and not any(each > current for each in self._upgraded_at):
             self._logger.info(
                 "the new data format waits for key_history.upgrade_delay: so long an older version can be put back",
-                extra=pairs(seconds=round(delay_s), format=oldest),
+                extra=pairs(seconds=round(delay_s), format=oldest, current_format=current),
             )
         return now - self._upgraded_at.setdefault(number, now) >= delay_s

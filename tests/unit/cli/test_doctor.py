@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyconsul_cli.commands import doctor
-from pyconsul_cli.diagnostics import EVERYTHING, AgentProbe, find, secured
+from pyconsul_cli.diagnostics import EVERYTHING, AgentProbe, agent_notes, find, secured
 from pyconsul_cli.listeners import has_wildcard_listener
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
@@ -63,6 +63,27 @@ def test_nothing_to_say_of_a_good_cluster() -> None:
 def test_findings(changed: dict[str, Any], expected: str) -> None:
     (finding,) = find([agent("a", **changed), agent("b")], [], [], NOW)
     assert expected in finding.what and finding.remedy
+
+
+def test_agents_of_consul_are_a_note_but_an_old_pyconsul_is_a_finding() -> None:
+    consul = agent("c", version="", member={"Tags": {"build": "1.16.1:e0ab4d29"}})
+    old = agent("o", version="", member={"Tags": {"build": "1.16.1:pyconsul"}})
+    assert list(find([agent("a"), consul], [], [], NOW)) == []
+    assert list(agent_notes([agent("a"), consul, old], {})) == ["Agents of Consul: 1 with 1.16.1."]
+    (finding,) = find([agent("a"), consul, old], [], [], NOW)
+    assert finding.what == "The agents have different versions: a has 0.2.0, o has one before 0.2.0."
+
+
+def test_translate_wan_addrs_on_the_servers_only_is_a_finding_once_there_is_another_datacenter() -> None:
+    def member(name: str, number: int, role: str = "node", **tags: str) -> AgentProbe:
+        return agent(name, member={"Tags": {"role": role, "format": str(number), "use_tls": "1", **tags}})
+
+    clients = [member("lacks", 5), member("has", 5, translate_wan_addrs="1"), member("unknown", 4), member("old", 3)]
+    agents, two = [member("s", 5, "consul", translate_wan_addrs="1"), *clients], {"dc1": {}, "dc2": {}}
+    (finding,) = find(agents, [], [], NOW, two)
+    assert "but not lacks:" in finding.what and not list(agent_notes(agents, two))
+    assert not list(find(agents, [], [], NOW)) and "but not lacks:" in next(agent_notes(agents, {}))
+    assert not list(find([member("s", 5, "consul"), *clients], [], [], NOW, two))
 
 
 def test_agents_that_cannot_sync() -> None:

@@ -10,6 +10,7 @@ from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
 from pyconsul.errors import NoLeaderError
 from pyconsul.formats import FIFTH, FOURTH, SECOND
+from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_SERVERS, FormatStatus
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.timeline_duties import begin_timeline
@@ -52,6 +53,25 @@ async def test_without_a_history_the_format_stays(is_founding: bool) -> None:
     leader = Leader()
     formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FIFTH
     assert [await format_after(DAY, leader, formats) for _ in range(2)] == [SECOND, SECOND]
+    assert formats.status() == FormatStatus(SECOND, HISTORY_DISABLED)
+
+
+async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_after_a_downgrade() -> None:
+    leader = Leader()
+    leader.store.use_format(FOURTH)
+    formats = leader.formats()
+    for seconds, readers, expected in (
+        (0, None, (FOURTH, OLDER_SERVERS)),
+        (0, FIFTH, (FOURTH, DELAY, FIFTH, DAY)),
+        (60, FIFTH, (FOURTH, DELAY, FIFTH, DAY - 60)),
+        (0, FOURTH, (FOURTH, OLDER_SERVERS)),
+        (DAY, FIFTH, (FOURTH, DELAY, FIFTH, DAY)),
+        (DAY - 1, FIFTH, (FOURTH, DELAY, FIFTH, 1)),
+        (1, FIFTH, (FIFTH, NEWEST)),
+    ):
+        leader.format_gate = readers
+        await format_after(seconds, leader, formats)
+        assert formats.status() == FormatStatus(*expected)
 
 
 async def test_the_format_stays_until_what_must_precede_it_is_written() -> None:

@@ -1,0 +1,36 @@
+"""Says whether a cluster can still be downgraded, for ``doctor`` and ``operator autopilot state``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import ClientError
+from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_LEADER, OLDER_SERVERS
+from pyconsul_cli.hint_tools import lookup_client
+
+PATH = "/v1/operator/autopilot/state"
+_TEXTS = {
+    NEWEST: "closed to versions before {OldestVersion}",
+    DELAY: "open to {OldestVersion} for another {TimeLeft}, until format {NextFormat} begins",
+    OLDER_SERVERS: "open to {OldestVersion} until all servers are upgraded and key_history.upgrade_delay has passed",
+    HISTORY_DISABLED: "open to {OldestVersion} as long as key_history.enabled is false",
+    OLDER_LEADER: "open to {OldestVersion}, but the leader's version does not report for how long",
+}
+
+
+def way_back(stored: Mapping[str, Any]) -> str:
+    """``stored``: the field ``StoredData`` of autopilot's state."""
+    return _TEXTS.get(stored["State"], _TEXTS[NEWEST]).format_map(stored)
+
+
+def way_back_notes(client: Client) -> list[str]:
+    """None for servers that do not report their data's format: Consul's, and those before 0.4.0."""
+    try:
+        with lookup_client(client) as lookup:
+            response = lookup.request("GET", PATH)
+        stored = None if response.status == 404 else response.expect_ok().json_object().get("StoredData")
+    except ClientError as error:
+        return [f"The format of the data could not be read: {error}"]
+    return [f"The data has format {stored['Format']}. The way back is {way_back(stored)}."] if stored else []
