@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 from pyconsul_cli.command import CLIENT_FLAGS, SERVER_FLAGS, Command
 from pyconsul_cli.help import PROGRAM, command_list, flag_lines
 from pyconsul_cli.registry import COMMANDS, load
@@ -50,3 +52,7 @@ def markdown() -> str:
     parts = [common_options(), f"## Commands\n\n```\n{command_list().rstrip()}\n```\n"]
     parts += [f"## {name}\n\n```\n{section(load(name))}\n```\n" for name in COMMANDS]
     return "\n".join(parts)
+
+
+if __name__ == "__main__":
+    sys.stdout.write(markdown())

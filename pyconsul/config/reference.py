@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -141,3 +142,7 @@ def _lists(paths: Iterable[str]) -> Iterator[str]:
     for path in paths:
         sections.setdefault(path.partition(".")[0] if "." in path else "", []).append(f"`{path}`")
     yield from (f"- {', '.join(names)}" for names in sections.values())
+
+
+if __name__ == "__main__":
+    sys.stdout.write(reference())

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 from pyconsul.telemetry.formats import PROMETHEUS_KINDS
 from pyconsul.telemetry.names import ALL, Metric
 
@@ -18,3 +20,7 @@ def _row(metric: Metric) -> str:
     text = metric.help.replace(", in milliseconds", "")
     kind = PROMETHEUS_KINDS[metric.kind] + ("" if text == metric.help else ", ms")
     return f"| `{metric.name}` | {kind} | {labels} | {text} |"
+
+
+if __name__ == "__main__":
+    sys.stdout.write(reference())

@@ -1,8 +1,8 @@
 """The public interfaces of released versions. Scripts and programs that use them keep working with later versions.
 
 ``interfaces/KIND.txt`` has a line for each command and flag, each request and parameter of the HTTP API, each
-setting, each Python name, each type of an argument, and each exception with its base classes. Lines are added, never
-changed. ``dev.py release`` adds those of a release:
+setting, each Python name, each type of an argument, each exception with its base classes, each import of a typed
+program, and each entry point. Lines are added, never changed. ``dev.py release`` adds those of a release:
 
     python -m tests.releases.interfaces
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import inspect
 import re
+import tomllib
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from pathlib import Path
@@ -26,6 +27,7 @@ from pyconsul.errors import ConfigError
 from pyconsul_cli import registry
 from tests.releases import python_types
 from tests.releases.python_types import offered, signature_of, value_of
+from tests.support.paths import ROOT
 
 FOLDER = Path(__file__).parent / "interfaces"
 
@@ -134,6 +136,20 @@ def fits(before: inspect.Signature, now: inspect.Signature) -> bool:
     return True
 
 
+# Entry points: `python -m pyconsul`, and `console_scripts pyconsul = pyconsul_cli.main:main` for those of the package
+
+
+def entry_points() -> Iterator[str]:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    for group, entries in {"console_scripts": project["scripts"], **project["entry-points"]}.items():
+        yield from (f"{group} {name} = {target}" for name, target in entries.items())
+    for package in (ROOT / "pyconsul", ROOT / "cli/pyconsul_cli"):
+        for path in sorted(package.rglob("*.py")):
+            if path.stem == "__main__" or '\nif __name__ == "__main__":' in path.read_text():
+                module = ".".join(path.relative_to(package.parent).with_suffix("").parts)
+                yield f"python -m {module.removesuffix('.__main__')}"
+
+
 KINDS: dict[str, Callable[[], Iterator[str]]] = {
     "commands": commands,
     "requests": requests,
@@ -141,6 +157,8 @@ KINDS: dict[str, Callable[[], Iterator[str]]] = {
     "python": names,
     "arguments": python_types.arguments,
     "exceptions": python_types.exceptions,
+    "imports": python_types.imports,
+    "entry-points": entry_points,
 }
 
 
@@ -155,6 +173,7 @@ def has(kind: str, line: str) -> bool:
         "settings": is_setting,
         "python": is_name,
         "arguments": python_types.is_argument,
+        "imports": python_types.is_import,
         "exceptions": lambda line: python_types.is_exception(line, read("exceptions")),
     }
     return checks[kind](line) if kind in checks else line in _today(kind)

@@ -1,4 +1,4 @@
-"""The types of arguments and the base classes of exceptions, as lines of ``interfaces``.
+"""The types of arguments, the base classes of exceptions, and what typed programs import, as lines of ``interfaces``.
 
     pyconsul.client.locks AsyncLock.acquire(timeout_s: builtins.float)
     pyconsul.client.locks InUseError(pyconsul.client.http.errors.ClientError, builtins.Exception)
@@ -90,9 +90,13 @@ def _names_for_types(module: str | None) -> dict[str, Any]:
     return names
 
 
+def _typed_signature(value: Any) -> inspect.Signature | None:
+    return signature_of(value, eval_str=True, locals=_names_for_types(getattr(value, "__module__", None)))
+
+
 def _argument_types(value: Any) -> dict[str, Any]:
     """By name; ``*`` and ``**`` stand for those that take any number."""
-    signature = signature_of(value, eval_str=True, locals=_names_for_types(getattr(value, "__module__", None)))
+    signature = _typed_signature(value)
     stars = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
     return {
         stars.get(each.kind, each.name): (
@@ -177,6 +181,37 @@ def is_argument(line: str) -> bool:
         return False
     taker = argument if argument in now else "**"
     return taker in now and accepts(now[taker], before)
+
+
+# What a typed program imports
+
+
+def imports() -> Iterator[str]:
+    """``module name`` for what is offered, and for pyconsul's classes in its arguments and in the client's results."""
+    found = {}
+    for name, value in offered():
+        if isinstance(value, TypeVar | ParamSpec):
+            continue
+        module, path = name.split(" ")
+        found[f"{module} {path.partition('.')[0]}"] = None
+        kinds = [value, *_argument_types(value).values()]
+        if (signature := _typed_signature(value)) and not module.startswith("pyconsul.testing."):
+            kinds.append(signature.return_annotation)
+        found |= {f"{each.__module__} {each.__name__}": None for each in _own_classes(kinds)}
+    return iter(found)
+
+
+def _own_classes(kinds: Iterable[Any]) -> Iterator[type]:
+    for kind in kinds:
+        plain = get_origin(kind) or kind
+        if inspect.isclass(plain) and plain.__module__.startswith("pyconsul.") and plain.__name__[0] != "_":
+            yield plain
+        yield from _own_classes(kind if isinstance(kind, list) else get_args(kind))
+
+
+def is_import(line: str) -> bool:
+    """Whether the name is there, in a module that has a file: type checkers know nothing of import hooks."""
+    return value_of(line) is not None and hasattr(import_module(line.split(" ")[0]), "__file__")
 
 
 # Exceptions

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import subprocess
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Literal
@@ -11,6 +13,7 @@ import pytest
 
 import pyconsul
 from tests.releases import interfaces, python_types
+from tests.support.paths import ROOT
 
 
 @pytest.mark.parametrize("kind", interfaces.KINDS)
@@ -45,6 +48,8 @@ def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pyte
         ("arguments", "pyconsul Client(token: pyconsul.tokens.Token)"),
         ("exceptions", "pyconsul InUseError(builtins.KeyError, builtins.Exception)"),
         ("exceptions", "pyconsul NoError(builtins.Exception)"),
+        ("imports", "pyconsul.http_client.client NoAnswer"),
+        ("entry-points", "python -m pyconsul.version"),
     ],
 )
 def test_what_is_missing_is_noticed(kind: str, line: str) -> None:
@@ -96,3 +101,28 @@ def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pyt
     *_, line = [each for each in interfaces.read("exceptions") if each.startswith("pyconsul InUseError(")]
     monkeypatch.setattr(pyconsul, "InUseError", type("InUseError", (base, pyconsul.ClientError), {}), raising=False)
     assert not interfaces.has("exceptions", line)
+
+
+@pytest.mark.parametrize(
+    ("module", "page"),
+    [
+        ("pyconsul_cli.reference", "cli.md"),
+        ("pyconsul.config.reference", "configuration.md"),
+        ("pyconsul.telemetry.reference", "metrics.md"),
+    ],
+)
+def test_a_reference_module_prints_its_page(module, page):
+    printed = subprocess.check_output([sys.executable, "-m", module], text=True)
+    assert printed and (ROOT / "docs/reference" / page).read_text().endswith(printed)
+
+
+@pytest.mark.slow
+def test_mypy_accepts_all_imports_that_releases_offered(tmp_path):
+    lines = enumerate(map(str.split, interfaces.read("imports")))
+    program = "".join(f"from {module} import {name} as _{at}\nreveal_type(_{at})\n" for at, (module, name) in lines)
+    (tmp_path / "program.py").write_text(program)
+    command = [sys.executable, "-m", "mypy", tmp_path / "program.py"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    untyped = (": error: ", 'is "Any"', 'is "object"', 'is "builtins.object"')  # as from a module's __getattr__
+    assert [line for line in done.stdout.splitlines() if any(each in line for each in untyped)] == []
+    assert done.returncode == 0, done.stderr

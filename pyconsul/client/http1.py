@@ -1,0 +1,5 @@
+"""A module path of earlier releases, for programs that import it."""
+
+from pyconsul.client.http.dial import *  # noqa: F403
+from pyconsul.client.http.errors import *  # noqa: F403
+from pyconsul.client.http.http1 import *  # noqa: F403

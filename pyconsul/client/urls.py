@@ -1,0 +1,3 @@
+"""A module path of earlier releases, for programs that import it."""
+
+from pyconsul.client.http.urls import *  # noqa: F403
