@@ -10,7 +10,8 @@ RUN pip install --no-cache-dir '/source[bundle]' && python3 /source/packaging/im
 # packaging/image.py reads its settings from here on.
 FROM scratch
 COPY --from=build /image /
-ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYCONSUL_IMAGE=1
+# With `docker exec -t`, commands see a terminal although a script may read their output: hence NO_COLOR.
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYCONSUL_IMAGE=1 NO_COLOR=1
 VOLUME /consul/data /data
 EXPOSE 8300/tcp 8301/tcp 8301/udp 8302/tcp 8302/udp 8500/tcp 8600/tcp 8600/udp
 HEALTHCHECK --interval=10s --timeout=30s --start-period=60s CMD ["docker-healthcheck"]

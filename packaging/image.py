@@ -44,6 +44,7 @@ FOLDERS = {
     "home/consul": (0o755, CONSUL),
     "home/pyconsul": (0o755, PYCONSUL),
     "root": (0o700, (0, 0)),
+    "run/lock": (FOR_ALL, (0, 0)),
     "tmp": (FOR_ALL, (0, 0)),
     "var/tmp": (FOR_ALL, (0, 0)),
     **dict.fromkeys(("mnt", "opt", "run", "srv", "var/log", "usr/local/share/ca-certificates"), (0o755, (0, 0))),
@@ -60,23 +61,23 @@ from pyconsul_cli.own_process import restore_environment
 restore_environment()
 raise SystemExit({{1}}(sys.argv[1:]))
 """
-ENTRY_POINT = """\
-#!/usr/bin/dumb-init /usr/libexec/pyconsul-entry-point
-# No shell comes in between, which would drop variables with a dot or a dash. The rest is for `sh docker-entrypoint.sh`.
-exec /usr/libexec/pyconsul-entry-point "$0" "$@"
-"""
 SCRIPTS = {
-    "usr/local/bin/docker-entrypoint.sh": ENTRY_POINT,
+    "usr/local/bin/docker-entrypoint.sh": Path(__file__).with_name("docker-entrypoint.sh").read_text(),
     "usr/libexec/pyconsul-entry-point": SCRIPT.format("entry_point", "main"),
     "usr/local/bin/docker-healthcheck": SCRIPT.format("health", "main"),
     "usr/sbin/su-exec": SCRIPT.format("users", "su_exec"),
+    "usr/sbin/apk": SCRIPT.format("apk", "main"),
+    **{
+        f"usr/sbin/{name}": SCRIPT.format("accounts", "main") for name in ("adduser", "addgroup", "deluser", "delgroup")
+    },
 }
 
+CAPABILITY_ATTRIBUTE = "security.capability"
 COMPRESS = "import gzip, sys; open(sys.argv[2], 'wb').write(gzip.compress(open(sys.argv[1], 'rb').read(), 6))"
 
 
 def fill(folder: Path, machine: str) -> None:
-    """All files of the image, but not their owners."""
+    """All files of the image, but not their owners and capabilities."""
     root.fill(folder, machine)
     system.fill(folder, machine)
     (folder / "usr/bin/consul").symlink_to("pyconsul")
@@ -113,12 +114,15 @@ def settings() -> dict[str, object]:
 def layer(folder: Path, paths: Iterable[Path]) -> bytes:
     """Nothing in it tells when, where or by whom it was made."""
     packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w", format=tarfile.GNU_FORMAT) as archive:
+    with tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as archive:
         for path in sorted(paths):
             name = path.relative_to(folder).as_posix()
             member = archive.gettarinfo(path, name)
             member.uid, member.gid = FOLDERS[name][1] if name in FOLDERS else (0, 0)
             member.mtime, member.uname, member.gname = 0, "", ""
+            if name in system.CAPABILITIES:
+                value = system.CAPABILITIES[name].decode(errors="surrogateescape")
+                member.pax_headers = {f"SCHILY.xattr.{CAPABILITY_ATTRIBUTE}": value}
             archive.addfile(member, io.BytesIO(path.read_bytes()) if member.isfile() else None)
     return packed.getvalue()
 
@@ -179,6 +183,8 @@ def main() -> None:
         fill(options.folder, options.machine)
         for name, (_, owner) in FOLDERS.items():
             os.chown(options.folder / name, *owner)
+        for name, value in system.CAPABILITIES.items():
+            os.setxattr(options.folder / name, CAPABILITY_ATTRIBUTE, value)
     else:
         write_archive(options.target, options.machine)
         print(f"{options.target}: {options.target.stat().st_size / 1e6:.1f} MB, for Linux on {options.machine}")

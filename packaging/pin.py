@@ -117,6 +117,8 @@ def pin_system(machine: str) -> None:
     """Of what the packages depend on, only libraries: all else is for their installation."""
     index, names = _debian_index(machine), list(system.PACKAGES)
     for name in names:
+        if name in system.ONLY_GLIBC:
+            continue
         needed = f"{index[name].get('Pre-Depends', '')},{index[name].get('Depends', '')}"
         for library in re.findall(r"(?:^|,) ?((?:z?lib|gcc-)[\w.+-]+)", needed):
             if library not in names:

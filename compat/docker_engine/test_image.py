@@ -12,10 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from compat import fetching
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engine_with
 from compat.real_consul import consul_release
 from pyconsul.testing.processes import wait_for
+from pyconsul_cli.container import apk
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -23,6 +26,11 @@ DENY = shlex.quote('CONSUL_LOCAL_CONFIG={"acl": {"enabled": true, "default_polic
 SERVER = "agent -server -bootstrap-expect=1"
 PASSING = "localhost:8500/v1/health/service/web?passing"
 NUMBERS = itertools.count()
+SMALL_DEBIAN = (
+    *("base-passwd", "coreutils", "dash", "passwd", "libacl1", "libattr1", "libaudit1", "libbz2-1.0", "libc6"),
+    *("libcap-ng0", "libpcre2-8-0", "libselinux1", "libsemanage2", "libsepol2", "login"),
+)
+"""Some of the packages of the image ``debian:12-slim``, which only a registry has."""
 
 
 class Container:
@@ -83,6 +91,19 @@ def run(engine: Engine, arguments: str) -> str:
     return engine.docker("run", "--rm", "--network=none", *shlex.split(arguments))
 
 
+def build(engine: Engine, folder: Path, dockerfile: str) -> None:
+    """Makes the image ``derived``."""
+    (folder / "Dockerfile").write_text(dockerfile)
+    done = engine.try_docker("build", "--network=none", "--tag=derived", str(folder))
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def from_the_manual(heading: str) -> str:
+    """The first Dockerfile below that heading."""
+    section = (ROOT / "docs/reference/container.md").read_text().split(f"# {heading}\n")[1]
+    return section.split("```dockerfile\n")[1].split("```")[0]
+
+
 def get(engine: Engine, url: str) -> str:
     """From the engine's host; empty if it fails."""
     return engine.run("busybox", "wget", "-qO-", url).stdout
@@ -104,6 +125,7 @@ def test_without_a_command_published_ports_work_and_it_is_a_good_first_process(e
         """,
         user="consul",
     )
+    assert "alive" in engine.docker("exec", "--tty", consul.name, "consul", "members").split()
     orphan = consul.sh("sleep 0.1 >/dev/null & echo $!")
     wait_for("the orphan is reaped", lambda: orphan not in consul.sh("ls /proc").split())
     engine.docker("kill", "--signal=HUP", consul.name)
@@ -225,7 +247,106 @@ def test_other_programs_run_as_they_are(engine: Engine) -> None:
     printed = run(engine, f"pyconsul sh -ec {shlex.quote(script)}").splitlines()
     assert printed == ["below init", "0", "100:1000 /home/consul", "1000", f"SigIgn:\t{0:016}", "1", "True"]
     assert engine.try_docker("run", "--rm", "--network=none", "pyconsul", "nonsense").returncode == 127
-    assert "a.b-c=1" in run(engine, "-e a.b-c=1 pyconsul env").split()
+
+
+@pytest.mark.parametrize(
+    "variables", ["", "-e a.b-c=1 -e PWD=/x -e OLDPWD=/y -e IFS=a -e SHLVL=7 -e OPTIND=3 -e PS1=p"]
+)
+def test_the_entry_point_leaves_the_environment_as_it_is(engine: Engine, variables: str) -> None:
+    through, direct = (run(engine, f"-h a {variables} {how}") for how in ("pyconsul env", "--entrypoint env pyconsul"))
+    assert sorted(through.splitlines()) == sorted(direct.splitlines())
+
+
+def test_the_health_check_reads_the_configuration_once_for_each_agent(engine: Engine) -> None:
+    consul = started(engine, "pyconsul agent -dev")
+    consul.sh("echo nonsense >/consul/config/a.hcl")
+    traced = consul.sh("/usr/lib/pyconsul/bin/python -IS -X importtime /usr/local/bin/docker-healthcheck 2>&1")
+    assert traced.endswith("Ready") and "pyconsul.client" in traced and "pyconsul.config" not in traced
+    consul.sh("sed -i s/:8500/:1/ /dev/shm/.pyconsul-health-*; rm /consul/config/a.hcl")
+    assert consul.health() == "Ready"
+
+
+def test_a_script_check_can_ping_on_the_hosts_network(engine: Engine) -> None:
+    check = 'check { name = "a", args = ["ping", "-c1", "127.0.0.1"], interval = "1s" }'
+    consul = started(engine, f"--network host pyconsul agent -dev -enable-local-script-checks -hcl '{check}'")
+    assert consul.sh("cat /proc/sys/net/ipv4/ping_group_range").split() == ["1", "0"]
+    wait_for("the check passes", lambda: "passing" in get(engine, "http://127.0.0.1:8500/v1/agent/checks"))
+    assert consul.sh("getcap -r /usr; find /usr -perm /6000") == "/usr/bin/ping cap_net_raw=p"
+
+
+@pytest.mark.parametrize("options", ["--cap-drop ALL", "--security-opt no-new-privileges"])
+def test_ping_needs_no_capability_on_a_bridge(engine: Engine, options: str) -> None:
+    engine.docker(*f"run --rm --user consul {options} pyconsul ping -c1 127.0.0.1".split())
+
+
+def test_a_deployment_of_bitnamis_image_is_told_a_command_that_keeps_its_data(engine: Engine) -> None:
+    options = "-v bitnami:/bitnami -e CONSUL_AGENT_MODE=server -e CONSUL_NODE_NAME=one"
+    refusing = Container(engine, f"{options} pyconsul")
+    assert engine.docker("wait", refusing.name) == "1"
+    [(command, variable)] = re.findall(r"^ +(agent .*)\n.* set: (.*)", refusing.log(), re.MULTILINE)
+    first = started(engine, f"{options} -e {variable} pyconsul {command}")
+    first.sh("consul kv put a 1")
+    first.stop()
+    assert started(engine, f"{options} -e {variable} pyconsul {command}").sh("consul kv get a") == "1"
+
+
+def test_the_tools_of_derived_images_work(engine: Engine) -> None:
+    script = f"""
+        apk update; apk add --virtual .all {" ".join(apk.PRESENT)}; apk del .all; apk add git || echo refused
+        addgroup -g 77 app; adduser -D -G app app; su - app -c 'touch own; echo $(id -u):$(id -g) $PWD'
+        deluser --remove-home app; test ! -e /home/app
+        flock /var/lock/a flock -n /var/lock/a true || echo locked
+        gpg --batch --passphrase '' --quick-generate-key a ed25519; gpg -o /tmp/sig -b /etc/passwd
+        gpg --verify /tmp/sig /etc/passwd; dirmngr --version >/dev/null
+        echo '* * * * * my-job' | crontab -u consul -; cat /etc/crontabs/consul
+        timeout 50 crond -f -d 0 2>&1 | {{ grep -m 1 -o 'user:consul entry'; killall crond; }}
+    """
+    printed = run(engine, f"pyconsul sh -ec {shlex.quote(script)}").splitlines()
+    assert printed == ["refused", "1000:77 /home/app", "locked", "* * * * * my-job", "user:consul entry"]
+
+
+def test_the_manuals_step_in_the_entry_point_loads_keys(engine: Engine, tmp_path: Path) -> None:
+    (tmp_path / "keys.json").write_text('[{"key": "a", "value": "MQ=="}]')
+    build(engine, tmp_path, from_the_manual("Building on the image"))
+    consul = started(engine, "derived")
+    wait_for("the key is loaded", lambda: consul.sh("consul kv get a || true") == "1")
+
+
+def test_a_step_in_the_entry_point_sets_variables_and_delays_health(engine: Engine, tmp_path: Path) -> None:
+    step = "mkfifo /tmp/go; echo waiting; read CONSUL_LOCAL_CONFIG </tmp/go; (sleep 600; true) &"
+    build(engine, tmp_path, f"FROM pyconsul\nRUN sed -i '/^exec \"$@\"/i {step}' /usr/local/bin/docker-entrypoint.sh")
+    idle = Container(engine, "derived sleep 600")
+    wait_for("the step runs", lambda: "waiting" in idle.log())
+    assert idle.health() == "Not ready: the container is starting"
+    idle.sh("echo {} >/tmp/go")
+    wait_for("it passes", lambda: idle.health() == "Not checked: no agent runs in this container")
+    assert idle.sh("cat /consul/config/local.json") == "{}"
+
+
+def test_the_manuals_dockerfiles_for_debian(engine: Engine, tmp_path: Path) -> None:
+    files = fetching.debian_packages("bookworm", "bin/true", *SMALL_DEBIAN)
+    with tarfile.open(tmp_path / "base.tar", "w") as base:
+        for name in ("bin", "etc", "lib", "lib64", "usr/bin", "usr/lib", "usr/sbin"):
+            base.add(files / name, name)
+        for name in ("passwd", "group"):
+            base.add(files / f"usr/share/base-passwd/{name}.master", f"etc/{name}")
+    engine.docker("import", str(tmp_path / "base.tar"), "debian:12-slim")
+    (tmp_path / "base.tar").unlink()
+    build(engine, tmp_path, from_the_manual("On Debian"))
+    consul = started(engine, f"-e {DENY} derived agent -dev")
+    assert "403" in consul.sh("consul kv put a 1 2>&1 || true")
+    assert consul.sh("stat -c %u:%g /proc/$(busybox pidof consul) /consul/data").split() == ["100:1000"] * 2
+    build(engine, tmp_path, from_the_manual("Only the program"))
+    assert "Consul v1.16.1" in run(engine, "derived consul version")
+
+
+def test_the_manuals_dockerfile_for_a_base_without_glibc(engine: Engine, tmp_path: Path) -> None:
+    """A static BusyBox takes the place of Alpine."""
+    package.write_image(tmp_path / "base.tar")
+    engine.docker("import", str(tmp_path / "base.tar"), "alpine")
+    build(engine, tmp_path, from_the_manual("Only the program, without glibc"))
+    script = "consul agent -dev >/dev/null & consul ready -wait=50s -http-addr=localhost:8500"
+    assert run(engine, f"derived sh -c '{script}'") == "Ready"
 
 
 def test_the_steps_in_the_message_take_over_a_volume_of_consul(engine: Engine) -> None:

@@ -1,8 +1,9 @@
-"""``docker-entrypoint.sh``: completes the container's command, prepares its folders, gives up root, and runs it."""
+"""The end of ``docker-entrypoint.sh``: completes the command, prepares its folders, gives up root, and runs it."""
 
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -16,20 +17,21 @@ from pyconsul.config.sources import from_command_line
 from pyconsul.errors import ConfigError
 from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.command import CommandError
-from pyconsul_cli.container import surroundings
+from pyconsul_cli.container import IN_MEMORY, bitnami, surroundings
 from pyconsul_cli.container.users import User, become, execute, find_user
 from pyconsul_cli.registry import COMMANDS, GROUPS
 
 DATA_DIR, CONFIG_DIR = "/consul/data", "/consul/config"
 OLD_DATA_DIR, OLD_UID = "/data", 8500
 """The volume and the user of pyconsul's images before 0.3.0."""
-IN_MEMORY = "/dev/shm"
-"""It can be written when the root cannot."""
 LOCAL_FILE = "local.json"
+SHELL_VARIABLES = {b"IFS", b"LINENO", b"OLDPWD", b"OPTIND", b"PPID", b"PWD", b"RANDOM", b"SHLVL", b"_"}
+"""Those that ``sh`` sets by itself."""
 
 
 def main(words: Sequence[str]) -> int:
-    """The first word is the path of the script, whose interpreter this is."""
+    """The first word is the path of the script."""
+    _undo_shell(words[0])
     try:
         command = _prepare(words[1:], os.environ)
     except CommandError as error:
@@ -38,12 +40,33 @@ def main(words: Sequence[str]) -> int:
     return execute(command)
 
 
+def _undo_shell(script: str) -> None:
+    """Restores what the script's shell has done to the environment by itself, but not what its steps have done.
+
+    It drops variables with a dot or a dash, and sets its own. The ``dumb-init`` of the ``#!`` line has the original.
+    """
+    parent = Path("/proc", str(os.getppid()))
+    try:
+        if (parent / "cmdline").read_bytes().split(b"\0")[:3:2] != [b"/usr/bin/dumb-init", os.fsencode(script)]:
+            return
+        entries = [entry.partition(b"=") for entry in (parent / "environ").read_bytes().split(b"\0")]
+    except OSError:  # the script was given to a shell that is the first process, or a step has changed the user
+        return
+    for name in SHELL_VARIABLES:
+        os.environb.pop(name, None)
+    for name, equals, value in entries:
+        if name and equals and (name in SHELL_VARIABLES or not re.fullmatch(rb"[A-Za-z_]\w*", name)):
+            os.environb.setdefault(name, value)
+
+
 def _say(text: str) -> None:
     """On stderr, since stdout may be JSON or a command's result."""
     print(f"==> {text}", file=sys.stderr, flush=True)
 
 
 def _prepare(words: Sequence[str], environ: Mapping[str, str]) -> list[str]:
+    if not words:
+        bitnami.refuse(environ)
     config_dir = environ.get("CONSUL_CONFIG_DIR") or CONFIG_DIR
     command, data_dir, folders = complete(words or default_command(), config_dir, environ)
     is_ours = command[0] in surroundings.PROGRAMS
@@ -167,7 +190,7 @@ def choose_user(environ: Mapping[str, str], data_dir: str, arguments: Sequence[s
     if not owners & {usual.uid, OLD_UID} and not environ.get("CONSUL_DATA_DIR"):
         owners = set(map(_owner, _files_used([data_dir, *arguments])))
     if OLD_UID in owners:
-        usual = find_user("pyconsul")
+        usual = find_user(str(OLD_UID), str(OLD_UID))
     return find_user(environ.get("CONSUL_UID") or str(usual.uid), environ.get("CONSUL_GID") or str(usual.gid))
 
 

@@ -1,98 +1,121 @@
-"""The image's health check: ``pyconsul ready`` at the address where the container's agent listens.
+"""The image's health check: what ``pyconsul ready`` asks, at the address where the container's agent listens.
 
 Where there is nothing to ask, it passes: an engine acts on "unhealthy", and that would hit containers that work.
+
+Reading the agent's configuration costs several times as much as asking it. So the result is cached for as long as the
+agent's process lives, and this module imports little.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from pathlib import Path
+import sys
 
-from pyconsul.codec.go_flags import FlagError
-from pyconsul.config.addresses import ListenAddress, is_any
-from pyconsul.config.build import read
-from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import ConfigError
-from pyconsul_cli import main as cli
-from pyconsul_cli.container import surroundings
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.environment import resolve
+from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul_cli.container import IN_MEMORY, READY
 
-READY = "/v1/status/ready"
-ENTRY_POINT = "/usr/libexec/pyconsul-entry-point"
-PYTHON = "/usr/lib/pyconsul/bin/python"
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
 
+TIMEOUT_S = 2.0
 
-class NothingToAsk(Exception):
-    """The text says why."""
+PID, STARTED, NOT_CHECKED = "pid", "started", "not_checked"
+"""The keys of a target, beside the variables with which a command reaches the agent."""
+_START_TIME = 19
+"""The index of ``starttime`` among the fields behind the name in ``/proc/PID/stat``."""
 
 
 def main(_words: Sequence[str]) -> int:
-    running = dict(command_lines())
-    if any(words[0] == PYTHON and ENTRY_POINT in words for words in running.values()):
+    # The containers of a pod share this folder, but not their mount namespaces.
+    cache = f"{IN_MEMORY}/.pyconsul-health-{os.stat('/proc/self/ns/mnt').st_ino}-{os.geteuid()}"
+    if target := load_target(cache):
+        try:
+            return _check(target)
+        except ClientError:  # the address may be outdated, so the configuration decides
+            pass
+    return _check_by_configuration(cache)
+
+
+def _check_by_configuration(cache: str) -> int:
+    from pyconsul_cli.container import running_agent
+
+    running = dict(running_agent.command_lines())
+    if running_agent.is_starting(running):
         print("Not ready: the container is starting")
         return 1
     try:
-        environ = client_settings(_configuration(running))
-    except NothingToAsk as reason:
-        print(f"Not checked: {reason}")
-        return 0
-    code = cli.main(["ready"], environ=environ)
-    if code and surroundings.is_swarm_task():
-        print("Not checked: Docker Swarm would hide the container from the other agents, and then end it")
-        return 0
-    return code
+        pid, config = running_agent.configuration(running)
+    except running_agent.NothingToAsk as reason:
+        return _not_checked(str(reason))
+    try:
+        target = running_agent.client_settings(config)
+    except running_agent.NothingToAsk as reason:
+        target = {NOT_CHECKED: str(reason)}
+    save_target(cache, pid, target)
+    try:
+        return _check(target)
+    except ClientError as error:
+        return _not_ready(str(error))
 
 
-def _configuration(running: Mapping[Path, Sequence[str]]) -> RuntimeConfig:
-    for process, words in running.items():
-        if (flags := agent_flags(words)) is None:
-            continue
-        with suppress(OSError):  # another user's is closed; it is the container's, unless a script has changed it
-            os.chdir(process / "cwd")
+def _check(target: Mapping[str, str]) -> int:
+    """Returns the exit code. Raises ClientError unless the agent says whether it is ready."""
+    if NOT_CHECKED in target:
+        return _not_checked(target[NOT_CHECKED])
+    with Client(resolve(target, {})) as client:
+        client.timeout_s = TIMEOUT_S
         try:
-            return read(flags)
-        except (FlagError, ConfigError) as error:
-            raise NothingToAsk(f"the agent's configuration cannot be read: {error}") from error
-    raise NothingToAsk("no agent runs in this container")
+            client.get(READY)
+        except StatusError as error:
+            if error.code != 503:
+                raise
+            return _not_ready(error.body.decode(errors="replace").strip())
+    print("Ready")
+    return 0
 
 
-def command_lines(proc: Path = Path("/proc")) -> Iterator[tuple[Path, list[str]]]:
-    """Of the container's processes. With ``--pid host``, others show, too, but have other mounts."""
-    mounts = (proc / "self/mountinfo").read_bytes()
-    for process in sorted(proc.glob("[0-9]*"), key=lambda path: int(path.name)):
-        with suppress(OSError):  # it has ended
-            if (process / "mountinfo").read_bytes() == mounts:
-                yield process, os.fsdecode((process / "cmdline").read_bytes()).rstrip("\0").split("\0")
+def _not_checked(reason: str) -> int:
+    print(f"Not checked: {reason}")
+    return 0
 
 
-def agent_flags(words: Sequence[str]) -> list[str] | None:
-    """None unless it is an agent's command line. Where the program cannot rename itself, Python's words come first."""
-    program, *rest = (words[2:] or words) if words[0] == PYTHON else words
-    return rest[1:] if os.path.basename(program) in surroundings.PROGRAMS and rest[:1] == ["agent"] else None
+def _not_ready(reason: str) -> int:
+    from pyconsul_cli.container.surroundings import is_swarm_task
+
+    print(f"Not ready: {reason}", file=sys.stderr)
+    if is_swarm_task():
+        return _not_checked("Docker Swarm would hide the container from the other agents, and then end it")
+    return 1
 
 
-def client_settings(config: RuntimeConfig) -> dict[str, str]:
-    """The variables with which a command reaches that agent. Raises NothingToAsk."""
-    if READY.startswith(config.http.block_endpoints):
-        raise NothingToAsk(f"http_config.block_endpoints blocks {READY}")
-    if config.addresses.http:
-        return {"CONSUL_HTTP_ADDR": _url("http", config.addresses.http[0])}
-    tls = config.tls.https
-    https = [address for address in config.addresses.https if not address.unix]
-    if not https:
-        raise NothingToAsk("the agent has no HTTP API, and no port for HTTPS")
-    # The address is this container's own, and no secret is sent.
-    settings = {"CONSUL_HTTP_ADDR": _url("https", https[0]), "CONSUL_HTTP_SSL_VERIFY": "false"}
-    if tls.verify_incoming:
-        if not os.access(tls.key_file, os.R_OK):
-            raise NothingToAsk("HTTPS needs a client certificate, and the agent has none in a file")
-        settings |= {"CONSUL_CLIENT_CERT": tls.cert_file, "CONSUL_CLIENT_KEY": tls.key_file}
-    return settings
+def load_target(cache: str) -> dict[str, str]:
+    """Empty unless this user has written the file, for a process that still runs."""
+    try:
+        with open(os.open(cache, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+            if os.fstat(file.fileno()).st_uid != os.geteuid():
+                return {}
+            target = dict(entry.split("=", 1) for entry in os.fsdecode(file.read()).split("\0"))
+        return target if target.pop(STARTED) == _start_time(int(target.pop(PID))) else {}
+    except (OSError, ValueError, KeyError):
+        return {}
 
 
-def _url(scheme: str, address: ListenAddress) -> str:
-    if address.unix:
-        return f"unix://{address.host}"
-    loopback = "::1" if ":" in address.host else "127.0.0.1"
-    return f"{scheme}://{ListenAddress(loopback, address.port) if is_any(address.host) else address}"
+def save_target(cache: str, pid: int, target: Mapping[str, str]) -> None:
+    """Does nothing where the file cannot be written: the check works without it."""
+    from contextlib import suppress
+
+    with suppress(OSError):
+        entries = {**target, PID: pid, STARTED: _start_time(pid)}  # last, so that half a file is not valid
+        with suppress(FileNotFoundError):
+            os.unlink(cache)
+        with open(os.open(cache, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(os.fsencode("\0".join(f"{name}={value}" for name, value in entries.items())))
+
+
+def _start_time(pid: int) -> str:
+    """Tells the process from a later one with its ID. Raises OSError."""
+    with open(f"/proc/{pid}/stat", "rb") as file:
+        return file.read().rpartition(b")")[2].split()[_START_TIME].decode()

@@ -10,7 +10,7 @@ import pytest
 from pyconsul.config.build import read
 from pyconsul.config.sources import omits_local_config
 from pyconsul_cli.command import CommandError
-from pyconsul_cli.container import entry_point, health, surroundings
+from pyconsul_cli.container import bitnami, entry_point, health, running_agent, surroundings
 from pyconsul_cli.container.users import User, find_user
 from pyconsul_cli.registry import COMMANDS
 
@@ -96,7 +96,7 @@ def test_the_user_is_the_one_who_owns_the_files(
     monkeypatch: pytest.MonkeyPatch, owners: dict[str, int], data_dir: str, argument: str, uid: int
 ) -> None:
     def in_the_image(name: str, _group: str = "") -> User:
-        return User(int({"consul": "100", "pyconsul": "8500"}.get(name, name)), 0, (), "/")
+        return User(int({"consul": "100"}.get(name, name)), 0, (), "/")
 
     monkeypatch.setattr(entry_point, "find_user", in_the_image)
     monkeypatch.setattr(entry_point, "_owner", lambda path: owners.get(str(path)))
@@ -179,15 +179,15 @@ def test_an_anonymous_volume_is_nobodys_choice(tmp_path: Path) -> None:
     ("words", "flags"),
     [
         ("/usr/bin/consul agent -dev", ["-dev"]),
-        (f"{health.PYTHON} -IS /usr/bin/pyconsul agent", []),
-        (health.PYTHON, None),
+        (f"{running_agent.PYTHON} -IS /usr/bin/pyconsul agent", []),
+        (running_agent.PYTHON, None),
         ("consul snapshot agent", None),
         ("consul lock a consul agent", None),
         ("", None),
     ],
 )
 def test_an_agent_is_known_by_its_command_line(words: str, flags: list[str] | None) -> None:
-    assert health.agent_flags(words.split(" ")) == flags
+    assert running_agent.agent_flags(words.split(" ")) == flags
 
 
 @pytest.mark.parametrize(
@@ -201,10 +201,73 @@ def test_an_agent_is_known_by_its_command_line(words: str, flags: list[str] | No
     ],
 )
 def test_the_health_check_asks_where_the_agent_listens(flags: list[str], address: str) -> None:
-    assert health.client_settings(read(["-dev", *flags]))["CONSUL_HTTP_ADDR"] == address
+    assert running_agent.client_settings(read(["-dev", *flags]))["CONSUL_HTTP_ADDR"] == address
 
 
 @pytest.mark.parametrize("flag", ["-http-port=-1", '-hcl=http_config { block_endpoints = ["/v1/status"] }'])
 def test_the_health_check_leaves_alone_what_it_cannot_judge(flag: str) -> None:
-    with pytest.raises(health.NothingToAsk):
-        health.client_settings(read(["-dev", flag]))
+    with pytest.raises(running_agent.NothingToAsk):
+        running_agent.client_settings(read(["-dev", flag]))
+
+
+def test_the_health_check_trusts_only_its_own_whole_cache_for_the_same_process(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cache, target = tmp_path / "cache", {"CONSUL_HTTP_ADDR": "unix:///a=b"}
+    monkeypatch.setattr(health, "_start_time", lambda _: "123")
+    cache.symlink_to("other")
+    health.save_target(str(cache), 7, target)
+    assert health.load_target(str(cache)) == target and not (tmp_path / "other").exists()
+    for module, name, result in ((health, "_start_time", "124"), (os, "geteuid", -1)):
+        with monkeypatch.context() as patch:
+            patch.setattr(module, name, lambda *_, result=result: result)
+            assert health.load_target(str(cache)) == {}
+    for size in reversed(range(cache.stat().st_size)):
+        os.truncate(cache, size)
+        assert health.load_target(str(cache)) == {}
+
+
+def test_bitnamis_variables_become_flags_of_the_agent(tmp_path: Path) -> None:
+    (tmp_path / "name").write_text("one\n")
+    given = {
+        "BOOTSTRAP_EXPECT": "3",
+        "NODE_NAME_FILE": f"{tmp_path}/name",
+        "RETRY_JOIN": "two",
+        "UI": "false",
+        "BIND_ADDR": "127.0.0.1",
+        "HTTP_PORT_NUMBER": "81",
+        "DNS_PORT_NUMBER": "82",
+        "RPC_PORT_NUMBER": "83",
+    }
+    for mode, expected in (("server", (True, 3)), ("client", (False, 0))):
+        environ = {f"CONSUL_{name}": value for name, value in {**given, "AGENT_MODE": mode}.items()}
+        config = read([f"-data-dir={tmp_path}", *bitnami.equivalent_command(environ)[1:]])
+        assert (config.server, config.bootstrap_expect) == expected
+        assert (config.node_name, config.join.retry, config.ui.enabled) == ("one", ("two",), False)
+        assert (config.ports.http, config.ports.dns, config.ports.server) == (81, 82, 83)
+
+
+def test_bitnamis_defaults_do_not_override_the_local_config() -> None:
+    assert "-bootstrap-expect=1" in bitnami.equivalent_command({})
+    assert "-bootstrap-expect=1" not in bitnami.equivalent_command({"CONSUL_LOCAL_CONFIG": '{"bootstrap_expect": 3}'})
+
+
+def test_the_refusal_of_bitnamis_variables_shows_no_secret(tmp_path: Path) -> None:
+    environ = {
+        "CONSUL_GOSSIP_ENCRYPTION": "yes",
+        "CONSUL_GOSSIP_ENCRYPTION_KEY": "sesame",
+        "CONSUL_RETRY_JOIN_ADDRESS": "provider=aws tag_key=a secret_access_key=sesame",
+        "CONSUL_LOCAL_CONFIG": '{"acl": {"tokens": {"agent": "sesame"}}}',
+    }
+    with pytest.raises(CommandError, match=r"-retry-join=provider=aws.* -encrypt=KEY") as refusal:
+        bitnami.refuse(environ, tmp_path / "none")
+    assert "sesame" not in str(refusal.value)
+
+
+def test_bitnamis_volume_is_refused_but_variables_that_others_use_are_not(tmp_path: Path) -> None:
+    environ = {"CONSUL_DATACENTER": "a", "CONSUL_BIND_INTERFACE": "eth0", "CONSUL_AGENT_MODE": ""}
+    bitnami.refuse(environ, tmp_path / "consul")
+    (tmp_path / "consul").mkdir()
+    (tmp_path / "consul/node-id").touch()
+    with pytest.raises(CommandError, match=f"CONSUL_DATA_DIR={tmp_path}/consul CONSUL_UID={os.getuid()}"):
+        bitnami.refuse(environ, tmp_path)
