@@ -24,6 +24,7 @@ from pyconsul.config.schema import (
     MAPS,
     OBJECT,
     OBJECTS,
+    SERVED,
     SERVICE,
     STRING,
     STRINGS,
@@ -179,16 +180,24 @@ _NOT_FOR_USERS = (
     Key("peering.test_allow_peer_registrations", BOOL),
 )
 """Consul accepts and overrides them; its test harness writes some into every file."""
+_SEGMENT = Key("segment", STRING, help="Refused in this edition.", flag="segment")
+_UPDATE_CHECK = of_kind(BOOL, "disable_update_check disable_anonymous_signature")  # pyconsul never checks for updates
 
 
 def _current_keys() -> Iterator[Key]:
     for section in SECTIONS:
         yield from keys_of(section).values()
     yield from (*ADDRESS_KEYS, *DEFINITION_KEYS, *ENTERPRISE_KEYS, *_NOT_FOR_USERS)
-    yield Key("segment", STRING, help="Refused in this edition.", flag="segment")
+    yield _SEGMENT
     yield from (key for part in TLS_PARTS for key in _tls(part))
-    yield from of_kind(BOOL, "disable_update_check disable_anonymous_signature")  # pyconsul never checks for updates
+    yield from _UPDATE_CHECK
     yield from UNSERVED
+
+
+def keys_with_effect() -> list[Key]:
+    """The keys that change what an agent does, by their dotted names. Deprecated names are left out."""
+    inert = {key.name for key in (*ENTERPRISE_KEYS, *_NOT_FOR_USERS, _SEGMENT, *_UPDATE_CHECK)}
+    return [key for key in _current_keys() if key.effect == SERVED and key.name not in inert]
 
 
 def _keys() -> Iterator[Key]:

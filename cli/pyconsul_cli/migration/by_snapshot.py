@@ -14,7 +14,7 @@ from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.migration.cluster import inspect_cluster, require_permissions
 from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.diff import difference
-from pyconsul_cli.migration.settings import compare_settings
+from pyconsul_cli.migration.settings_check import compare_key_history, compare_settings
 from pyconsul_cli.migration.state_check import check_state, is_newest
 from pyconsul_cli.migration.verdict import Verdict
 from pyconsul_cli.progress import Progress
@@ -74,6 +74,7 @@ def _check(source: Settings, target: Settings) -> Verdict:
     if all(each.is_server and each.debug_config for each in (old, new)):
         settings = compare_settings(old.settings, new.settings, new.name)
         verdict.losses += settings.blockers + settings.losses
+    verdict.add(compare_key_history(old, new))
     return verdict
 
 

@@ -7,10 +7,14 @@ import threading
 import time
 from select import select
 
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
+from pyconsul_cli.migration.cluster import inspect_cluster
 from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.replicator import KeyReplicator, Plan
+from pyconsul_cli.migration.settings_check import compare_key_history
 from pyconsul_cli.migration.verdict import Verdict
 from pyconsul_cli.progress import Progress
 
@@ -33,6 +37,8 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
             plan = await copying.compare()
             _print_plan(context, plan, source.url, target.url, len(await source.sessions()))
             verdict = Verdict(losses=[HIDDEN_KEYS] if await source.may_hide_keys() else [])
+            if context.flags.boolean("check"):
+                verdict.add(await asyncio.to_thread(_check_key_history, source_settings, target_settings))
             verdict.report(context)
             if context.flags.boolean("check"):
                 return Verdict(losses=verdict.losses + plan.others).end_check(context)
@@ -43,6 +49,14 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
     finally:
         await source.close()
         await target.close()
+
+
+def _check_key_history(source: Settings, target: Settings) -> Verdict:
+    with Client(source) as old, Client(target) as new:
+        try:
+            return compare_key_history(inspect_cluster(old), inspect_cluster(new))
+        except StatusError as error:  # a token for copying keys need not have agent:read
+            return Verdict(notes=[f"the settings of key_history are not compared: {error}"])
 
 
 def _print_plan(context: Context, plan: Plan, source_url: str, target_url: str, sessions: int) -> None:

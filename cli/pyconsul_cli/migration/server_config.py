@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import textwrap
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,11 +14,26 @@ from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.migration.cluster import Cluster, GossipKeys, gossip_keys, inspect_cluster
 from pyconsul_cli.migration.preflight import SERVERS_MIN
-from pyconsul_cli.migration.settings import AUTO_CONFIG, RPC_TLS, SETTINGS, is_hidden, is_in_force
+from pyconsul_cli.migration.settings import AUTO_CONFIG, DEFAULTS, ONLY_IN_PYCONSUL, RPC_TLS, is_hidden, is_in_force
 from pyconsul_cli.terminal import one_line
 
 SECRET = "SECRET, hidden by the old server"
-_BEFORE_TLS_BLOCK = {
+_HTTPS_VERSION = "tls.https.tls_min_version"
+_ALWAYS_PRINTED = ("datacenter", "connect.enabled")  # the default of the latter differs between versions
+_NOT_IN_OLD_CONSUL = (
+    "auto_reload_config",
+    "cache.",
+    "dns_config.recursor_strategy",
+    "http_config.max_header_bytes",
+    "http_config.use_cache",
+    "limits.rpc_client_timeout",
+    "tls.",
+    "ui_config.",
+)
+"""The beginnings of keys that Consul 1.7 refuses, and that agents do not depend on."""
+_OLD_NAMES = {
+    "ui_config.enabled": "ui",
+    "ui_config.content_path": "ui_content_path",
     f"{RPC_TLS}verify_incoming": "verify_incoming_rpc",
     "tls.https.verify_incoming": "verify_incoming_https",
     "acl.tokens.initial_management": "acl.tokens.master",
@@ -25,10 +41,11 @@ _BEFORE_TLS_BLOCK = {
 
 
 class Line(NamedTuple):
-    """``value``: None if the operator has to fill it in."""
+    """``value``: None if the operator has to fill it in. ``is_optional``: only some servers accept it."""
 
     value: Any
     comment: str = ""
+    is_optional: bool = False
 
 
 def print_config(context: Context, source: Settings) -> int:
@@ -48,7 +65,23 @@ def print_config(context: Context, source: Settings) -> int:
         lines = _for_any_consul(lines)
     context.out(f"# For new servers, derived from {one_line(old.name)}. Complete the lines that have a comment.")
     context.out("\n".join(_as_hcl(lines)))
+    context.out("\n".join(textwrap.wrap(_omissions(old), 100, initial_indent="# ", subsequent_indent="# ")))
+    if optional := [key for key, line in lines.items() if line.is_optional]:
+        context.err(
+            f"Warning: these settings are commented out, so that any Consul starts: {', '.join(optional)}. For servers "
+            'of pyconsul, remove the "#" before them and their blocks.'
+        )
     return 0
+
+
+def _omissions(old: Cluster) -> str:
+    unknown = [key for key in sorted(DEFAULTS.keys() - old.settings.keys()) if is_in_force(key, old.settings)]
+    possible = [key for key in unknown if old.itself.is_ours or not key.startswith(ONLY_IN_PYCONSUL)]
+    return (
+        "Left out is what belongs to one host: names, node metadata, addresses, paths, syslog, services, checks and "
+        "watches. These settings cannot be derived; copy them if the old server's files have them: "
+        f"{', '.join(possible)}"
+    )
 
 
 def _lines(old: Cluster, keys: GossipKeys | None) -> dict[str, Line]:
@@ -68,9 +101,9 @@ def _lines(old: Cluster, keys: GossipKeys | None) -> dict[str, Line]:
         first = min(keys.primary)
         others = "".join(f"; then run keyring -install={key}" for key in sorted(keys.keys - {first}))
         lines["encrypt"] = Line(first, f"SECRET{others}")
-    for key, _, default, _, _ in SETTINGS:
-        value = values.get(key, default)
-        if value != default and is_in_force(key, values):
+    for key, default in DEFAULTS.items():
+        value: Any = values.get(key, default)
+        if (value != default or (key in _ALWAYS_PRINTED and key in values)) and is_in_force(key, values):
             lines[key] = Line(None, SECRET) if is_hidden(value) else Line(value)
             if key.endswith(".cert_file"):
                 lines[key] = Line(value, "copy it, and the other files, to the new server")
@@ -96,12 +129,18 @@ def _key_file(cert_file: str) -> str:
 
 
 def _for_any_consul(lines: dict[str, Line]) -> dict[str, Line]:
-    """With the keys that Consul had before 1.11, which later versions still accept."""
-    renamed = {_BEFORE_TLS_BLOCK.get(key, key.removeprefix(RPC_TLS)): line for key, line in lines.items()}
+    """With the keys that Consul had before 1.11, which later versions still accept. Others become optional."""
+    renamed = {_OLD_NAMES.get(key, key.removeprefix(RPC_TLS)): line for key, line in lines.items()}
     if version := renamed.get("tls_min_version"):
+        if renamed.get(_HTTPS_VERSION) == version:
+            del renamed[_HTTPS_VERSION]
         renamed["tls_min_version"] = Line(version.value.replace("TLSv1_", "tls1"))
-    for key in [key for key in renamed if key.startswith("tls.https.")]:
+    for key in [key for key in renamed if key.startswith("tls.https.") and key != _HTTPS_VERSION]:
         renamed.setdefault(key.removeprefix("tls.https."), renamed.pop(key))
+    for key, line in renamed.items():
+        if key.startswith(ONLY_IN_PYCONSUL + _NOT_IN_OLD_CONSUL):
+            whom = "only for pyconsul" if key.startswith(ONLY_IN_PYCONSUL) else "for pyconsul and Consul 1.16"
+            renamed[key] = Line(line.value, f"{whom}; {line.comment}" if line.comment else whom, is_optional=True)
     return renamed
 
 
@@ -113,10 +152,12 @@ def _as_hcl(lines: dict[str, Line]) -> list[str]:
         if dot:
             blocks.setdefault(block, {})[rest] = line
         else:
-            setting = f"# {key} =" if line.value is None else f"{key} = {_hcl_value(line.value)}"
+            mark = "# " if line.is_optional else ""
+            setting = f"# {key} =" if line.value is None else f"{mark}{key} = {_hcl_value(line.value)}"
             text.append(f"{setting}  # {line.comment}" if line.comment else setting)
     for block, inner in blocks.items():
-        text += [f"{block} {{", *(f"  {each}" for each in _as_hcl(inner)), "}"]
+        mark = "# " if all(line.is_optional for line in inner.values()) else ""  # an unknown block is refused, too
+        text += [f"{mark}{block} {{", *(f"  {each}" for each in _as_hcl(inner)), f"{mark}}}"]
     return text
 
 

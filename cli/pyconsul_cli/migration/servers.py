@@ -10,7 +10,8 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.migration.cluster import OTHER_HOST_TIMEOUT_S, Cluster, at_host, authorize, inspect_cluster
-from pyconsul_cli.migration.settings import OLD_SERVERS, Values, compare_settings, compared_values
+from pyconsul_cli.migration.settings import Values
+from pyconsul_cli.migration.settings_check import OLD_SERVERS, compare_settings, compared_values
 from pyconsul_cli.migration.verdict import Verdict, names
 
 

@@ -1,157 +1,149 @@
-"""The settings that new servers take over from the old ones, as ``/v1/agent/self`` of any version shows them. No IO."""
+"""The settings that new servers take over from the old ones, as ``/v1/agent/self`` of any version shows them. No IO.
+
+They are all declared configuration keys, but for the exceptions here. A key is found in ``DebugConfig`` by its own
+name, ignoring case, dots and underscores, unless ``_SHOWN_AS`` has another.
+"""
 
 from __future__ import annotations
 
-import json
-import operator
-from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
 
-from pyconsul.codec.duration import parse_duration
-from pyconsul.codec.fields import snake_case
+from pyconsul.agent.debug_unsupported import UNLIMITED
+from pyconsul.codec.duration import format_duration, parse_duration
 from pyconsul.codec.redact import HIDDEN
-from pyconsul_cli.migration.verdict import Verdict
+from pyconsul.config.deprecated import TLS_VERSIONS
+from pyconsul.config.keys import CONFIG, keys_with_effect
+from pyconsul.config.schema import BOOL, DURATION, DURATIONS, MAP, STRING, STRINGS, Key
 
 Values = dict[str, Any]
 """By configuration key. A setting that a server does not show is missing."""
 
-OLD_SERVERS = "the old servers"
 RPC_TLS = "tls.internal_rpc."
 AUTO_CONFIG = "auto_config.authorization."
-_FIELDS_OF_AUTO_CONFIG = (
-    "BoundAudiences BoundIssuer ClaimMappings ListClaimMappings JWTSupportedAlgs JWTValidationPubKeys"
+KEY_HISTORY = "key_history."
+
+ONLY_IN_PYCONSUL = (KEY_HISTORY, "raft_verification.", "http_config.allow_pages_from")
+"""The beginnings of the settings with which Consul does not start."""
+
+_NOT_TAKEN_OVER = re.compile(
+    r"""
+    # of one host
+    node_(name|id|meta) | locality\..* | server_name | (bind|client)_addr | advertise_addr.* | addresses\..*
+    | tagged_addresses | serf_[lw]an | unix_sockets\..* | data_dir | (pid|log)_file | enable_syslog | ui_config\.dir
+    | services? | checks? | watches | disable_host_node_id
+    # of the old cluster's members and data
+    | server | bootstrap(_expect)? | retry_join(_wan)? | (raft_)?protocol | raft_skip_entries
+    | primary_datacenter_confirmed
+    # of client agents
+    | advertise_reconnect_timeout | auto_encrypt\.(tls|dns_san|ip_san)
+    # shown as the settings of each protocol
+    | tls\.defaults\..*
+    # secrets for which the printed configuration has lines of its own
+    | encrypt | tls\..*\.key_file | acl\.tokens\.(initial_management|agent|default)
+    """,
+    re.VERBOSE,
 )
 
+_SHOWN_AS = {
+    "acl.": "ACLResolverSettings.ACL* ACL*",
+    "acl.enabled": "ACLsEnabled",
+    "acl.enable_token_persistence": "ACLTokens.EnablePersistence ACLEnableTokenPersistence",
+    "acl.enable_token_replication": "ACLTokenReplication",
+    "alt_domain": "DNSAltDomain",
+    AUTO_CONFIG: "AutoConfig.Authorizer.*",
+    f"{AUTO_CONFIG}static.": "AutoConfig.Authorizer.AuthMethod.Config.* AutoConfig.Authorizer.*",
+    "connect.ca_": "",  # shown with the provider's defaults and without its secrets
+    "dns_config.": "DNS*",
+    "dns_config.enable_additional_node_meta_txt": "DNSNodeMetaTXT",
+    "domain": "DNSDomain",
+    "enable_script_checks": "EnableRemoteScriptChecks",
+    "encrypt_": "StaticRuntimeConfig.Encrypt* Encrypt*",
+    "http_config.": "HTTP* *",
+    "leave_on_terminate": "LeaveOnTerm",
+    "limits.": "*",
+    "limits.rpc_rate": "RPCRateLimit",
+    "log_": "Logging.Log* Log*",
+    "performance.": "*",
+    "ports.": "*Port",
+    "ports.serf_": "SerfPort*",
+    "ports.sidecar_": "ConnectSidecar*",
+    "reconnect_timeout": "ReconnectTimeout* ReconnectTimeout*LAN",
+    "recursors": "DNSRecursors",
+    "retry_interval": "RetryJoinInterval* RetryJoinInterval*LAN",
+    "retry_max": "RetryJoinMaxAttempts* RetryJoinMaxAttempts*LAN",
+    "serf_lan_allowed_cidrs": "SerfAllowedCIDRsLAN",
+    "serf_wan_allowed_cidrs": "SerfAllowedCIDRsWAN",
+    "skip_leave_on_interrupt": "SkipLeaveOnInt",
+    "syslog_facility": "Logging.SyslogFacility SyslogFacility",
+    "telemetry.prometheus_retention_time": "Telemetry.PrometheusOpts.Expiration Telemetry.PrometheusRetentionTime",
+    "telemetry.statsd_address": "Telemetry.StatsdAddr",
+    "telemetry.statsite_address": "Telemetry.StatsiteAddr",
+    "tls.https.": "TLS.HTTPS.* *",
+    "tls.https.verify_incoming": "TLS.HTTPS.VerifyIncoming VerifyIncomingHTTPS",
+    "tls.https.tls_cipher_suites": "",  # Consul before 1.12 shows numbers
+    RPC_TLS: "TLS.InternalRPC.* *",
+    f"{RPC_TLS}verify_incoming": "TLS.InternalRPC.VerifyIncoming VerifyIncomingRPC",
+    f"{RPC_TLS}tls_cipher_suites": "",
+    "ui_config.": "UIConfig.* UI*",
+    "ui_config.enabled": "UIConfig.Enabled EnableUI",
+}
+"""By the longest beginning of a key: its paths in ``DebugConfig``, today's first. ``*`` is the rest of the key."""
 
-class Setting(NamedTuple):
-    """``paths``: its places in ``DebugConfig``, one for each layout. ``default``: of Consul 1.16 and pyconsul.
-
-    ``suffices(old, new)``: whether the new servers' value serves the agents as well; None: it is not compared.
-    ``blocks``: if not, agents are cut off or ACLs are weakened.
-    """
-
-    key: str
-    paths: str
-    default: Any
-    suffices: Callable[[Any, Any], bool] | None = None
-    blocks: bool = False
-
-
-def _at_least(old: int, new: int) -> bool:
-    """0 means no limit."""
-    return new == 0 or 0 < old <= new
-
-
-def _as_long(old: str, new: str) -> bool:
-    return parse_duration(old) <= parse_duration(new)
-
-
-def _as_short(old: str, new: str) -> bool:
-    return _as_long(new, old)
-
-
-_same, _also = operator.eq, operator.le  # False <= True: the new servers may offer more
-_JWT = "AutoConfig.Authorizer.AuthMethod.Config."
-
-SETTINGS = (
-    Setting("datacenter", "Datacenter", "", _same, True),
-    Setting("primary_datacenter", "PrimaryDatacenter", "", _same),
-    Setting("domain", "DNSDomain", "consul.", _same, True),
-    Setting("alt_domain", "DNSAltDomain", ""),
-    Setting("recursors", "DNSRecursors", []),
-    Setting("translate_wan_addrs", "TranslateWANAddrs", False),
-    Setting("session_ttl_min", "SessionTTLMin", "10s", _as_short),
-    Setting("max_query_time", "MaxQueryTime", "10m0s", _as_long),
-    Setting("default_query_time", "DefaultQueryTime", "5m0s"),
-    *(
-        Setting(snake_case(name), f"StaticRuntimeConfig.{name} {name}", True, _same, True)
-        for name in ("EncryptVerifyIncoming", "EncryptVerifyOutgoing")
-    ),
-    Setting("serf_lan_allowed_cidrs", "SerfAllowedCIDRsLAN", []),
-    Setting("serf_wan_allowed_cidrs", "SerfAllowedCIDRsWAN", []),
-    Setting("ports.server", "ServerPort", 8300),
-    Setting("ports.serf_lan", "SerfPortLAN", 8301),
-    Setting("ports.serf_wan", "SerfPortWAN", 8302),
-    Setting("ports.http", "HTTPPort", 8500),
-    Setting("ports.https", "HTTPSPort", -1),
-    Setting("ports.dns", "DNSPort", 8600),
-    Setting("acl.enabled", "ACLsEnabled", False, _same, True),
-    Setting("acl.default_policy", "ACLResolverSettings.ACLDefaultPolicy ACLDefaultPolicy", "allow", _same, True),
-    Setting("acl.down_policy", "ACLResolverSettings.ACLDownPolicy ACLDownPolicy", "extend-cache", _same, True),
-    Setting("acl.enable_key_list_policy", "ACLEnableKeyListPolicy", False, _same, True),
-    Setting("acl.enable_token_persistence", "ACLTokens.EnablePersistence ACLEnableTokenPersistence", False),
-    Setting("acl.enable_token_replication", "ACLTokenReplication", False),
-    Setting("acl.token_ttl", "ACLResolverSettings.ACLTokenTTL ACLTokenTTL", "30s"),
-    Setting("acl.policy_ttl", "ACLResolverSettings.ACLPolicyTTL ACLPolicyTTL", "30s"),
-    Setting("acl.role_ttl", "ACLResolverSettings.ACLRoleTTL ACLRoleTTL", "0s"),
-    *(
-        Setting(f"tls.{part}.{snake_case(name)}", f"TLS.{theirs}.{name} {name}", "")
-        for part, theirs in (("internal_rpc", "InternalRPC"), ("https", "HTTPS"))
-        for name in ("CAFile", "CAPath", "CertFile")
-    ),
-    Setting(f"{RPC_TLS}verify_incoming", "TLS.InternalRPC.VerifyIncoming VerifyIncomingRPC", False, _same, True),
-    *(
-        Setting(RPC_TLS + snake_case(name), f"TLS.InternalRPC.{name} {name}", False, _same, True)
-        for name in ("VerifyOutgoing", "VerifyServerHostname")
-    ),
-    Setting(f"{RPC_TLS}tls_min_version", "TLS.InternalRPC.TLSMinVersion TLSMinVersion", "TLSv1_2", _also),
-    Setting("tls.https.verify_incoming", "TLS.HTTPS.VerifyIncoming VerifyIncomingHTTPS", False, _also),
-    Setting("auto_encrypt.allow_tls", "AutoEncryptAllowTLS", False, _also, True),
-    Setting(f"{AUTO_CONFIG}enabled", "AutoConfig.Authorizer.Enabled", False, _also, True),
-    Setting(f"{AUTO_CONFIG}static.claim_assertions", "AutoConfig.Authorizer.ClaimAssertions", [], _same),
-    *(
-        Setting(f"{AUTO_CONFIG}static.{key}", _JWT + name, None, _same)
-        for key, name in (
-            *((snake_case(name), name) for name in _FIELDS_OF_AUTO_CONFIG.split()),
-            ("jwks_url", "JWKSURL"),
-            ("jwks_ca_cert", "JWKSCACert"),
-            ("oidc_discovery_url", "OIDCDiscoveryURL"),
-            ("oidc_discovery_ca_cert", "OIDCDiscoveryCACert"),
-        )
-    ),
-    Setting("connect.enabled", "ConnectEnabled", None, _also, True),  # its default has changed
-    Setting("limits.kv_max_value_size", "KVMaxValueSize", 524288, _at_least),
-    Setting("limits.txn_max_req_len", "TxnMaxReqLen", 524288, _at_least),
-    Setting("limits.rpc_max_conns_per_client", "RPCMaxConnsPerClient", 100, _at_least),
-    Setting("limits.http_max_conns_per_client", "HTTPMaxConnsPerClient", 200, _at_least),
-    Setting("limits.rpc_handshake_timeout", "RPCHandshakeTimeout", "5s", _as_long),
-    Setting("performance.rpc_hold_timeout", "RPCHoldTimeout", "7s"),
-    Setting("performance.leave_drain_time", "LeaveDrainTime", "5s"),
-    Setting("http_config.block_endpoints", "HTTPBlockEndpoints", [], _same),
-    Setting("http_config.allow_write_http_from", "AllowWriteHTTPFrom", [], _same),
-    Setting("dns_config.allow_stale", "DNSAllowStale", True),
-    Setting("dns_config.only_passing", "DNSOnlyPassing", False),
-    Setting("dns_config.enable_truncate", "DNSEnableTruncate", False),
-    Setting("dns_config.node_ttl", "DNSNodeTTL", "0s"),
-    Setting("dns_config.service_ttl", "DNSServiceTTL", {}),
-    Setting("gossip_lan.gossip_interval", "GossipLANGossipInterval", "200ms"),
-    Setting("gossip_lan.gossip_nodes", "GossipLANGossipNodes", 3),
-    Setting("gossip_lan.probe_interval", "GossipLANProbeInterval", "1s"),
-    Setting("gossip_lan.probe_timeout", "GossipLANProbeTimeout", "500ms"),
-    Setting("gossip_lan.retransmit_mult", "GossipLANRetransmitMult", 4),
-    Setting("gossip_lan.suspicion_mult", "GossipLANSuspicionMult", 4),
-)
+_ZERO_IS_DEFAULT = ("raft_snapshot_", "raft_trailing_logs", "reconnect_timeout", "log_rotate_duration", "session_ttl_")
+_COMPUTED_DEFAULTS = {"session_ttl_min": "10s", "skip_leave_on_interrupt": True}
+"""What a server takes in place of the declared default."""
+_EMPTY: Values = {BOOL: False, DURATION: "0s", DURATIONS: {}, MAP: {}, STRING: "", STRINGS: []}
 _SECTIONS = ("acl.", AUTO_CONFIG)
 """Their settings count only if ``enabled`` is set."""
+_REDACTED = re.compile(rf"(?:^|[=:] *|://){HIDDEN}(?![\w/.-])")
+
+
+def _default(key: Key) -> Any:
+    declared = CONFIG.default(re.sub(r"^tls\.\w+", "tls.defaults", key.name))
+    value = _COMPUTED_DEFAULTS.get(key.name, _EMPTY.get(key.kind) if declared is None else declared)
+    return format_duration(parse_duration(str(value))) if key.kind == DURATION else value
+
+
+_KEYS = [key for key in keys_with_effect() if not _NOT_TAKEN_OVER.fullmatch(key.name)]
+DEFAULTS: Values = {key.name: _default(key) for key in _KEYS}
+"""All settings that are taken over, with their defaults as ``read_settings`` gives them."""
+
+
+def paths_of(key: str) -> list[str]:
+    """Where ``DebugConfig`` may have a setting."""
+    beginning = max(filter(key.startswith, _SHOWN_AS), key=len, default="")
+    return [_folded(path.replace("*", key.removeprefix(beginning))) for path in _SHOWN_AS.get(beginning, "*").split()]
+
+
+def _folded(path: str) -> str:
+    return path.lower().replace(".", "").replace("_", "")
+
+
+def _flattened(section: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    for name, value in section.items():
+        yield _folded(prefix + name), value
+        if isinstance(value, dict):
+            yield from _flattened(value, prefix + name)
+
+
+def _as_configured(key: Key, shown: Any) -> Any:
+    if shown in (None, "", UNLIMITED) or (shown in (0, "0s") and key.name.startswith(_ZERO_IS_DEFAULT)):
+        return DEFAULTS[key.name]
+    if key.kind == DURATION and isinstance(shown, int):
+        return format_duration(shown)
+    return TLS_VERSIONS.get(shown, shown) if key.name.endswith("tls_min_version") else shown
 
 
 def read_settings(debug_config: Mapping[str, Any]) -> Values:
+    shown = dict(_flattened(debug_config))
     values: Values = {f"{AUTO_CONFIG}enabled": False}  # Consul has it since 1.8
-    for setting in SETTINGS:
-        for path in setting.paths.split():
-            *sections, name = path.split(".")
-            section: Any = debug_config
-            for each in sections:
-                section = section.get(each) if isinstance(section, dict) else None
-            if isinstance(section, dict) and name in section:
-                values[setting.key] = setting.default if section[name] in (None, "") else section[name]
-                break
+    for key in _KEYS:
+        if path := next(filter(shown.__contains__, paths_of(key.name)), ""):
+            values[key.name] = _as_configured(key, shown[path])
     if debug_config.get("VerifyIncoming"):  # before 1.12, for both ports
         values[f"{RPC_TLS}verify_incoming"] = values["tls.https.verify_incoming"] = True
-    if str(version := values.get(f"{RPC_TLS}tls_min_version")).startswith("tls1"):
-        values[f"{RPC_TLS}tls_min_version"] = f"TLSv1_{str(version)[-1]}"
-    if values.get("session_ttl_min") == "0s":
-        values["session_ttl_min"] = "10s"
     if "datacenter" in values and not values.get("primary_datacenter"):
         values["primary_datacenter"] = values["datacenter"]
     return values
@@ -162,22 +154,7 @@ def is_in_force(key: str, values: Values) -> bool:
 
 
 def is_hidden(value: Any) -> bool:
-    return value == HIDDEN or (isinstance(value, list) and HIDDEN in value)
-
-
-def compared_values(values: Values) -> tuple[str, ...]:
-    return tuple(json.dumps(values.get(setting.key)) for setting in SETTINGS if setting.suffices)
-
-
-def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SERVERS) -> Verdict:
-    """``name``: of the new server."""
-    verdict = Verdict()
-    for key, _, _, suffices, blocks in SETTINGS:
-        if suffices is None or not (is_in_force(key, old) and is_in_force(key, new)):
-            continue
-        if key not in old or key not in new or is_hidden(old[key]) or is_hidden(new[key]):
-            verdict.losses.append(f"{key} cannot be compared, because a server does not show it: see that it is equal")
-        elif not suffices(old[key], new[key]):
-            line = f"{key} is {json.dumps(old[key])} at {old_name}, and {json.dumps(new[key])} at {name}"
-            (verdict.blockers if blocks else verdict.losses).append(line)
-    return verdict
+    """Whether the server has redacted the value, or a part of it."""
+    if isinstance(value, dict | list):
+        return any(map(is_hidden, value.values() if isinstance(value, dict) else value))
+    return isinstance(value, str) and _REDACTED.search(value) is not None

@@ -21,7 +21,8 @@ from pyconsul.version import BUILD_TAG
 from pyconsul_cli.command import Context
 from pyconsul_cli.migration import arrival, cluster, cutover, preflight, servers, state_check
 from pyconsul_cli.migration.agent_probe import RpcProbe
-from pyconsul_cli.migration.settings import SETTINGS, compare_settings, read_settings
+from pyconsul_cli.migration.settings import DEFAULTS, paths_of, read_settings
+from pyconsul_cli.migration.settings_check import compare_settings
 from pyconsul_cli.migration.verdict import Verdict
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
@@ -32,17 +33,8 @@ UNASKED = "are unknown, because their HTTP API cannot be asked from here: see th
 
 def debug_config(layout: int = 0, **given: Any) -> dict[str, Any]:
     """``layout``: 0 for that of today, -1 for the oldest. ``given``: by keys, with ``__`` for dots."""
-    found: dict[str, Any] = {}
-    values = {"datacenter": "dc1", "connect__enabled": True, **given}
-    for setting in SETTINGS:
-        *sections, name = setting.paths.split()[layout].split(".")
-        section = found
-        for each in sections:
-            section = section.setdefault(each, {})
-        if (key := setting.key.replace(".", "__")) in values or name not in section:
-            section[name] = values.pop(key, setting.default)
-    assert not values
-    return found
+    values = [*DEFAULTS.items(), *((key.replace("__", "."), value) for key, value in given.items())]
+    return {paths[layout]: value for key, value in values if (paths := paths_of(key))}
 
 
 class Cluster(CannedAgent):
