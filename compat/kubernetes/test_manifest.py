@@ -101,6 +101,7 @@ def test_on_a_real_node(node: Node) -> None:
     print(f"rolling update: {len(stored)} writes succeeded, {len(failed)} failed", *failed)
     assert len(failed) <= 3, "only a write that is on its way when a leader stops may fail"
     assert before.isdisjoint(addresses(node))
+    wait_for("probes admit the last pod", lambda: "pyconsul-0 has moved" in node.run("kubectl", "logs", "pyconsul-2"))
 
     wait_for("the budget allows an eviction", lambda: not evict(node, "pyconsul-1"))
     assert "disruption budget" in evict(node, "pyconsul-2")

@@ -158,7 +158,11 @@ class AddressChange:
 
     def _end_round(self) -> None:
         serf, node, current = self._serf, self._node, self._round
-        if current is None or serf.swim.nodes.get(node.name) is not node or (node.address, node.port) != self._old:
+        if (
+            current is None
+            or serf.swim.nodes.get(node.name, node) is not node
+            or (node.address, node.port) != self._old
+        ):
             self.stop()
             return
         has_failed = current.has_rival_acked and len(current.awaited) <= current.awaited_max

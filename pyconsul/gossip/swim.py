@@ -230,6 +230,8 @@ class Swim:
         """Accepts a claim that was rejected only for its address. The member fails at the old one, and joins again."""
         old, new = endpoint_text(node.address, node.port), endpoint_text(claim.address, claim.port)
         self.context.info(LOGGER, f"memberlist: {node.name} has moved to {new}, no acks received from {old}")
+        if node.name not in self.nodes:  # forget_gone has dropped it meanwhile
+            self._insert(node)
         self._dead(Dead(node.incarnation, node.name, self.me), None)
         self._accept_alive(node, claim, claim.port)
 

@@ -213,3 +213,12 @@ def test_another_identity_or_an_older_agent_means_the_full_wait(
     cluster.run(25)
     assert not events_about(cluster, moved)
     settle(cluster, 120)
+
+
+def test_a_move_is_accepted_if_the_dead_record_expires_during_the_probes(seed: int) -> None:
+    cluster = formed(seed)
+    cluster.crash("m0")
+    cluster.run_until(lambda: len(cluster.dead_to("m0")) == 2, 20, "all know of the crash")
+    cluster.run(LAN.gossip_to_the_dead_time - 2)
+    join_servers(cluster, start_copy(cluster, cluster.by_name["m0"]))
+    settle(cluster, 6)
