@@ -11,7 +11,7 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
@@ -19,6 +19,11 @@ from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import WAIT_S, Requests, objects
 from pyconsul.client.sessions import RETRY_S, TTL_S, AsyncSession, hidden_behind
 from pyconsul.client.transport import Helper, Query, Transport
+
+if TYPE_CHECKING:  # at run time, by __getattr__
+    from pyconsul.client.holders import Holder as Holder
+    from pyconsul.client.holders import Lock as Lock
+    from pyconsul.client.holders import Semaphore as Semaphore
 
 LOCK_FLAGS = 0x2DDCCBC058A50C18
 SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
