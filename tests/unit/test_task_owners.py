@@ -6,7 +6,7 @@ from collections import Counter
 from tests.support.paths import ROOT
 
 BARE = {
-    "agent/auto_join/child.py": (1, "in a process of its own"),
+    "agent/auto_join/child.py": (2, "each in a process of its own, which it ends"),
     "agent/embedded.py": (2, "both pass their exceptions to the program"),
     "agent/forced_exit.py": (1, "exits in any case"),
     "agent/joining.py": (1, "in a task group of a supervised task"),
