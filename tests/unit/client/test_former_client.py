@@ -6,13 +6,13 @@ import threading
 from collections.abc import Callable, Iterator
 
 import pytest
-from pyconsul.client.errors import ClientError, RequestError, StatusError
-from pyconsul.client.http1 import Connection
-from pyconsul.client.settings import Settings, resolve
-from pyconsul.client.urls import escape_path
 
 from pyconsul.client.client import Answer, Client
+from pyconsul.client.errors import ClientError, RequestError, StatusError
+from pyconsul.client.http1 import Connection
 from pyconsul.client.locks import ConflictError, InUseError, Lock, Semaphore
+from pyconsul.client.settings import Settings, resolve
+from pyconsul.client.urls import escape_path
 from pyconsul.testing.local_thread import running_local_server
 
 
