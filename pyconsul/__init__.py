@@ -6,8 +6,13 @@ with pyconsul.Server("data") as server, pyconsul.Client(server.address) as clien
 
 from __future__ import annotations
 
+import sys
+
+from pyconsul.released_modules import ReleasedModules
 from pyconsul.system.lazy_exports import lazy_exports
 from pyconsul.version import VERSION as __version__
+
+sys.meta_path.append(ReleasedModules())
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

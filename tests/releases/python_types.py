@@ -17,6 +17,7 @@ from collections import abc
 from collections.abc import Iterable, Iterator
 from functools import cache, reduce
 from importlib import import_module
+from pathlib import Path
 from types import ModuleType, NoneType, UnionType
 from typing import (
     Any,
@@ -210,8 +211,9 @@ def _own_classes(kinds: Iterable[Any]) -> Iterator[type]:
 
 
 def is_import(line: str) -> bool:
-    """Whether the name is there, in a module that has a file: type checkers know nothing of import hooks."""
-    return value_of(line) is not None and hasattr(import_module(line.split(" ")[0]), "__file__")
+    """Whether the name is there, in a module that has a file or a stub: type checkers do not run import hooks."""
+    path = Path(import_module("pyconsul").__path__[0], *line.split(" ")[0].split(".")[1:])
+    return value_of(line) is not None and any(Path(f"{path}{end}").exists() for end in (".py", ".pyi", "/__init__.py"))
 
 
 # Exceptions

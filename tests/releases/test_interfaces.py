@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Sequence
@@ -12,6 +13,7 @@ from typing import Any, Literal
 import pytest
 
 import pyconsul
+from pyconsul.released_modules import MOVED
 from tests.releases import interfaces, python_types
 from tests.support.paths import ROOT
 
@@ -114,6 +116,12 @@ def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pyt
 def test_a_reference_module_prints_its_page(module, page):
     printed = subprocess.check_output([sys.executable, "-m", module], text=True)
     assert printed and (ROOT / "docs/reference" / page).read_text().endswith(printed)
+
+
+def test_each_moved_module_has_a_stub_with_the_same_sources():
+    for module, sources in MOVED.items():
+        stub = ROOT / "pyconsul" / (module.replace(".", "/") + (".pyi" if sources else "/__init__.pyi"))
+        assert tuple(re.findall(r"^from pyconsul\.(\S+) import \*", stub.read_text(), re.M)) == sources
 
 
 @pytest.mark.slow

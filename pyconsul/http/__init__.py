@@ -1,1 +1,0 @@
-"""Module paths of earlier releases, for programs that import them. Nothing is defined here."""

@@ -1,3 +1,0 @@
-"""A module path of earlier releases, for programs that import it."""
-
-from pyconsul.model.session import *  # noqa: F403
