@@ -234,7 +234,7 @@ def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) ->
             client.start(wait=False)
             wait_for("the client agent is registered", lambda: "web1 " in run("catalog nodes").stdout)
             done = run("doctor")
-            note, _, rest = done.stdout.partition("\n\n")
+            note, _, rest = done.stdout.rpartition("\n\n")
             assert (done.returncode, rest) == (0, "Checked node1, node2, web1.\nNothing is open.\n"), done
             assert "for up to 30 days" in note and "Every token that may write the key" in note
     finally:

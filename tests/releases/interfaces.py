@@ -27,9 +27,9 @@ from pyconsul.errors import ConfigError
 from pyconsul_cli import registry
 from tests.releases import python_types
 from tests.releases.python_types import offered, signature_of, value_of
-from tests.support.paths import ROOT
 
 FOLDER = Path(__file__).parent / "interfaces"
+ROOT = Path(__file__).parents[2]
 
 
 def path_of(kind: str) -> Path:

@@ -17,7 +17,7 @@ from tests.support.paths import ROOT
 pytestmark = pytest.mark.slow
 
 COPIED = (
-    "dev.py", ".gitignore", "packaging/release.py", "pyconsul/formats.py", "pyconsul/version.py",
+    "dev.py", ".gitignore", "pyproject.toml", "packaging/release.py", "pyconsul/formats.py", "pyconsul/version.py",
     "tests/__init__.py", "tests/releases/__init__.py",
     "tests/releases/logs.py", "tests/releases/interfaces.py", "tests/releases/python_types.py",
 )  # fmt: skip
