@@ -10,18 +10,18 @@ Each of these processes leads a process group, which ends with it, or when the a
 from __future__ import annotations
 
 import json
+import logging
 import os
 import select
 import signal
 import sys
 import threading
 import traceback
-from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
 from pyconsul.agent.auto_join.errors import DiscoveryError, no_result_within
-from pyconsul.system.lazy_import import STANDARD_LIBRARY
+from pyconsul.system.lazy_import import preload
 
 AGAIN = signal.SIGUSR1
 END = b"\0"
@@ -40,9 +40,8 @@ def main() -> None:
         os.dup2(nowhere, descriptor)
     signal.pthread_sigmask(signal.SIG_BLOCK, [AGAIN])
     threading.Thread(target=_end_with_agent, args=(to_agent, None), daemon=True).start()
-    for name in (*STANDARD_LIBRARY, f"{__package__}.{module}", *LAZY_MODULES.get(module, ())):
-        with suppress(Exception):  # a lookup that needs the module imports it again, and reports the error
-            import_module(name)
+    # This log goes nowhere. A lookup that needs a missing module imports it again, and reports the error.
+    preload((f"{__package__}.{module}", *LAZY_MODULES.get(module, ())), logging.getLogger("auto-join"))
     while True:
         if (worker := os.fork()) == 0:
             _work(to_agent, module, argument, timeout_seconds)
