@@ -19,24 +19,24 @@ from collections.abc import Mapping
 
 from pyconsul.version import VERSION
 
-FIRST = 1
+FORMAT_1 = 1
 """0.1.0 as of commit e6af4c5."""
 
-SECOND = 2
+FORMAT_2 = 2
 """0.1.0 as of commit cd6912d."""
 
-THIRD = 3
+FORMAT_3 = 3
 """0.2.0."""
 
-FOURTH = 4
+FORMAT_4 = 4
 """0.3.0."""
 
-FIFTH = 5
+FORMAT_5 = 5
 
 FORMAT = 5
 """What this version writes, and the newest that it reads."""
 
-RELEASES = {FIRST: "0.1.0", SECOND: "0.1.0", THIRD: "0.2.0", FOURTH: "0.3.0", FIFTH: "0.4.0"}
+RELEASES = {FORMAT_1: "0.1.0", FORMAT_2: "0.1.0", FORMAT_3: "0.2.0", FORMAT_4: "0.3.0", FORMAT_5: "0.4.0"}
 """The first release with each format."""
 
 FORMAT_TAG = "format"
@@ -52,6 +52,6 @@ def own_tags() -> dict[str, str]:
 
 
 def format_of(tags: Mapping[str, str]) -> int | None:
-    """The format that a member with these gossip tags reads and writes. None: ``FIRST`` or ``SECOND``."""
+    """The format that a member with these gossip tags reads and writes. None: ``FORMAT_1`` or ``FORMAT_2``."""
     stated = tags.get(FORMAT_TAG, "")
     return int(stated) if stated.isascii() and stated.isdigit() else None

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
-GRACE_S = 5
-POLL_S = 0.02
+GRACE_SECONDS = 5
+POLL_SECONDS = 0.02
 
 
-class StartError(Exception):
+class ChildStartError(Exception):
     """The program cannot be started; the text is Go's."""
 
 
@@ -51,10 +51,10 @@ def start(
         )
     except FileNotFoundError as error:
         if "/" in argv[0]:
-            raise StartError(exec_error(argv[0], error)) from error
-        raise StartError(f"exec: {quote(argv[0])}: executable file not found in $PATH") from error
+            raise ChildStartError(exec_error(argv[0], error)) from error
+        raise ChildStartError(f"exec: {quote(argv[0])}: executable file not found in $PATH") from error
     except OSError as error:
-        raise StartError(exec_error(argv[0], error)) from error
+        raise ChildStartError(exec_error(argv[0], error)) from error
 
 
 def send_signal(child: subprocess.Popen[bytes], number: int) -> None:
@@ -99,10 +99,10 @@ def terminate(
     _adopt_orphans()
     send_signal(child, signal.SIGTERM)
     try:
-        code = child.wait(GRACE_S)
+        code = child.wait(GRACE_SECONDS)
         log("Child terminated")
     except subprocess.TimeoutExpired:
-        log(f"Child did not exit after grace period of {GRACE_S}s")
+        log(f"Child did not exit after grace period of {GRACE_SECONDS}s")
         log(f"Killing child pid {child.pid}")
         send_signal(child, signal.SIGKILL)
         code = child.wait()
@@ -120,10 +120,10 @@ def _adopt_orphans() -> None:
 
 def _terminate_orphans(spared: set[int]) -> None:
     """Terminates all children but ``spared``, and their descendants: by SIGTERM, then by SIGKILL."""
-    kill_at = time.monotonic() + GRACE_S
+    kill_at = time.monotonic() + GRACE_SECONDS
     signalled: set[int] = set()
     with suppress(ChildProcessError):  # no children are left
-        while time.monotonic() < kill_at + GRACE_S:
+        while time.monotonic() < kill_at + GRACE_SECONDS:
             if os.waitpid(-1, os.WNOHANG)[0]:
                 continue
             left = children() - spared
@@ -134,7 +134,7 @@ def _terminate_orphans(spared: set[int]) -> None:
                 signalled.add(child)
                 with suppress(PermissionError):  # it may run as another user
                     os.kill(child, signal.SIGKILL if killing else signal.SIGTERM)
-            time.sleep(POLL_S)
+            time.sleep(POLL_SECONDS)
 
 
 def children() -> set[int]:

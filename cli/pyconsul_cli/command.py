@@ -84,7 +84,7 @@ class Io:
         return cls(sys.stdin.buffer, stdout, stderr)
 
 
-class Command:
+class CliCommand:
     """The declaration of one command. ``registry.load`` sets ``name``.
 
     ``sets``: which common flags it takes, of C (agent), S (datacenter, stale), N (namespace, partition), P (partition).
@@ -148,7 +148,7 @@ class Context:
 
     __slots__ = ("_clients", "args", "command", "environ", "flags", "io")
 
-    def __init__(self, command: Command, flags: ParsedFlags, io: Io, environ: Mapping[str, str]) -> None:
+    def __init__(self, command: CliCommand, flags: ParsedFlags, io: Io, environ: Mapping[str, str]) -> None:
         self.command = command
         self.flags = flags
         self.args = flags.args

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from pyconsul.formats import FIFTH, FOURTH, format_of
+from pyconsul.formats import FORMAT_4, FORMAT_5, format_of
 from pyconsul.gossip.foreign import is_ours
 from pyconsul.model.addresses import TRANSLATES_TAG
 from pyconsul.model.sync import SYNC_ERROR, SYNC_REFUSED_TAG
@@ -58,7 +58,7 @@ class AgentProbe(NamedTuple):
     @property
     def translates(self) -> bool | None:
         """Its ``translate_wan_addrs``; None where that is not known."""
-        return TRANSLATES_TAG in self.tags if self.format >= FIFTH else self.setting("TranslateWANAddrs")
+        return TRANSLATES_TAG in self.tags if self.format >= FORMAT_5 else self.setting("TranslateWANAddrs")
 
     def setting(self, *names: str) -> Any:
         """A setting of its configuration; None where it is not known."""
@@ -143,7 +143,7 @@ def _translation(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     lacking = [
         agent
         for agent in agents
-        if agent.tags.get("role") == "node" and agent.format >= FOURTH and agent.translates is False
+        if agent.tags.get("role") == "node" and agent.format >= FORMAT_4 and agent.translates is False
     ]
     if lacking and any(agent.tags.get("role") == "consul" and agent.translates for agent in agents):
         yield Finding(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, Flag
-from pyconsul_cli.command import Command
+from pyconsul_cli.command import CliCommand
 from pyconsul_cli.registry import COMMANDS, GROUPS, synopsis
 from pyconsul_cli.terminal import WIDTH_MAX, wrap
 
@@ -36,7 +36,7 @@ def _table(names: list[str], prefix: str, width: int) -> str:
     )
 
 
-def command_help(command: Command, width: int = WIDTH_MAX) -> str:
+def command_help(command: CliCommand, width: int = WIDTH_MAX) -> str:
     usage = f" {command.usage}" if command.usage else ""
     options = " [options]" if len(command.flags) else ""
     parts = [f"Usage: {PROGRAM} {command.name}{options}{usage}", wrap(command.about, width, "  ")]
@@ -50,7 +50,7 @@ def command_help(command: Command, width: int = WIDTH_MAX) -> str:
     return "\n\n".join(parts)
 
 
-def flag_list(command: Command, width: int = WIDTH_MAX) -> str:
+def flag_list(command: CliCommand, width: int = WIDTH_MAX) -> str:
     """What follows the line ``Usage:`` after a flag error; empty for a command without flags."""
     return flag_lines(sorted(command.flags, key=lambda flag: flag.name), width) if len(command.flags) else ""
 

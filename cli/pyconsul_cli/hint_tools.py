@@ -12,14 +12,14 @@ if TYPE_CHECKING:
     from pyconsul.client.http.client import Query
     from pyconsul_cli.command import Context
 
-TIMEOUT_S = 3.0
+TIMEOUT_SECONDS = 3.0
 START_BYTES = 4096
 
 
 def lookup_client(client: Client, *, same_query: bool = True) -> Client:
     """A second client for the same agent and token, with a timeout. ``same_query``: also for the same datacenter."""
     second = Client(client.settings, client.query, client.read_query) if same_query else Client(client.settings)
-    second.timeout_s = TIMEOUT_S
+    second.timeout_s = TIMEOUT_SECONDS
     return second
 
 

@@ -7,7 +7,7 @@ that fails, there is no hint, and the command's outcome is the same.
 from __future__ import annotations
 
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 from pyconsul_cli.hint_tools import lookup_client
 from pyconsul_cli.terminal import INDENT, one_line
 
@@ -187,7 +187,7 @@ def hidden_results(client: Client, response: Answer) -> str:
     return NO_TOKEN if denied and not client.settings.token else ""
 
 
-def of_flag(command: Command, message: str) -> str:
+def of_flag(command: CliCommand, message: str) -> str:
     """Repeats a flag error, which the list of flags has pushed away, with a suggestion."""
     from difflib import get_close_matches
 

@@ -7,10 +7,10 @@ from typing import Any
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
-from pyconsul.codec.duration import format_duration, parse_duration
+from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.quote import quote
 
-DAY_NS = 24 * 3600 * 10**9
+DAY_NS = 24 * 3600 * SECOND
 
 
 def history_note(client: Client, agents: Iterable[Mapping[str, Any]]) -> str:

@@ -17,7 +17,7 @@ ALL = (*HTTP, *HTTPS, "DNSAddrs", "GRPCAddrs", "GRPCTLSAddrs", *RPC, *GOSSIP)
 _LISTEN = "0A"
 
 
-class Listener(NamedTuple):
+class ListeningSocket(NamedTuple):
     host: str
     port: int
 
@@ -35,7 +35,7 @@ def is_loopback(host: str) -> bool:
     return ((address.ipv4_mapped if isinstance(address, IPv6Address) else None) or address).is_loopback
 
 
-def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[Listener] | None:
+def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[ListeningSocket] | None:
     """The listeners that are neither on loopback nor Unix sockets; None if ``DebugConfig`` does not name them."""
     if names[0] not in config:
         return None
@@ -45,7 +45,7 @@ def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[Listener]
         for url in [urls] if isinstance(urls, str) else urls:
             scheme, _, address = url.partition("://")
             if scheme in ("tcp", "udp"):
-                found.append(Listener(*split_host_port(address)))
+                found.append(ListeningSocket(*split_host_port(address)))
     return [each for each in dict.fromkeys(found) if each.port > 0 and not is_loopback(each.host)]
 
 

@@ -11,7 +11,7 @@ import sys
 
 from pyconsul.codec.go_flags import FlagError, ParsedFlags
 from pyconsul.system.oserrors import errno_text
-from pyconsul_cli.command import Command, CommandError, Context, Io, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, Io, to_bytes
 from pyconsul_cli.own_process import restore_environment, restore_name
 from pyconsul_cli.registry import COMMANDS, GROUPS, load
 from pyconsul_cli.signals import harmless_signals
@@ -136,7 +136,7 @@ def _help(name: str, width: int) -> str:
     return command_help(load(name), width) if name in COMMANDS else group_help(name, width)
 
 
-def _run(command: Command, words: list[str], io: Io, environ: Mapping[str, str]) -> int:
+def _run(command: CliCommand, words: list[str], io: Io, environ: Mapping[str, str]) -> int:
     try:
         if command.raw:
             flags = ParsedFlags({}, set(), set(), words)
@@ -184,7 +184,7 @@ def _report_error(context: Context, error: CommandError, words: list[str]) -> No
         context.hint(hints.of_error(context, error, words))
 
 
-def _flag_error(command: Command, message: str, io: Io, environ: Mapping[str, str]) -> int:
+def _flag_error(command: CliCommand, message: str, io: Io, environ: Mapping[str, str]) -> int:
     from pyconsul_cli.help import flag_list
 
     text = f"{message}\nUsage:"

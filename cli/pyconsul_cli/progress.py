@@ -9,27 +9,27 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import BinaryIO
 
-TERMINAL_EVERY_S = 0.2
+TERMINAL_EVERY_SECONDS = 0.2
 CLEAR = b"\r\x1b[K"
 _UNITS = ("B", "KB", "MB", "GB", "TB")
 
 
-class Progress:
-    """``log_every_s``: the interval between lines if the stream is not a terminal; 0: none."""
+class ProgressLine:
+    """``log_every_seconds``: the interval between lines if the stream is not a terminal; 0: none."""
 
-    __slots__ = ("_every_s", "_next", "_stream", "_terminal")
+    __slots__ = ("_every_seconds", "_next", "_stream", "_terminal")
 
-    def __init__(self, stream: BinaryIO, log_every_s: float = 0.0) -> None:
+    def __init__(self, stream: BinaryIO, log_every_seconds: float = 0.0) -> None:
         self._stream = stream
         self._terminal = stream.isatty()
-        self._every_s = TERMINAL_EVERY_S if self._terminal else log_every_s
-        self._next = 0.0 if self._terminal else time.monotonic() + log_every_s
+        self._every_seconds = TERMINAL_EVERY_SECONDS if self._terminal else log_every_seconds
+        self._next = 0.0 if self._terminal else time.monotonic() + log_every_seconds
 
     def __call__(self, text: str, at_once: bool = False) -> None:
         """``at_once``: skip the rate limit on a terminal, since no update may follow for a while."""
-        if not self._every_s or (time.monotonic() < self._next and not (at_once and self._terminal)):
+        if not self._every_seconds or (time.monotonic() < self._next and not (at_once and self._terminal)):
             return
-        self._next = time.monotonic() + self._every_s
+        self._next = time.monotonic() + self._every_seconds
         self._stream.write(CLEAR + text.encode() if self._terminal else text.encode() + b"\n")
         self._stream.flush()
 
@@ -39,7 +39,7 @@ class Progress:
             self._stream.write(CLEAR)
             self._stream.flush()
 
-    def __enter__(self) -> Progress:
+    def __enter__(self) -> ProgressLine:
         return self
 
     def __exit__(

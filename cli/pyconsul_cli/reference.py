@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from pyconsul_cli.command import CLIENT_FLAGS, SERVER_FLAGS, Command
+from pyconsul_cli.command import CLIENT_FLAGS, SERVER_FLAGS, CliCommand
 from pyconsul_cli.help import PROGRAM, command_list, flag_lines
 from pyconsul_cli.registry import COMMANDS, load
 from pyconsul_cli.terminal import WIDTH_MAX, wrap
@@ -39,7 +39,7 @@ def common_options() -> str:
     )
 
 
-def section(command: Command) -> str:
+def section(command: CliCommand) -> str:
     """What is said of a command alone."""
     parts = [wrap(command.about, WIDTH_MAX)]
     usage = [f"{PROGRAM} {command.name} [options] {command.usage}"] if command.usage else []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul_cli.command import Command
+    from pyconsul_cli.command import CliCommand
 
 COMMANDS: dict[str, tuple[str, str]] = {
     "acl auth-method create": ("acl_auth_method", "Create a way to log in"),
@@ -178,11 +178,11 @@ def synopsis(name: str) -> str:
     return COMMANDS[name][1] if name in COMMANDS else GROUPS[name][0]
 
 
-def load(name: str) -> Command:
+def load(name: str) -> CliCommand:
     """The declaration of a command in COMMANDS; imports its module."""
     from importlib import import_module
 
     module = import_module(f"pyconsul_cli.commands.{COMMANDS[name][0]}")
-    command: Command = module.COMMANDS[name]
+    command: CliCommand = module.COMMANDS[name]
     command.name = name
     return command

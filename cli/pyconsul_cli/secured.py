@@ -26,7 +26,7 @@ from pyconsul_cli.secured_files import (
     GOSSIP_KEY,
     SETTINGS,
     SHELL,
-    Host,
+    SecuredHost,
     files_of_host,
     gossip_key_file,
     https_url,
@@ -44,7 +44,7 @@ _USE = """\
 """
 
 
-class Datacenter(msgspec.Struct):
+class SecuredDatacenter(msgspec.Struct):
     """``founders``: its ``bootstrap_expect``; later hosts join the cluster.
 
     ``hosts`` (servers) and ``clients`` (client agents): addresses by name.
@@ -60,7 +60,7 @@ class Datacenter(msgspec.Struct):
         return {**self.hosts, **self.clients}
 
 
-class Cluster(msgspec.Struct):
+class ClusterFile(msgspec.Struct):
     """The content of ``cluster.json``. Its own fields describe the primary datacenter; ``others`` are secondaries."""
 
     datacenter: str
@@ -68,13 +68,13 @@ class Cluster(msgspec.Struct):
     founders: int
     hosts: dict[str, str]
     clients: dict[str, str] = {}
-    others: list[Datacenter] = []
+    others: list[SecuredDatacenter] = []
 
     @property
-    def datacenters(self) -> list[Datacenter]:
-        return [Datacenter(self.datacenter, self.founders, self.hosts, self.clients), *self.others]
+    def datacenters(self) -> list[SecuredDatacenter]:
+        return [SecuredDatacenter(self.datacenter, self.founders, self.hosts, self.clients), *self.others]
 
-    def datacenter_of(self, name: str) -> Datacenter:
+    def datacenter_of(self, name: str) -> SecuredDatacenter:
         """The datacenter of a host."""
         return next(each for each in self.datacenters if name in each.all)
 
@@ -84,7 +84,7 @@ class Cluster(msgspec.Struct):
 
 
 class SecuredFolder:
-    def __init__(self, path: Path, cluster: Cluster) -> None:
+    def __init__(self, path: Path, cluster: ClusterFile) -> None:
         self.path = path
         self.cluster = cluster
 
@@ -101,14 +101,14 @@ class SecuredFolder:
         except OSError as error:
             raise CommandError(f"Cannot read {path / CLUSTER}: {errno_text(error)}") from error
         try:
-            return cls(path, msgspec.json.decode(data, type=Cluster))
+            return cls(path, msgspec.json.decode(data, type=ClusterFile))
         except msgspec.MsgspecError as error:
             raise CommandError(f"{path / CLUSTER} is damaged: {error}") from error
 
     @classmethod
     def new(cls, path: Path, datacenter: str, hosts: Mapping[str, str]) -> SecuredFolder:
         """Not written yet."""
-        return cls(path, Cluster(datacenter, new_key(), len(hosts), dict(hosts)))
+        return cls(path, ClusterFile(datacenter, new_key(), len(hosts), dict(hosts)))
 
     @property
     def token(self) -> str:
@@ -202,7 +202,7 @@ class SecuredFolder:
         part = cluster.datacenter_of(name)
         is_server, is_primary = name in part.hosts, part.datacenter == cluster.datacenter
         bootstraps = name in list(part.hosts)[: part.founders]
-        host = Host(
+        host = SecuredHost(
             name,
             part.all[name],
             part.datacenter,

@@ -126,7 +126,7 @@ def https_url(address: str) -> str:
     return f"https://{join_host_port(address, HTTPS_PORT)}"
 
 
-class Host(NamedTuple):
+class SecuredHost(NamedTuple):
     """The inputs for a host's files.
 
     ``joins``: addresses of servers. ``founders``: ``bootstrap_expect``, 0 for an agent that is added later.
@@ -147,7 +147,7 @@ class Host(NamedTuple):
     replication_token: str = ""
 
 
-def files_of_host(host: Host) -> dict[str, str]:
+def files_of_host(host: SecuredHost) -> dict[str, str]:
     """The files by path; the settings come last."""
     local = host.address if is_loopback(host.address) else "127.0.0.1"
     tokens = _MANAGEMENT_TOKEN.format(token=host.management_token) if host.management_token else ""

@@ -15,7 +15,7 @@ from pyconsul_cli.secured_files import HTTPS_PORT, SHELL
 from pyconsul_cli.terminal import INDENT
 
 HTTP_PORT = 8500
-TIMEOUT_S = 1.0
+TIMEOUT_SECONDS = 1.0
 SCRIPTS = ("use.sh", "*/use.sh", "*/secured/use.sh")
 """Where ``secure`` and ``cluster up -secure`` leave their script, seen from the working directory."""
 HEADS = (b"# Lets the commands of this shell use the cluster", b'# Made by "pyconsul secure"')
@@ -39,7 +39,7 @@ def _serves_https(url: str) -> bool:
     """The request carries no token, because the certificate is not verified."""
     with Client(Settings(url)) as client:
         client.settings.verify = False
-        client.timeout_s = TIMEOUT_S
+        client.timeout_s = TIMEOUT_SECONDS
         try:
             return "x-consul-default-acl-policy" in client.request("GET", "/v1/status/leader").headers
         except RequestError as error:

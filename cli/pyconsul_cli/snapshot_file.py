@@ -24,7 +24,7 @@ class Size:
 
 
 @dataclass(slots=True)
-class Contents:
+class SnapshotStats:
     """``types``: by the names of the types. ``keys``: the size of each key's record."""
 
     meta: Meta
@@ -62,7 +62,7 @@ class Contents:
         return to_json(shown, indent="   ")
 
 
-def read(file: BinaryIO) -> Contents:
+def read(file: BinaryIO) -> SnapshotStats:
     """Raises DecodeError for a damaged file."""
     archive = ArchiveReader()
     types: dict[str, Size] = {}
@@ -71,7 +71,7 @@ def read(file: BinaryIO) -> Contents:
         types.setdefault(name_of(kind), Size()).add(size)
         if kind == KEY:
             keys[value[b"Key"].decode("utf-8", "replace")] = size
-    return Contents(archive.end(), types, keys)
+    return SnapshotStats(archive.end(), types, keys)
 
 
 def verify(file: BinaryIO) -> Meta:

@@ -20,7 +20,7 @@ REMEDY = (
     'others" in docs/reference/repair.md.'
 )
 
-Result = Mapping[str, Any]
+VerificationJson = Mapping[str, Any]
 """The response of PATH."""
 
 
@@ -29,11 +29,11 @@ def is_unsupported(response: Answer) -> bool:
     return response.status in (404, 501) or (response.status == 500 and b"too old for it" in response.body)
 
 
-def exit_code(result: Result) -> int:
+def exit_code(result: VerificationJson) -> int:
     return {AGREES: 0, DIFFERS: 2}.get(result["Status"], 1)
 
 
-def table(result: Result) -> list[tuple[str, ...]]:
+def table(result: VerificationJson) -> list[tuple[str, ...]]:
     rows = [
         (each["Node"], each["ID"], each["Status"], str(each["InService"]).lower(), ",".join(each["Tables"]) or "-")
         for each in _servers(result)
@@ -41,7 +41,7 @@ def table(result: Result) -> list[tuple[str, ...]]:
     return [("Node", "ID", "Result", "In Service", "Differing Tables"), *rows]
 
 
-def summary(result: Result) -> list[str]:
+def summary(result: VerificationJson) -> list[str]:
     """The lines below the table. The last one says what follows."""
     lines = [*notes(result), *differences(result)]
     if result["Status"] == DIFFERS:
@@ -51,7 +51,7 @@ def summary(result: Result) -> list[str]:
     return [*lines, f"All servers have the same state at index {result['Index']}."]
 
 
-def differences(result: Result) -> Iterator[str]:
+def differences(result: VerificationJson) -> Iterator[str]:
     """A sentence for each server that differs. After a restart, one that is out of service may not know its tables."""
     for server in _servers(result):
         if server["Status"] == DIFFERS:
@@ -60,7 +60,7 @@ def differences(result: Result) -> Iterator[str]:
             yield f"The state of {server['Node']} differs{where}: {server['Detail']}."
 
 
-def notes(result: Result) -> Iterator[str]:
+def notes(result: VerificationJson) -> Iterator[str]:
     """On servers that were not compared, and on those that keep the state that they had before a repair."""
     for server in _servers(result):
         node = server["Node"]
@@ -75,5 +75,5 @@ def notes(result: Result) -> Iterator[str]:
             )
 
 
-def _servers(result: Result) -> list[Mapping[str, Any]]:
+def _servers(result: VerificationJson) -> list[Mapping[str, Any]]:
     return sorted(result["Servers"], key=lambda server: str(server["Node"]))

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from compat.docker_cluster_store.trace import SCENARIOS, Exchange, load
-from pyconsul.docker.rules import SCAN_INTERVAL_S, find_damages
+from pyconsul.docker.rules import SCAN_INTERVAL_SECONDS, find_damages
 from pyconsul.docker.scan import NETWORK_KEYS, Scan
 from pyconsul.model.kv import KVEntry
 
@@ -21,7 +21,7 @@ def looks(writes: list[Exchange]) -> Iterator[Scan]:
     store: dict[str, KVEntry] = {}
     writes = sorted(writes, key=lambda write: write.t_done)
     at = 0
-    for second in range(int(writes[-1].t_done + 2 * SCAN_INTERVAL_S)):
+    for second in range(int(writes[-1].t_done + 2 * SCAN_INTERVAL_SECONDS)):
         while at < len(writes) and writes[at].t_done <= second:
             write = writes[at]
             at += 1
@@ -38,7 +38,7 @@ def test_no_false_alarm(scenario: str) -> None:
     exchanges = load(scenario).exchanges
     writes = [each for each in exchanges if each.method in ("PUT", "DELETE") and each.key and each.succeeded]
     found: set[str] = set()
-    recent: deque[Scan] = deque(maxlen=int(SCAN_INTERVAL_S) + 1)
+    recent: deque[Scan] = deque(maxlen=int(SCAN_INTERVAL_SECONDS) + 1)
     for look in looks(writes):
         recent.append(look)
         found |= {damage.what for damage in find_damages(recent[0], look) if len(recent) == recent.maxlen}

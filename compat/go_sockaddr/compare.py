@@ -11,7 +11,7 @@ import sys
 from random import Random
 
 from compat.go_sockaddr import generated
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.interfaces import host_interfaces
 from pyconsul.config.templates.sockaddr import INSERTION_SORT_MAX, evaluate
 from pyconsul.errors import ConfigError
@@ -19,7 +19,7 @@ from pyconsul.errors import ConfigError
 
 def ours(template: str) -> str | None:
     try:
-        return evaluate(template, Network())
+        return evaluate(template, HostNetwork())
     except ConfigError:
         return None
 

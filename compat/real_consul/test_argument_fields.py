@@ -24,7 +24,7 @@ from pyconsul.net.http.response import text_response
 from pyconsul.rpc.consul import auto_config, grpc_unary, snapshots, subscription_messages
 from pyconsul.rpc.consul.auto_encrypt import SIGN, AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest, Endpoints
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest, RpcEndpoints
 from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
@@ -203,7 +203,7 @@ def request() -> str:
     return builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
-class NotingEndpoints(Endpoints):
+class NotingEndpoints(RpcEndpoints):
     """Notes what is asked of endpoints, and has none of it done."""
 
     asked: list[EndpointRequest]

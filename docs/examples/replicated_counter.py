@@ -6,7 +6,7 @@ The interface of ``pyconsul.raft`` may still change.
 import random
 from collections import deque
 
-from pyconsul.raft import NORMAL, AnyMessage, Configuration, Raft, RaftConfig, Role, Server
+from pyconsul.raft import NORMAL, AnyMessage, Configuration, Raft, RaftConfig, RaftRole, Server
 
 NAMES = ("a", "b", "c")
 
@@ -47,7 +47,7 @@ def tick(replicas: dict[str, Replica]) -> None:
 
 def add(replicas: dict[str, Replica], amount: int) -> str:
     """Waits for a leader, has it replicate the addition, and returns its name."""
-    while not (leaders := [each for each in replicas.values() if each.raft.role is Role.LEADER]):
+    while not (leaders := [each for each in replicas.values() if each.raft.role is RaftRole.LEADER]):
         tick(replicas)
     expected = leaders[0].total + amount
     leaders[0].raft.propose([str(amount).encode()])

@@ -105,8 +105,8 @@ def _denied(text: str) -> CallerError:
     return CallerError(f"Permission denied: {text}", 403)
 
 
-def _leeway(given_ns: int, default_s: int) -> float:
-    return max(0.0, given_ns / SECOND) if given_ns else default_s
+def _leeway(given_ns: int, default_seconds: int) -> float:
+    return max(0.0, given_ns / SECOND) if given_ns else default_seconds
 
 
 def _seconds(claims: Mapping[str, Any], name: str) -> float:

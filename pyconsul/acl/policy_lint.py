@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 from itertools import islice
 
-from pyconsul.acl.rules import LEVELS, NAMED, UNNAMED, Block, Document, blocks_in, levels_in
+from pyconsul.acl.rules import LEVELS, NAMED, UNNAMED, Document, RuleBlock, blocks_in, levels_in
 from pyconsul.codec.quote import quote
 
 WARNINGS_MAX = 8
@@ -42,7 +42,7 @@ def _warnings(document: Document, syntax_error: str) -> Iterator[str]:
         yield from _block_warnings(block)
 
 
-def _block_warnings(block: Block) -> Iterator[str]:
+def _block_warnings(block: RuleBlock) -> Iterator[str]:
     resource, name, body, named = block
     rule = f"{resource} {_quoted(name)}"
     if not named:

@@ -36,7 +36,7 @@ Document = Mapping[str, Any]
 """The parsed text."""
 
 
-class Block(NamedTuple):
+class RuleBlock(NamedTuple):
     """A rule as it is written: ``resource "name" { … }``. ``body``: the items in the braces, with keys in lower case.
 
     ``named`` False: the name was missing, so a key of the body was taken for it.
@@ -170,7 +170,7 @@ def levels_in(document: Document) -> dict[str, Any]:
     return {resource: value for resource, value in levels.items() if value not in ("", None)}
 
 
-def blocks_in(document: Document) -> Iterator[Block]:
+def blocks_in(document: Document) -> Iterator[RuleBlock]:
     """The rules of resources with names. Raises RulesError."""
     for word, value in document.items():
         resource = word.lower()
@@ -180,12 +180,12 @@ def blocks_in(document: Document) -> Iterator[Block]:
             for name, content in names.items():
                 if isinstance(content, list | Mapping):
                     for body in _objects(resource, content):
-                        yield Block(resource, name, {word.lower(): item for word, item in body.items()}, True)
+                        yield RuleBlock(resource, name, {word.lower(): item for word, item in body.items()}, True)
                 else:
-                    yield Block(resource, name, {name.lower(): content}, False)
+                    yield RuleBlock(resource, name, {name.lower(): content}, False)
 
 
-def _rules(block: Block) -> Iterator[Rule]:
+def _rules(block: RuleBlock) -> Iterator[Rule]:
     """A rule and, for services, the one for their intentions."""
     resource, name, body, _ = block
     kind = resource.removesuffix("_prefix")

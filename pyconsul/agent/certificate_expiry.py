@@ -25,15 +25,15 @@ async def warn_of_expiry(files: Callable[[], Iterable[str]], clock: Clock, logge
         await asyncio.sleep(DAY_SECONDS)
 
 
-def expiring_soon(files: Iterable[str], now_s: float) -> list[tuple[str, int]]:
+def expiring_soon(files: Iterable[str], now_seconds: float) -> list[tuple[str, int]]:
     """Files with a certificate that expires soon, and the days left; negative if it has expired."""
     wanted = sorted(set(files))
     if not wanted:
         return []
     found = []
     for file in wanted:
-        expiries_s = _expiry_times(file)
-        days = int((min(expiries_s) - now_s) // DAY_SECONDS) if expiries_s else SOON_DAYS
+        expiries_seconds = _expiry_times(file)
+        days = int((min(expiries_seconds) - now_seconds) // DAY_SECONDS) if expiries_seconds else SOON_DAYS
         if days < SOON_DAYS:
             found.append((file, days))
     return found

@@ -7,8 +7,7 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Iterator
 
-from pyconsul.gossip.coordinate import Coordinate as GossipCoordinate
-from pyconsul.gossip.coordinate import distance
+from pyconsul.gossip.coordinate import VivaldiCoordinate, distance
 from pyconsul.gossip.member import LEFT
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
@@ -20,7 +19,7 @@ from pyconsul.system.clock import Random
 from pyconsul.system.tasks import errors_logged
 
 
-def node_coordinate(node: str, found: GossipCoordinate) -> Coordinate:
+def node_coordinate(node: str, found: VivaldiCoordinate) -> Coordinate:
     return Coordinate(node, list(found.vector), found.error, found.adjustment, found.height)
 
 

@@ -249,10 +249,14 @@ def _auto_config(settings: AutoConfigAuthorization) -> dict[str, Any]:
 
 
 def _servers(config: RuntimeConfig) -> dict[str, Any]:
-    connect, limits, timeout_s = config.connect, config.limits, TICK_SECONDS * ELECTION_TICKS * config.raft.multiplier
+    connect, limits, timeout_seconds = (
+        config.connect,
+        config.limits,
+        TICK_SECONDS * ELECTION_TICKS * config.raft.multiplier,
+    )
     timeouts = ("ConsulRaftElectionTimeout", "ConsulRaftHeartbeatTimeout", "ConsulRaftLeaderLeaseTimeout")
     return {
-        **dict.fromkeys(timeouts, format_seconds(timeout_s)),
+        **dict.fromkeys(timeouts, format_seconds(timeout_seconds)),
         **_same(config, "Bootstrap BootstrapExpect SessionTTLMin"),
         **_same(config.autopilot, "CleanupDeadServers LastContactThreshold MaxTrailingLogs MinQuorum", "Autopilot"),
         **_same(config.raft, "SnapshotInterval SnapshotThreshold TrailingLogs", "Raft"),

@@ -179,8 +179,8 @@ class ServerGauges:
     def _set_leader_gauges(self) -> None:
         metrics, server = self._metrics, self._server
         metrics.set(names.SESSIONS_ACTIVE, server.duties.sessions_with_ttl)
-        if (saved_s := last_snapshot(server.raft.machine.store.catalog.instances(SNAPSHOT_SERVICE))) is not None:
-            metrics.set(names.SNAPSHOT_AGE, max(0.0, time.time() - saved_s))
+        if (saved_seconds := last_snapshot(server.raft.machine.store.catalog.instances(SNAPSHOT_SERVICE))) is not None:
+            metrics.set(names.SNAPSHOT_AGE, max(0.0, time.time() - saved_seconds))
         if server.duties.secondary is not None:
             for name, progress in server.duties.secondary.progress().items():
                 status, index = names.REPLICATED[name]

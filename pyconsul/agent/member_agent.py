@@ -29,7 +29,7 @@ from pyconsul.agent.operations import AgentOperations
 from pyconsul.agent.settings import agent_tokens, gossip_config
 from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.user_events import UserEvents
-from pyconsul.agent.watches import Watches
+from pyconsul.agent.watches import AgentWatches
 from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -252,7 +252,7 @@ class MemberAgent(AgentOperations):
         self._make_http(config)  # DNS uses its cache
         await self._start_dns(config)
         await self.http.start(config)
-        self._watches = Watches(self.http.app, self._logger.getChild("watch"))
+        self._watches = AgentWatches(self.http.app, self._logger.getChild("watch"))
         self._started.append(self._watches.stop)
         self._watches.configure(config.watches)
         self.local.start()

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from pyconsul.codec.duration import format_seconds
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.role_log import format_configuration
 
-_STATES = {Role.LEADER: "Leader", Role.CANDIDATE: "Candidate", Role.PRECANDIDATE: "Candidate"}
+_STATES = {RaftRole.LEADER: "Leader", RaftRole.CANDIDATE: "Candidate", RaftRole.PRECANDIDATE: "Candidate"}
 
 
 def raft_stats(server: ConsensusServer, now: float) -> dict[str, str]:
     """The section ``raft``. ``now``: monotonic seconds."""
     raft = server.raft
     core = raft.core
-    if core.role is Role.LEADER:
+    if core.role is RaftRole.LEADER:
         last_contact = "0"
     elif raft.heard_from_leader:
         last_contact = format_seconds(now - raft.last_contact)

@@ -170,8 +170,8 @@ async def _copy_output(stream: asyncio.StreamReader, results: _ResultWriter) -> 
     reading = asyncio.ensure_future(stream.read(OUTPUT_PIECE_BYTES))
     try:
         while not ended:
-            pause_s = OUTPUT_PAUSE_SECONDS if piece else HEARTBEAT_SECONDS
-            await asyncio.wait([reading], timeout=pause_s)
+            pause_seconds = OUTPUT_PAUSE_SECONDS if piece else HEARTBEAT_SECONDS
+            await asyncio.wait([reading], timeout=pause_seconds)
             quiet = not reading.done()
             if not quiet:
                 data = reading.result()

@@ -9,7 +9,7 @@ from pyconsul.agent.info import Stats
 from pyconsul.agent.local_node import node_meta
 from pyconsul.codec.fields import a_map, free
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.gossip.coordinate import Coordinate as GossipCoordinate
+from pyconsul.gossip.coordinate import VivaldiCoordinate
 from pyconsul.gossip.member import Member
 from pyconsul.server.backend import MemberInfo
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
@@ -50,7 +50,7 @@ def self_info(
     node_id: str,
     rendered: dict[str, Any],
     own: MemberInfo,
-    coordinate: GossipCoordinate,
+    coordinate: VivaldiCoordinate,
     stats: Stats,
 ) -> dict[str, Any]:
     """The response. ``rendered``: the ``DebugConfig``. ``own``: this agent's member of the LAN pool."""

@@ -14,7 +14,7 @@ from pyconsul.local.check_tls import CheckTls
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.consul.signing import certify_agent
@@ -76,7 +76,7 @@ class ServerPort:
         http.register(rpc)
         FirstReleaseHandlers(rpc, http, clients)
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
-        endpoints = Endpoints(self.http, config.datacenter, wan_router)
+        endpoints = RpcEndpoints(self.http, config.datacenter, wan_router)
         large = LargeReplies(lambda: listener.unread.bytes)
         self._calls = SickServerRouter(
             RpcDispatcher(endpoints, large), forwarder, connections.dialer, config.datacenter

@@ -17,7 +17,7 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 MICROSECONDS = 1_000_000
-RETRY_S = 0.1
+RETRY_SECONDS = 0.1
 
 
 class Systemd:
@@ -30,7 +30,7 @@ class Systemd:
         self._logger = logger
         watchdog, process = environ.pop("WATCHDOG_USEC", ""), environ.pop("WATCHDOG_PID", "")
         watched = watchdog.isdecimal() and process in ("", str(os.getpid()))
-        self._watchdog_s = int(watchdog) / MICROSECONDS if watched else 0.0
+        self._watchdog_seconds = int(watchdog) / MICROSECONDS if watched else 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._pending: deque[str] = deque()
         """Notifications not sent yet, in order."""
@@ -53,8 +53,8 @@ class Systemd:
 
     def start_watchdog(self) -> None:
         """Reports from the event loop, twice per period. If the loop hangs, systemd restarts the agent."""
-        if self._watchdog_s:
-            self._timer = asyncio.get_running_loop().call_later(self._watchdog_s / 2, self.start_watchdog)
+        if self._watchdog_seconds:
+            self._timer = asyncio.get_running_loop().call_later(self._watchdog_seconds / 2, self.start_watchdog)
             self._send("WATCHDOG=1")
 
     def stop_watchdog(self) -> None:
@@ -76,7 +76,7 @@ class Systemd:
                     sender.setblocking(False)
                     sender.sendto(state.encode(), self._address)
             except BlockingIOError:
-                asyncio.get_running_loop().call_later(RETRY_S, self._flush)
+                asyncio.get_running_loop().call_later(RETRY_SECONDS, self._flush)
                 return
             except Exception as error:  # it must leave the queue, or no later one is sent
                 self._logger.warning("Failed to notify systemd", extra=pairs(state=state.split("\n")[0], error=error))

@@ -10,7 +10,7 @@ from pyconsul.codec.url import without_password
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.check_script import Output
 from pyconsul.local.definitions import OUTPUT_BYTES_MAX
-from pyconsul.net.outbound.fetch import Request, fetch
+from pyconsul.net.outbound.fetch import FetchRequest, fetch
 from pyconsul.net.outbound.message import with_defaults
 from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.log import pairs
@@ -47,11 +47,11 @@ async def _run(script: ScriptHandler, payload: bytes, index: int, logger: loggin
 async def _send(handler: HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
     headers = [*with_defaults(handler.headers, DEFAULT_HEADERS), ("X-Consul-Index", str(index))]
     request, url = (
-        Request(handler.method, handler.url, headers, payload, Tls(handler.verifies)),
+        FetchRequest(handler.method, handler.url, headers, payload, Tls(handler.verifies)),
         without_password(handler.url),
     )
     try:
-        response = await fetch(request, handler.timeout_s, OUTPUT_BYTES_MAX)
+        response = await fetch(request, handler.timeout_seconds, OUTPUT_BYTES_MAX)
     except OSError as error:
         logger.error("Failed to invoke http watch handler", extra=pairs(watch=url, error=str(error)))
         return

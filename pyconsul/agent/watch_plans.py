@@ -33,7 +33,7 @@ class HttpHandler(msgspec.Struct, frozen=True):
     url: str
     method: str = "POST"
     headers: tuple[tuple[str, str], ...] = ()
-    timeout_s: float = HTTP_SECONDS_MAX
+    timeout_seconds: float = HTTP_SECONDS_MAX
     verifies: bool = True
 
 

@@ -47,7 +47,7 @@ class _LocalResponse(Answer):
             raise AnswerError(f"the answer is not JSON ({error})") from error
 
 
-class Watches:
+class AgentWatches:
     """``configure`` starts and stops watches; ``stop`` also cancels their handlers."""
 
     def __init__(self, app: App, logger: logging.Logger) -> None:
@@ -113,9 +113,9 @@ class _RunningWatch:
                 else:
                     news = watch.news(response)
             except PyconsulError as error:
-                pause_s, fields = watch.failed(error)
+                pause_seconds, fields = watch.failed(error)
                 self._logger.error("Watch errored", extra=pairs(**fields))
-                await asyncio.sleep(pause_s)
+                await asyncio.sleep(pause_seconds)
                 continue
             if news is not None:
                 self._in_handler = True

@@ -73,7 +73,7 @@ class CacheKey(NamedTuple):
     vital: bool = False
 
 
-class Result:
+class CachedResult:
     """A successful response."""
 
     __slots__ = ("_derived", "body", "head", "index")
@@ -91,7 +91,7 @@ class Result:
         return cast(T, made.result() if made.done() else await asyncio.shield(made))
 
 
-class Entry:
+class CacheEntry:
     """``error``: of the last fetch, if that failed. ``valid_at``: until when the result is known to have been current;
     None while it is being refreshed. ``checked_at``: when the token last was; None while a stream sees to that.
     ``is_borrowed``: the result was fetched for another client's address, and only serves during an outage.
@@ -100,7 +100,7 @@ class Entry:
     def __init__(self, key: CacheKey, rate: RateLimit | None) -> None:
         self.key = key
         self.rate = rate
-        self.result: Result | None = None
+        self.result: CachedResult | None = None
         self.is_borrowed = self.wants_current = False
         self.error: Response | None = None
         self.valid_at: float | None = None
@@ -116,12 +116,12 @@ class Entry:
 class Found(NamedTuple):
     """``age``: in seconds; None if the result was fetched for this read."""
 
-    entry: Entry
-    result: Result
+    entry: CacheEntry
+    result: CachedResult
     age: float | None
 
 
-class Watch:
+class CacheWatch:
     """A ``WatchHandle``. Once cancelled, it no longer refers to its reader, so no reference cycle remains."""
 
     def __init__(self, cancel: Callable[[], None]) -> None:
@@ -140,7 +140,7 @@ class AgentCache:
         self._api = api
         self._now = api.clock.monotonic
         self._send = send
-        self._entries: OrderedDict[CacheKey, Entry] = OrderedDict()
+        self._entries: OrderedDict[CacheKey, CacheEntry] = OrderedDict()
         """The least recently read first."""
         self._empty: dict[CacheKey, None] = {}
         """These are evicted first, because anybody can ask for any number of names that do not exist."""
@@ -183,10 +183,10 @@ class AgentCache:
         assert entry.error is not None
         return entry.error
 
-    def age(self, entry: Entry) -> float:
+    def age(self, entry: CacheEntry) -> float:
         return 0.0 if entry.valid_at is None else self._now() - entry.valid_at
 
-    def watch(self, entry: Entry, wake: Wake) -> Watch:
+    def watch(self, entry: CacheEntry, wake: Wake) -> CacheWatch:
         """Calls ``wake`` after each result or error. Until ``cancel``, even an evicted entry is fetched."""
         entry.watchers[wake] = None
         if entry.task is None:
@@ -198,14 +198,14 @@ class AgentCache:
             entry.read_at = self._now()
             self._stop_if_unused(entry)
 
-        return Watch(cancel)
+        return CacheWatch(cancel)
 
-    def _is_fresh(self, entry: Entry, control: CacheControl) -> bool:
+    def _is_fresh(self, entry: CacheEntry, control: CacheControl) -> bool:
         if entry.key.refreshes:
             return entry.task is not None and entry.has_outcome
         return self.age(entry) < min(control.max_age, AGE_SECONDS_MAX)
 
-    def _check_token(self, entry: Entry) -> None:
+    def _check_token(self, entry: CacheEntry) -> None:
         """A blocking query does not return when permissions change, so it is repeated after the token TTL."""
         acl = self._api.config.acl
         is_due = entry.checked_at is not None and self._now() - entry.checked_at >= acl.token_ttl_seconds
@@ -214,12 +214,12 @@ class AgentCache:
 
     # Entries
 
-    def _entry(self, key: CacheKey) -> Entry:
+    def _entry(self, key: CacheKey) -> CacheEntry:
         entry = self._entries.get(key)
         if entry is None:
             rate, burst = self._api.config.cache_entry_fetch_rate, self._api.config.cache_entry_fetch_max_burst
             limit = RateLimit(rate, burst, self._now()) if 0 < rate < math.inf else None
-            entry = self._entries[key] = Entry(key, limit)
+            entry = self._entries[key] = CacheEntry(key, limit)
             if key.vital:
                 self._vital[key] = None
             if key.client:
@@ -232,17 +232,17 @@ class AgentCache:
         entry.read_at = self._now()
         return entry
 
-    def _borrow(self, entry: Entry) -> None:
+    def _borrow(self, entry: CacheEntry) -> None:
         key = entry.key
         for other in reversed(self._entries.values()):
             if other.key.path == key.path and other.result is not None and other.key._replace(client=key.client) == key:
                 entry.result, entry.valid_at, entry.is_borrowed = other.result, other.valid_at, True
                 return
 
-    def _is_kept(self, entry: Entry) -> bool:
+    def _is_kept(self, entry: CacheEntry) -> bool:
         return self._entries.get(entry.key) is entry
 
-    def _resize(self, entry: Entry, body_bytes: int) -> None:
+    def _resize(self, entry: CacheEntry, body_bytes: int) -> None:
         size = COPIES * body_bytes + len(repr(entry.key))
         self._bytes += size - entry.size
         entry.size = size
@@ -254,7 +254,7 @@ class AgentCache:
         if len(self._vital) > VITAL_ENTRIES_MAX:
             self._evict(self._entries[next(iter(self._vital))])
 
-    def _evict(self, entry: Entry) -> None:
+    def _evict(self, entry: CacheEntry) -> None:
         if self._is_kept(entry):
             del self._entries[entry.key]
             self._empty.pop(entry.key, None)
@@ -262,14 +262,14 @@ class AgentCache:
             self._bytes -= entry.size
         self._stop_if_unused(entry)
 
-    def _stop_if_unused(self, entry: Entry) -> None:
+    def _stop_if_unused(self, entry: CacheEntry) -> None:
         if entry.task is not None and not entry.watchers and not self._is_kept(entry):
             entry.task.cancel()
             entry.task = None
 
-    def _store(self, entry: Entry, body: bytes, head: bytes, *, streamed: bool) -> None:
+    def _store(self, entry: CacheEntry, body: bytes, head: bytes, *, streamed: bool) -> None:
         if entry.result is None or (entry.result.body, entry.result.head) != (body, head):
-            entry.result = Result(body, head)
+            entry.result = CachedResult(body, head)
         entry.error, entry.is_borrowed = None, False
         entry.valid_at = None if entry.key.refreshes else self._now()
         entry.checked_at = None if streamed else self._now()
@@ -280,7 +280,7 @@ class AgentCache:
             self._resize(entry, len(body))
         self._announce(entry)
 
-    def _fail(self, entry: Entry, error: Response) -> None:
+    def _fail(self, entry: CacheEntry, error: Response) -> None:
         """A result outlasts an outage, but no refusal, such as that of a deleted token."""
         log.debug("Cannot fetch a cached read", extra=pairs(path=to_text(entry.key.path), error=to_text(error.body)))
         entry.error, entry.checked_at = error, self._now()
@@ -291,23 +291,23 @@ class AgentCache:
             self._evict(entry)
         self._announce(entry)
 
-    def _start_aging(self, entry: Entry) -> None:
+    def _start_aging(self, entry: CacheEntry) -> None:
         if entry.valid_at is None:
             entry.valid_at = self._now()
 
-    def _announce(self, entry: Entry) -> None:
+    def _announce(self, entry: CacheEntry) -> None:
         entry.has_outcome = True
         call_each(list(entry.watchers))
 
     # Fetching
 
-    def _start(self, entry: Entry) -> None:
+    def _start(self, entry: CacheEntry) -> None:
         if entry.task is not None:
             entry.task.cancel()
         entry.is_blocked = False
         entry.task = self._tasks.supervise("cache refresh", partial(self._refresh, entry), log)
 
-    async def _refresh(self, entry: Entry) -> None:
+    async def _refresh(self, entry: CacheEntry) -> None:
         index, pause, was_lost = 0, PAUSE_SECONDS_MIN, False
         while True:
             if entry.rate is not None and not entry.rate.take(self._now()):
@@ -339,7 +339,7 @@ class AgentCache:
         if entry.key.vital:
             self._evict(entry)
 
-    async def _fetch(self, entry: Entry, index: int) -> int:
+    async def _fetch(self, entry: CacheEntry, index: int) -> int:
         """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
         request = _request(entry.key, index)
         if entry.wants_current or entry.key.vital:
@@ -358,14 +358,14 @@ class AgentCache:
                 self._start_aging(entry)  # the next stream may take long to begin
             return 0
         body = (await buffered(response)).body
-        if entry.key.vital and entry.result is not None and _is_behind(Result(body, response.head), entry.result):
+        if entry.key.vital and entry.result is not None and _is_behind(CachedResult(body, response.head), entry.result):
             raise NoLeaderError
         self._store(entry, body, response.head, streamed=False)
         assert entry.result is not None
         return max(1, entry.result.index)
 
 
-def _is_behind(new: Result, old: Result) -> bool:
+def _is_behind(new: CachedResult, old: CachedResult) -> bool:
     """Whether a server has missed a change. With a leader, a lower index means that the state was replaced."""
     return new.index < old.index and b"X-Consul-Knownleader: false" in new.head
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.api.agent_cache import AgentCache, CacheKey, Found, Result, Watch
+from pyconsul.api.agent_cache import AgentCache, CachedResult, CacheKey, CacheWatch, Found
 from pyconsul.api.blocking import BlockedRequest, Wake, in_task, wait_seconds
 from pyconsul.api.cached import CacheControl, cache_head, parse_cache_control
 from pyconsul.api.call import Call
@@ -77,7 +77,7 @@ class _BlockedOnCache:
         now = self._entry.result
         return now is None or now.index > self._options.index or now.body != self._before.body
 
-    def watch(self, wake: Wake) -> Watch:
+    def watch(self, wake: Wake) -> CacheWatch:
         return self._cache.watch(self._entry, wake)
 
     def respond(self) -> Answer:
@@ -89,7 +89,7 @@ class _BlockedOnCache:
         return in_task(_response(entry.result, age, self._options.mode, self._passing))
 
 
-async def _response(result: Result, age: float | None, mode: ReadMode, passing: bool) -> Response:
+async def _response(result: CachedResult, age: float | None, mode: ReadMode, passing: bool) -> Response:
     """As in Consul, it names the consistency mode of the request, not that of the fetch."""
     head = result.head.replace(consistency_head(ReadMode.STALE), consistency_head(mode))
     body = await result.derived(PASSING, _passing_rows) if passing else result.body

@@ -9,7 +9,7 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.subscriber import Subscriber, WireFormat
 from pyconsul.state.cache import Cache
-from pyconsul.state.feed import Change, Event
+from pyconsul.state.feed import Event, FeedChange
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED
 
@@ -77,14 +77,14 @@ class EventEncoder:
                 parts.append(self._upsert(change, wire, new))
         yield Encoded(self._joined(event, wire, parts, of_snapshot) if parts else b"", whole)
 
-    def _removal(self, change: Change, wire: WireFormat) -> bytes:
+    def _removal(self, change: FeedChange, wire: WireFormat) -> bytes:
         found = change.encoded.get((wire, None))
         if found is None:
             self._encoded.total += 1
             found = change.encoded[wire, None] = wire.removal(change.index, change.old)
         return found
 
-    def _upsert(self, change: Change, wire: WireFormat, item: object) -> bytes:
+    def _upsert(self, change: FeedChange, wire: WireFormat, item: object) -> bytes:
         """An item of which parts are hidden is rare, and encoded for each scope."""
         found = change.encoded.get(wire) if item is change.new else None
         if found is None:

@@ -26,7 +26,7 @@ COLLECTING_MAX = 8
 """How many streams are collected at a time."""
 
 
-class Result:
+class SharedResult:
     """``response``: without the headers of a read. Nobody may change it.
 
     It is None while ``collecting`` runs, and afterwards if the stream failed or was too long.
@@ -47,20 +47,20 @@ class SharedResults:
     __slots__ = ("_applied_index", "_bytes", "_collecting", "_epoch", "_results", "_time_slices")
 
     def __init__(self, clock: Clock) -> None:
-        self._results: dict[Hashable, Result] = {}
+        self._results: dict[Hashable, SharedResult] = {}
         self._bytes = self._applied_index = 0
         self._epoch: object = None
         self._collecting: set[asyncio.Task[None]] = set()
         self._time_slices = TimeSlices(clock)
         """Not those of a connection: a client that does not read must not delay the others."""
 
-    def find(self, store: Store, key: Hashable) -> Result | None:
+    def find(self, store: Store, key: Hashable) -> SharedResult | None:
         if store.applied_index != self._applied_index or store.epoch is not self._epoch:
             self._applied_index, self._epoch = store.applied_index, store.epoch
             self._clear()
         return self._results.get(key)
 
-    def put(self, key: Hashable, result: Result) -> None:
+    def put(self, key: Hashable, result: SharedResult) -> None:
         """Call it right after ``find`` has missed, before the state can change."""
         self._count(ENTRY_BYTES + len(repr(key)) + (len(result.response.body) if result.response else 0))
         self._results[key] = result
@@ -71,9 +71,9 @@ class SharedResults:
 
     def collect(
         self, index: int, stream: StreamedResponse, body_format: BodyFormat, is_filtered: Callable[[], bool]
-    ) -> Result:
+    ) -> SharedResult:
         """The result of a stream, which is read in the background. ``is_filtered``: known at its end."""
-        result = Result(index, None)
+        result = SharedResult(index, None)
 
         async def run() -> None:
             try:

@@ -16,7 +16,7 @@ from pyconsul.api.acl_filter import AclFilter, FilteredStore, filtered_head
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, in_task, respond_after, wait_seconds
 from pyconsul.api.call import Call
 from pyconsul.api.errors import error_response
-from pyconsul.api.shared_results import Result
+from pyconsul.api.shared_results import SharedResult
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta, ReadMode
@@ -181,7 +181,7 @@ class RunningQuery:
             acl_filter = AclFilter(call.access)
             index, response = query.evaluate(self._store(acl_filter))
             if not isinstance(response, StreamedResponse):
-                result = Result(index, response, acl_filter.filtered_by_acls)
+                result = SharedResult(index, response, acl_filter.filtered_by_acls)
             elif query.collects_streams and results.may_collect:
                 result = results.collect(index, response, call.body_format, lambda: acl_filter.filtered_by_acls)
             else:
@@ -194,7 +194,7 @@ class RunningQuery:
             )
         return self._answer_with(query, result)
 
-    def _answer_with(self, query: SharedQuery, result: Result) -> Answer:
+    def _answer_with(self, query: SharedQuery, result: SharedResult) -> Answer:
         shared = result.response
         if shared is None:
             return self._own_answer()

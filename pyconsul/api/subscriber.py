@@ -66,7 +66,7 @@ class WireFormat(Hashable, Protocol):
     def end_of_snapshot(self, index: int) -> bytes: ...
 
 
-class Stream(Protocol):
+class EventSink(Protocol):
     """Where the bytes go. While any are unsent, nothing more is written until ``Subscription.drained`` is called."""
 
     @property
@@ -76,7 +76,7 @@ class Stream(Protocol):
 
 
 class BufferedStream:
-    """A ``Stream`` for the body of an HTTP response. ``ending``: why it has ended, if it has."""
+    """A ``EventSink`` for the body of an HTTP response. ``ending``: why it has ended, if it has."""
 
     __slots__ = ("_changed", "_unsent", "ending")
 
@@ -116,7 +116,7 @@ class Subscriber(msgspec.Struct, frozen=True):
     format: WireFormat
     secret: str
     index: int
-    stream: Stream
+    stream: EventSink
     on_end: Callable[[Exception], None]
     timeline: str | None = None
     """That of ``index`` (state/timeline.py). Empty: it does not know it. None: it takes no notice of timelines."""

@@ -4,8 +4,8 @@ Consul's files use version 1, not 2: objects may have several items on one line 
 "a" }``), ``=`` before a block is optional, and strings are not templates. Error messages are Consul's: ``At 2:1:
 Unknown token: 2:1 IDENT foo``.
 
-The result consists of str, int, float, bool, list, dict and ``Blocks``. The value of a key written as an object is a
-``Blocks`` list, because a block may be repeated; the schema decides whether that is allowed.
+The result consists of str, int, float, bool, list, dict and ``HclBlocks``. The value of a key written as an object is a
+``HclBlocks`` list, because a block may be repeated; the schema decides whether that is allowed.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import NoReturn
 import msgspec
 
 from pyconsul.codec.hcl_json import parse_hcl_json
-from pyconsul.codec.hcl_values import Blocks, put_item
+from pyconsul.codec.hcl_values import HclBlocks, put_item
 from pyconsul.codec.redact import HIDDEN, is_secret
 from pyconsul.codec.text import BOM, describe
 from pyconsul.codec.utf8 import valid_text
@@ -285,7 +285,7 @@ class _Parser:
             value = self._value()
             self._path.pop()
             for key in reversed(keys[1:]):  # labels of a block are objects around it
-                value = Blocks([{key: value}])
+                value = HclBlocks([{key: value}])
             put_item(items, keys[0], value)
             if self._token.kind == "COMMA":
                 self._advance()
@@ -340,7 +340,7 @@ class _Parser:
             value = self._list()
         else:
             item = self._items("RBRACE")
-            value = item if in_list else Blocks([item])
+            value = item if in_list else HclBlocks([item])
         self._advance()
         self._depth -= 1
         return value

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Any, NoReturn
 
 from pyconsul.codec import go_json
-from pyconsul.codec.hcl_values import Blocks, put_item
+from pyconsul.codec.hcl_values import HclBlocks, put_item
 from pyconsul.errors import ConfigError
 
 _blanks = re.compile(r"[ \t\r\n]*")
@@ -131,7 +131,7 @@ class _Parser:
                     break
                 value = self._any(kind)
                 for name in reversed(names[1:]):  # as the labels of a block
-                    value = Blocks([{name: value}])
+                    value = HclBlocks([{name: value}])
                 put_item(items, names[0], value)
                 kind = self.next(_PAIR)
                 if kind not in (",", "}") and not self._drops:
@@ -147,7 +147,7 @@ class _Parser:
         self._depth += 1
         if self._depth > go_json.DEPTH_MAX:
             raise ConfigError(go_json.TOO_DEEP)
-        value = Blocks([self.items()]) if kind == "{" else self._list()
+        value = HclBlocks([self.items()]) if kind == "{" else self._list()
         self._depth -= 1
         return value
 
@@ -156,5 +156,5 @@ class _Parser:
         while (kind := self.next(_VALUE)) != "]":
             if kind != ",":
                 value = self._any(kind)
-                values.append(value[0] if isinstance(value, Blocks) and kind == "{" else value)
-        return Blocks(values) if values and all(isinstance(value, dict) for value in values) else values
+                values.append(value[0] if isinstance(value, HclBlocks) and kind == "{" else value)
+        return HclBlocks(values) if values and all(isinstance(value, dict) for value in values) else values

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 
-class Blocks(list[dict[str, object]]):
+class HclBlocks(list[dict[str, object]]):
     """The objects given for one key. A single ``ports { ... }`` is a list with one item."""
 
 

@@ -30,7 +30,7 @@ class ListenAddress(msgspec.Struct, frozen=True):
         return "unix" if self.unix else "tcp"
 
 
-class Network(msgspec.Struct, frozen=True):
+class HostNetwork(msgspec.Struct, frozen=True):
     """The host's network, as templates see it. Tests replace it."""
 
     interfaces: Callable[[], Sequence[InterfaceAddress]] = host_interfaces

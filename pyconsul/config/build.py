@@ -18,7 +18,7 @@ from pyconsul.codec.dns_label import dns_label_warning
 from pyconsul.codec.quote import quote
 from pyconsul.codec.redact import redact, redacted_errors
 from pyconsul.config import checks as checks
-from pyconsul.config.addresses import UNIX_PREFIX, ListenAddress, Network, is_any
+from pyconsul.config.addresses import UNIX_PREFIX, HostNetwork, ListenAddress, is_any
 from pyconsul.config.ca import check_config
 from pyconsul.config.certificate_purposes import purpose_warnings
 from pyconsul.config.interfaces import lacks_ipv4, private_ipv4, public_ipv6
@@ -65,7 +65,7 @@ _CHECK_DURATIONS = ("interval", "timeout", "ttl", "deregister_critical_service_a
 
 
 def load(
-    argv: Sequence[str], *, network: Network | None = None, hostname: Callable[[], str] = socket.gethostname
+    argv: Sequence[str], *, network: HostNetwork | None = None, hostname: Callable[[], str] = socket.gethostname
 ) -> RuntimeConfig:
     """The configuration of ``pyconsul agent ARGV``, checked as far as possible before the banner is printed.
 
@@ -78,27 +78,27 @@ def load(
 
 
 def read(
-    argv: Sequence[str], *, network: Network | None = None, hostname: Callable[[], str] = socket.gethostname
+    argv: Sequence[str], *, network: HostNetwork | None = None, hostname: Callable[[], str] = socket.gethostname
 ) -> RuntimeConfig:
     """Reads the configuration without checking log level and TLS.
 
     A reload, which applies only some settings, begins with this."""
-    return _Builder(from_command_line(argv), network or Network(), hostname).build()
+    return _Builder(from_command_line(argv), network or HostNetwork(), hostname).build()
 
 
 def validate_files(
     paths: Sequence[str],
     config_format: str = "",
     *,
-    network: Network | None = None,
+    network: HostNetwork | None = None,
     hostname: Callable[[], str] = socket.gethostname,
 ) -> RuntimeConfig:
     """The configuration of these files and directories alone. Raises ConfigError."""
-    return _Builder(from_files(paths, config_format), network or Network(), hostname).build()
+    return _Builder(from_files(paths, config_format), network or HostNetwork(), hostname).build()
 
 
 class _Builder:
-    def __init__(self, sources: Sources, network: Network, hostname: Callable[[], str]) -> None:
+    def __init__(self, sources: Sources, network: HostNetwork, hostname: Callable[[], str]) -> None:
         self._sources = sources
         self._hostname = hostname
         self._network = network

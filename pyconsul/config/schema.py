@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sized
 import msgspec
 
 from pyconsul.codec.go_numbers import WHOLE_MAX
-from pyconsul.codec.hcl_values import Blocks, Repeated, unwrap_blocks
+from pyconsul.codec.hcl_values import HclBlocks, Repeated, unwrap_blocks
 from pyconsul.codec.redact import HIDDEN, is_secret, without_secrets
 from pyconsul.errors import ConfigError
 
@@ -191,7 +191,7 @@ class _Decoder:
             return self.decode_list(schema, key, value, name)
         # A list with one element is accepted for that element.
         if isinstance(value, list) and len(value) == 1:
-            value = value[0] if key.kind != ANY or isinstance(value, Blocks) else unwrap_blocks(value)
+            value = value[0] if key.kind != ANY or isinstance(value, HclBlocks) else unwrap_blocks(value)
         if key.kind == ANY:
             return plain(value)
         if key.kind in (OBJECT, SERVICE):
@@ -277,7 +277,7 @@ def _mapping(value: object, name: str) -> dict[str, object]:
     if isinstance(value, dict):
         return value
     message = ""
-    if isinstance(value, Blocks) and value:
+    if isinstance(value, HclBlocks) and value:
         several = DEFINITIONS.get(name.rpartition(".")[2].lower(), "")
         message = f"\n\t'{name}' is there {_times(value)}; "
         message += f"write '{several}' for several" if several else "put them together"
@@ -332,7 +332,7 @@ def plain(value: object) -> Value:
     """
     if isinstance(value, Repeated):
         return plain(value[-1])
-    if isinstance(value, Blocks):
+    if isinstance(value, HclBlocks):
         return plain(value[0]) if len(value) == 1 else [plain(item) for item in value]
     if isinstance(value, list):
         return [plain(item) for item in value]
@@ -350,7 +350,7 @@ def _go_kind(value: object) -> str:
 
 
 def _go_type(value: object) -> str:
-    if isinstance(value, Blocks):
+    if isinstance(value, HclBlocks):
         return "[]map[string]interface {}"
     for python, name in ((bool, "bool"), (int, "int"), (float, "float64"), (str, "string"), (list, "[]interface {}")):
         if isinstance(value, python):

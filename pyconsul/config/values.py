@@ -9,10 +9,10 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from pyconsul.codec.duration import parse_duration
+from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.codec.join_entry import command_of, is_lookup, redact_entry
 from pyconsul.codec.quote import quote
-from pyconsul.config.addresses import UNIX_PREFIX, ListenAddress, Network, parse_ip
+from pyconsul.config.addresses import UNIX_PREFIX, HostNetwork, ListenAddress, parse_ip
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.schema import ANY, BOOL, DURATION, DURATIONS, FLOAT, INT, MAP, STRING, Tree, leaves, look_up
 from pyconsul.config.setting import keys_of
@@ -27,7 +27,7 @@ _ADDRESS_FUNCTION = re.compile("Get(All|Default|Private|Public|Interface)")
 class Values:
     """Reads values by dotted path. If a value is not set, the schema's default is used."""
 
-    def __init__(self, tree: Tree, network: Network) -> None:
+    def __init__(self, tree: Tree, network: HostNetwork) -> None:
         self.tree = tree
         self.network = network
         self.errors: list[str] = []
@@ -242,6 +242,6 @@ class Values:
 
 def _seconds(text: str) -> float:
     try:
-        return parse_duration(text or "0s") / 1e9
+        return parse_duration(text or "0s") / SECOND
     except DecodeError:
         return 0.0

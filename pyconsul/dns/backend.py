@@ -29,7 +29,7 @@ from pyconsul.system.tasks import Tasks, in_steps
 NO_SERVICE = Service("", "", "")
 NO_FAILOVER = Failover()
 
-Done = Callable[[Reply | PyconsulError], None]
+OnLookup = Callable[[Reply | PyconsulError], None]
 
 
 class DnsRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -63,7 +63,7 @@ class DnsBackend(Protocol):
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
         """A cache version that changes with any node and with ACLs. None: answers cannot be served from a cache."""
 
-    def ask(self, request: DnsRequest, done: Done) -> None:
+    def ask(self, request: DnsRequest, done: OnLookup) -> None:
         """Calls ``done`` once, perhaps at once."""
 
 
@@ -83,7 +83,7 @@ class Answerer:
     def lookups(self, lookup: Lookup) -> Lookups:
         return Lookups(lookup, self._random, self._tasks)
 
-    def answer(self, request: DnsRequest, lookups: Lookups, done: Done) -> None:
+    def answer(self, request: DnsRequest, lookups: Lookups, done: OnLookup) -> None:
         reply: Reply | PyconsulError
         try:
             reply = self.zone(request, lookups).answer(request.name, request.type)
@@ -144,14 +144,14 @@ class LocalDnsBackend:
         meta = self._consensus.read_now(ReadMode.STALE if settings.allow_stale else ReadMode.DEFAULT)
         return meta is not None and meta.last_contact_ms <= settings.max_stale * 1000
 
-    def ask(self, request: DnsRequest, done: Done) -> None:
+    def ask(self, request: DnsRequest, done: OnLookup) -> None:
         ask = self._fetch_token(self._secret(request))
         if ask is None:
             self._ask(request, done)
         else:
             ask(lambda error: self._ask(request, done) if error is None else done(error))
 
-    def _ask(self, request: DnsRequest, done: Done) -> None:
+    def _ask(self, request: DnsRequest, done: OnLookup) -> None:
         if self._is_fresh_enough(request.settings):
             self._answer(request, done)
             return
@@ -167,7 +167,7 @@ class LocalDnsBackend:
     def _secret(self, request: DnsRequest) -> str:
         return request.secret or self._default()
 
-    def _answer(self, request: DnsRequest, done: Done) -> None:
+    def _answer(self, request: DnsRequest, done: OnLookup) -> None:
         try:
             store = self._filtered_store(self._secret(request))
             lookups = self._answerer.lookups(partial(self._lookup, request, store))
@@ -243,7 +243,7 @@ class CachingDnsBackend:
     def version_of_nodes(self, settings: DnsSettings) -> None:
         return None
 
-    def ask(self, request: DnsRequest, done: Done) -> None:
+    def ask(self, request: DnsRequest, done: OnLookup) -> None:
         if not request.settings.use_cache or request.needs_catalog:
             self._servers.ask(request, done)
         else:

@@ -10,7 +10,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.model.kv import KVEntry
 
 
-class Change(msgspec.Struct, frozen=True, rename="pascal"):
+class RepairWrite(msgspec.Struct, frozen=True, rename="pascal"):
     """A check-and-set write of one key, or its delete (``after`` is None).
 
     ``index`` 0 and ``before`` None: the key must not exist.
@@ -39,12 +39,12 @@ class Damage(msgspec.Struct, frozen=True, rename="pascal"):
     what: str
     harm: str
     network: str
-    changes: list[Change]
+    changes: list[RepairWrite]
 
 
-def deletion(entry: KVEntry) -> Change:
-    return Change(to_text(entry.key), entry.flags, entry.modify_index, entry.value, None)
+def deletion(entry: KVEntry) -> RepairWrite:
+    return RepairWrite(to_text(entry.key), entry.flags, entry.modify_index, entry.value, None)
 
 
-def new_value(entry: KVEntry, value: bytes) -> Change:
-    return Change(to_text(entry.key), entry.flags, entry.modify_index, entry.value, value)
+def new_value(entry: KVEntry, value: bytes) -> RepairWrite:
+    return RepairWrite(to_text(entry.key), entry.flags, entry.modify_index, entry.value, value)

@@ -15,7 +15,7 @@ class Lease(msgspec.Struct, rename={"pool": "PoolID"}):
     pool: str = ""
 
 
-class Network(msgspec.Struct, rename="camel"):
+class DockerNetwork(msgspec.Struct, rename="camel"):
     """``ipam_v4_info``, ``ipam_v6_info``: JSON as text, lists of leases."""
 
     name: str = ""
@@ -52,7 +52,7 @@ class Overlay(msgspec.Struct):
     subnets: list[Subnet] = []
 
 
-class Count(msgspec.Struct, rename="pascal"):
+class EndpointCount(msgspec.Struct, rename="pascal"):
     count: int
 
 

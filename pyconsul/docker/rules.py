@@ -15,13 +15,13 @@ from typing import TypeVar
 
 import msgspec
 
-from pyconsul.docker.damage import Change, Damage, deletion, new_value
+from pyconsul.docker.damage import Damage, RepairWrite, deletion, new_value
 from pyconsul.docker.numberset import NumberSet
-from pyconsul.docker.records import Count, Numbers, Pools, decode, vxlan_ids, whole_pool
+from pyconsul.docker.records import EndpointCount, Numbers, Pools, decode, vxlan_ids, whole_pool
 from pyconsul.docker.scan import Scan
 from pyconsul.errors import DecodeError
 
-SCAN_INTERVAL_S = 5.0
+SCAN_INTERVAL_SECONDS = 5.0
 """The interval between the two scans. Creating a network or starting a container takes engines about a second."""
 
 CHANGES_MAX = 64
@@ -71,12 +71,12 @@ def miscounted(before: Scan, now: Scan) -> list[Damage]:
     damages = []
     for network in _persistent(_differently_counted, before, now):
         stored, counted = len(now.endpoints.get(network, ())), now.count(network)
-        right = msgspec.json.encode(Count(stored))
+        right = msgspec.json.encode(EndpointCount(stored))
         if network in now.counts:
             change = new_value(now.counts[network], right)
         else:
             key = f"{now.root}endpoint_count/{network}/"
-            change = Change(key, now.networks[network].flags, 0, None, right)
+            change = RepairWrite(key, now.networks[network].flags, 0, None, right)
         if counted is None:
             harm = "Docker can neither connect containers to it nor remove it."
         elif counted > stored:

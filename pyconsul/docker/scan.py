@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from pyconsul.docker.records import Count, Network, Pools, decode
+from pyconsul.docker.records import DockerNetwork, EndpointCount, Pools, decode
 from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
 
@@ -49,7 +49,7 @@ class Scan:
         self.addresses: dict[str, KVEntry] = {}
         self.pools_entry: KVEntry | None = None
         self.vxlan_ids: KVEntry | None = None
-        self._decoded: dict[str, Network | None] = {}
+        self._decoded: dict[str, DockerNetwork | None] = {}
         start = root.encode()
         for entry in entries:
             if entry.key.startswith(start):
@@ -77,11 +77,11 @@ class Scan:
         own = [keys[network] for keys in (self.networks, self.counts, self.overlays) if network in keys]
         return own + self.endpoints.get(network, [])
 
-    def network(self, network: str) -> Network | None:
+    def network(self, network: str) -> DockerNetwork | None:
         """None if its value cannot be decoded."""
         if network not in self._decoded:
             try:
-                self._decoded[network] = decode(self.networks[network].value, Network)
+                self._decoded[network] = decode(self.networks[network].value, DockerNetwork)
             except DecodeError:
                 self._decoded[network] = None
         return self._decoded[network]
@@ -91,7 +91,7 @@ class Scan:
         if network not in self.counts:
             return None
         try:
-            found: Count = decode(self.counts[network].value, Count)
+            found: EndpointCount = decode(self.counts[network].value, EndpointCount)
         except DecodeError:
             return None
         return found.count

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from pyconsul.formats import FIFTH, FIRST, format_of
+from pyconsul.formats import FORMAT_1, FORMAT_5, format_of
 from pyconsul.gossip.context import OpenStream
 from pyconsul.gossip.foreign import SERVER_ROLE
-from pyconsul.gossip.member import ALIVE, LEFT, Member, Node, endpoint_text
+from pyconsul.gossip.member import ALIVE, LEFT, Member, SwimNode, endpoint_text
 from pyconsul.gossip.messages import Alive, Dead, IndirectPing, Ping
 from pyconsul.gossip.serf_messages import decode_tags
 from pyconsul.gossip.swim import LOGGER
@@ -58,7 +58,7 @@ class AddressChange:
     ``claim``: the rival's latest one.
     """
 
-    def __init__(self, serf: Serf, node: Node, claim: Alive) -> None:
+    def __init__(self, serf: Serf, node: SwimNode, claim: Alive) -> None:
         self.claim = claim
         self._serf = serf
         self._node = node
@@ -140,7 +140,7 @@ class AddressChange:
         self._seqs.add(seq := self._serf.context.random.getrandbits(32))
         return seq
 
-    def _witnesses(self) -> tuple[Sequence[Member | Node], int]:
+    def _witnesses(self) -> tuple[Sequence[Member | SwimNode], int]:
         """The members to ask for indirect pings, and how many of them must send a nack.
 
         A server in the LAN pool needs all other servers, failed ones too: those may be beyond a partition, and form a
@@ -200,4 +200,4 @@ class AddressChange:
 
 def _is_older_agent(member: Member) -> bool:
     """A plain Serf agent has no datacenter, and needs no servers."""
-    return "dc" in member.tags and (format_of(member.tags) or FIRST) < FIFTH
+    return "dc" in member.tags and (format_of(member.tags) or FORMAT_1) < FORMAT_5

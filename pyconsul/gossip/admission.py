@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.member import FAILED, LEFT, NAME_MAX, NONE, Member, Node
+from pyconsul.gossip.member import FAILED, LEFT, NAME_MAX, NONE, Member, SwimNode
 from pyconsul.gossip.messages import STATE_DEAD, STATE_LEFT, NodeState
 from pyconsul.gossip.serf_messages import META_MAX, decode_tags
 
@@ -16,7 +16,7 @@ MergeCheck = Callable[[Sequence[Member]], str | None]
 """A reason to refuse these members (their status is LEFT, FAILED or NONE), or None."""
 
 
-def member_of(node: Node | NodeState, status: int) -> Member:
+def member_of(node: SwimNode | NodeState, status: int) -> Member:
     """Raises DecodeError if the node's tags are invalid."""
     return Member(node.name, node.address, node.port, decode_tags(node.meta), status, node.versions)
 

@@ -44,7 +44,7 @@ class OpenStream(msgspec.Struct, frozen=True):
     deadline: float
 
 
-class Log(msgspec.Struct, frozen=True):
+class WriteLog(msgspec.Struct, frozen=True):
     """``logger`` is ``memberlist`` or ``serf``; ``level`` as in ``logging``."""
 
     logger: str
@@ -52,7 +52,7 @@ class Log(msgspec.Struct, frozen=True):
     text: str
 
 
-class Record(msgspec.Struct, frozen=True):
+class AppendToSnapshot(msgspec.Struct, frozen=True):
     """Append lines to Serf's snapshot, the file of known members. ``sync``: fsync them. ``rewrite``: replace the
     file.
     """
@@ -104,7 +104,17 @@ class KeyringChanged(msgspec.Struct, frozen=True):
     keys: tuple[bytes, ...]
 
 
-Effect = Datagram | OpenStream | Log | Record | BroadcastDone | GossipEvent | QueryReply | QueryDone | KeyringChanged
+Effect = (
+    Datagram
+    | OpenStream
+    | WriteLog
+    | AppendToSnapshot
+    | BroadcastDone
+    | GossipEvent
+    | QueryReply
+    | QueryDone
+    | KeyringChanged
+)
 
 
 class Timer:
@@ -120,7 +130,7 @@ class Timer:
         self.callback = None
 
 
-class Context:
+class GossipContext:
     """``now`` is monotonic seconds and never goes back."""
 
     def __init__(self, random: Random) -> None:
@@ -138,7 +148,7 @@ class Context:
         self._effects.append(effect)
 
     def log(self, logger: str, level: int, text: str) -> None:
-        self._effects.append(Log(logger, level, text))
+        self._effects.append(WriteLog(logger, level, text))
 
     def info(self, logger: str, text: str) -> None:
         self.log(logger, logging.INFO, text)

@@ -30,7 +30,7 @@ ROUND_TRIP_MAX = 10.0
 PAYLOAD_VERSION = 1
 
 
-class Coordinate(msgspec.Struct, frozen=True):
+class VivaldiCoordinate(msgspec.Struct, frozen=True):
     """All in seconds, ``error`` without unit (0 is certain)."""
 
     vector: tuple[float, ...] = (0.0,) * DIMENSIONS
@@ -51,12 +51,12 @@ class Coordinate(msgspec.Struct, frozen=True):
         return bytes((PAYLOAD_VERSION,)) + pack(body)
 
 
-def decode_coordinate(payload: bytes) -> Coordinate | None:
+def decode_coordinate(payload: bytes) -> VivaldiCoordinate | None:
     """None for an empty payload or another version. Raises DecodeError when it is bad or not finite."""
     if not payload or payload[0] != PAYLOAD_VERSION:
         return None
     body = unpack_map(payload[1:])
-    coordinate = Coordinate(
+    coordinate = VivaldiCoordinate(
         FLOATS.load(body.get(b"Vec")),
         FLOAT.load(body.get(b"Error")),
         FLOAT.load(body.get(b"Adjustment")),
@@ -67,11 +67,11 @@ def decode_coordinate(payload: bytes) -> Coordinate | None:
     return coordinate
 
 
-def raw_distance(a: Coordinate, b: Coordinate) -> float:
+def raw_distance(a: VivaldiCoordinate, b: VivaldiCoordinate) -> float:
     return math.dist(a.vector, b.vector) + a.height + b.height
 
 
-def distance(a: Coordinate, b: Coordinate) -> float:
+def distance(a: VivaldiCoordinate, b: VivaldiCoordinate) -> float:
     """Estimated round-trip time in seconds."""
     total = raw_distance(a, b)
     adjusted = total + a.adjustment + b.adjustment
@@ -85,13 +85,13 @@ class CoordinateClient:
         self._random = random
         self._samples: deque[float] = deque([0.0] * ADJUSTMENT_WINDOW, ADJUSTMENT_WINDOW)
         self._latencies: dict[str, deque[float]] = {}
-        self.coordinate = Coordinate()
+        self.coordinate = VivaldiCoordinate()
         self.resets = 0
 
     def forget(self, node: str) -> None:
         self._latencies.pop(node, None)
 
-    def update(self, node: str, other: Coordinate, seconds: float) -> None:
+    def update(self, node: str, other: VivaldiCoordinate, seconds: float) -> None:
         """Records a round trip to a node at ``other``. Raises DecodeError for implausible values."""
         if not other.valid:
             raise DecodeError("bad coordinate")
@@ -102,7 +102,7 @@ class CoordinateClient:
         self._adjust(other, seconds)
         self._apply_gravity()
         if not self.coordinate.valid:
-            self.coordinate = Coordinate()
+            self.coordinate = VivaldiCoordinate()
             self._samples = deque([0.0] * ADJUSTMENT_WINDOW, ADJUSTMENT_WINDOW)
             self.resets += 1
 
@@ -111,7 +111,7 @@ class CoordinateClient:
         samples.append(seconds)
         return sorted(samples)[len(samples) // 2]
 
-    def _vivaldi(self, other: Coordinate, seconds: float) -> None:
+    def _vivaldi(self, other: VivaldiCoordinate, seconds: float) -> None:
         mine = self.coordinate
         estimate = distance(mine, other)
         seconds = max(seconds, ZERO)
@@ -121,7 +121,7 @@ class CoordinateClient:
         force = FORCE_WEIGHT * weight * (seconds - estimate)
         self.coordinate = self._apply_force(msgspec.structs.replace(mine, error=error), force, other)
 
-    def _apply_force(self, mine: Coordinate, force: float, other: Coordinate) -> Coordinate:
+    def _apply_force(self, mine: VivaldiCoordinate, force: float, other: VivaldiCoordinate) -> VivaldiCoordinate:
         """Applies a force to ``mine``, away from ``other``; a negative force pulls."""
         unit, length = self._direction(mine.vector, other.vector)
         vector = tuple(value + part * force for value, part in zip(mine.vector, unit, strict=True))
@@ -142,14 +142,14 @@ class CoordinateClient:
             return [value / size for value in difference], 0.0
         return [1.0] + [0.0] * (DIMENSIONS - 1), 0.0
 
-    def _adjust(self, other: Coordinate, seconds: float) -> None:
+    def _adjust(self, other: VivaldiCoordinate, seconds: float) -> None:
         self._samples.append(seconds - raw_distance(self.coordinate, other))
         adjustment = sum(self._samples) / (2.0 * ADJUSTMENT_WINDOW)
         self.coordinate = msgspec.structs.replace(self.coordinate, adjustment=adjustment)
 
     def _apply_gravity(self) -> None:
         """Gravity: keeps the whole cluster from drifting away together."""
-        origin = Coordinate()
+        origin = VivaldiCoordinate()
         estimate = distance(origin, self.coordinate)
         pull = estimate / GRAVITY_RHO
         # Multiplied, because a power raises OverflowError where a product just becomes infinite.

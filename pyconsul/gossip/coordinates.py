@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coordinate
+from pyconsul.gossip.coordinate import CoordinateClient, VivaldiCoordinate, decode_coordinate
 from pyconsul.system.clock import Random
 
 CACHED_MAX = 65536
@@ -10,11 +10,11 @@ CACHED_MAX = 65536
 
 class Coordinates:
     def __init__(self, random: Random) -> None:
-        self.others: dict[str, Coordinate] = {}
+        self.others: dict[str, VivaldiCoordinate] = {}
         self._client = CoordinateClient(random)
 
     @property
-    def own(self) -> Coordinate:
+    def own(self) -> VivaldiCoordinate:
         return self._client.coordinate
 
     @property

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 import msgspec
 
 from pyconsul.errors import DecodeError, PeerError
-from pyconsul.gossip.context import Context, Effect, OpenStream
+from pyconsul.gossip.context import Effect, GossipContext, OpenStream
 from pyconsul.gossip.foreign import (
     Endpoint,
     consul_servers,
@@ -33,7 +33,7 @@ from pyconsul.gossip.messages import (
     PushPull,
     SimpleMessage,
     Suspect,
-    User,
+    UserMessage,
 )
 from pyconsul.gossip.mixing import Mixing
 from pyconsul.gossip.packet import decode_packet
@@ -81,7 +81,7 @@ class GossipCore:
         snapshot_lines: Iterable[str] | None = None,
         rejoin_after_leave: bool = False,
     ) -> None:
-        self.context = Context(random)
+        self.context = GossipContext(random)
         self.counters = Counters()
         lines = list(snapshot_lines or ())
         restored = replay(lines, rejoin_after_leave)
@@ -143,7 +143,7 @@ class GossipCore:
         if error is not None:
             raise error
 
-    def _handle(self, message: SimpleMessage | User, source: tuple[bytes, int]) -> None:
+    def _handle(self, message: SimpleMessage | UserMessage, source: tuple[bytes, int]) -> None:
         swim = self.swim
         if isinstance(message, Ping):
             self.prober.ping(message, source)
@@ -166,7 +166,7 @@ class GossipCore:
             swim.suspect(message)
         elif isinstance(message, Dead):
             swim.dead(message, source)
-        elif isinstance(message, User):
+        elif isinstance(message, UserMessage):
             self.serf.user_message(message.payload)
         else:
             raise DecodeError("error message in a datagram")
@@ -263,7 +263,7 @@ class GossipCore:
                 self.context.warn(LOGGER, f"memberlist: Got ping for unexpected node {message.node}")
                 return None
             return Ack(message.seq).encode()
-        if isinstance(message, User):
+        if isinstance(message, UserMessage):
             self.serf.user_message(message.payload)
             return None
         if isinstance(message, PushPull):

@@ -14,7 +14,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip.msgpack_codec import pack, unpack_map
 
 
-class Kind(NamedTuple):
+class MessageFieldKind(NamedTuple):
     """How a field is decoded from msgpack, and encoded. Both functions raise DecodeError for a wrong type or range."""
 
     load: Callable[[Any], Any]
@@ -48,7 +48,7 @@ def _dump_bytes(value: bytes) -> bytes | None:
     return value or None
 
 
-def _integer(low: int, high: int) -> Kind:
+def _integer(low: int, high: int) -> MessageFieldKind:
     def load(value: Any) -> int:
         if value is None:
             return 0
@@ -56,7 +56,7 @@ def _integer(low: int, high: int) -> Kind:
             raise DecodeError(f"expected an integer from {low} to {high}, got {value!r:.40}")
         return value
 
-    return Kind(load, _same, 0)
+    return MessageFieldKind(load, _same, 0)
 
 
 def _load_bool(value: Any) -> bool:
@@ -91,37 +91,41 @@ def load_map(value: Any) -> dict[Any, Any]:
     raise DecodeError(f"expected a map, got {type(value).__name__}")
 
 
-TEXT = Kind(load_text, _same, "")
-BYTES = Kind(load_bytes, _dump_bytes, b"")
-BYTES_NEVER_NIL = Kind(load_bytes, _same, b"")
+TEXT = MessageFieldKind(load_text, _same, "")
+BYTES = MessageFieldKind(load_bytes, _dump_bytes, b"")
+BYTES_NEVER_NIL = MessageFieldKind(load_bytes, _same, b"")
 U8 = _integer(0, 2**8 - 1)
 U16 = _integer(0, 2**16 - 1)
 U32 = _integer(0, 2**32 - 1)
 U64 = _integer(0, 2**64 - 1)
 I64 = _integer(-(2**63), 2**63 - 1)
-BOOL = Kind(_load_bool, _same, False)
-FLOAT = Kind(_load_float, _same, 0.0)
-FLOATS = Kind(lambda value: tuple(_load_float(item) for item in load_list(value)), list, ())
-BYTE_STRINGS = Kind(lambda value: tuple(load_bytes(item) for item in load_list(value)), lambda v: list(v) or None, ())
-TEXTS = Kind(lambda value: tuple(load_text(item) for item in load_list(value)), lambda v: list(v) or None, ())
-TEXT_MAP = Kind(
+BOOL = MessageFieldKind(_load_bool, _same, False)
+FLOAT = MessageFieldKind(_load_float, _same, 0.0)
+FLOATS = MessageFieldKind(lambda value: tuple(_load_float(item) for item in load_list(value)), list, ())
+BYTE_STRINGS = MessageFieldKind(
+    lambda value: tuple(load_bytes(item) for item in load_list(value)), lambda v: list(v) or None, ()
+)
+TEXTS = MessageFieldKind(
+    lambda value: tuple(load_text(item) for item in load_list(value)), lambda v: list(v) or None, ()
+)
+TEXT_MAP = MessageFieldKind(
     lambda value: {load_text(key): load_text(item) for key, item in load_map(value).items()}, dict, msgspec.UNSET
 )
 
 
-class Field(NamedTuple):
+class MessageField(NamedTuple):
     """``wire``: the key. ``omit``: left out when it has the zero value."""
 
     wire: str
     name: str
-    kind: Kind
+    kind: MessageFieldKind
     omit: bool = False
 
 
 class MapMessage(msgspec.Struct, frozen=True):
     """Base of everything whose body is one map. Subclasses list FIELDS in ascending order of their keys."""
 
-    FIELDS: ClassVar[tuple[Field, ...]] = ()
+    FIELDS: ClassVar[tuple[MessageField, ...]] = ()
 
     def to_map(self) -> dict[str, Any]:
         result: dict[str, Any] = {}

@@ -1,4 +1,4 @@
-"""A member as SWIM tracks it (``Node``, mutable) and as Serf exposes it (``Member``, immutable)."""
+"""A member as SWIM tracks it (``SwimNode``, mutable) and as Serf exposes it (``Member``, immutable)."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def endpoint_text(address: bytes, port: int) -> str:
     return join_host_port(address_text(address), port)
 
 
-class Node:
+class SwimNode:
     """SWIM's record of a member. ``state``: one of the STATE constants; ``state_change``: monotonic seconds.
 
     Every change ends with ``update``.

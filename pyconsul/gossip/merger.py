@@ -10,8 +10,8 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 
 from pyconsul.errors import PeerError
-from pyconsul.gossip.context import AT_ONCE, PAUSE, Context
-from pyconsul.gossip.member import Node
+from pyconsul.gossip.context import AT_ONCE, PAUSE, GossipContext
+from pyconsul.gossip.member import SwimNode
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_LEFT, Alive, Dead, NodeState, PushPull, Suspect
 from pyconsul.gossip.swim import LOGGER, Swim
 from pyconsul.system.limits import limit_reached
@@ -21,7 +21,7 @@ WAITING_MAX = 128 * 1024
 
 
 class Merger:
-    def __init__(self, swim: Swim, context: Context) -> None:
+    def __init__(self, swim: Swim, context: GossipContext) -> None:
         self._swim = swim
         self._context = context
         self._pending: deque[tuple[Iterator[None], int]] = deque()
@@ -89,7 +89,7 @@ class Merger:
 
     def _check_versions(self, remote: Sequence[NodeState]) -> None:
         # There are many members and few distinct versions, so the versions are checked instead of each member.
-        everybody: list[NodeState | Node] = [*remote, *self._swim.order]
+        everybody: list[NodeState | SwimNode] = [*remote, *self._swim.order]
         versions = {node.versions for node in everybody}
         alive = {node.versions for node in everybody if node.state == STATE_ALIVE}
         for low, high, current, kind in ((0, 1, 2, "protocol"), (3, 4, 5, "delegate protocol")):

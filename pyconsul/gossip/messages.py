@@ -1,4 +1,4 @@
-"""The messages of memberlist: one type byte, followed by a map (except for ``User``).
+"""The messages of memberlist: one type byte, followed by a map (except for ``UserMessage``).
 
 packet.py has the layers around messages in datagrams, stream_codec.py those on streams.
 """
@@ -11,7 +11,7 @@ from typing import ClassVar
 import msgspec
 
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.fields import BOOL, BYTES, I64, TEXT, U16, U32, Field, MapMessage
+from pyconsul.gossip.fields import BOOL, BYTES, I64, TEXT, U16, U32, MapMessage, MessageField
 
 PING, INDIRECT_PING, ACK, SUSPECT, ALIVE, DEAD, PUSH_PULL = range(7)
 COMPOUND, USER, COMPRESS, ENCRYPT, NACK, HAS_CRC, ERR = range(7, 14)
@@ -21,7 +21,7 @@ HAS_LABEL = 244
 STATE_ALIVE, STATE_SUSPECT, STATE_DEAD, STATE_LEFT = range(4)
 
 
-class Message(MapMessage, frozen=True):
+class GossipMessage(MapMessage, frozen=True):
     """Base of the messages that are one type byte and one map."""
 
     TYPE: ClassVar[int] = -1
@@ -30,16 +30,16 @@ class Message(MapMessage, frozen=True):
         return bytes((self.TYPE,)) + self.body()
 
 
-class Ping(Message, frozen=True):
+class Ping(GossipMessage, frozen=True):
     """``node``: the target's name. The source fields say where the ack goes; old peers leave them out."""
 
     TYPE = PING
     FIELDS = (
-        Field("Node", "node", TEXT),
-        Field("SeqNo", "seq", U32),
-        Field("SourceAddr", "source_address", BYTES, omit=True),
-        Field("SourceNode", "source_node", TEXT, omit=True),
-        Field("SourcePort", "source_port", U16, omit=True),
+        MessageField("Node", "node", TEXT),
+        MessageField("SeqNo", "seq", U32),
+        MessageField("SourceAddr", "source_address", BYTES, omit=True),
+        MessageField("SourceNode", "source_node", TEXT, omit=True),
+        MessageField("SourcePort", "source_port", U16, omit=True),
     )
 
     node: str
@@ -49,19 +49,19 @@ class Ping(Message, frozen=True):
     source_port: int = 0
 
 
-class IndirectPing(Message, frozen=True):
+class IndirectPing(GossipMessage, frozen=True):
     """A request to ping ``target`` on our behalf; ``port`` 0 means the helper's own port."""
 
     TYPE = INDIRECT_PING
     FIELDS = (
-        Field("Nack", "nack", BOOL),
-        Field("Node", "node", TEXT),
-        Field("Port", "port", U16),
-        Field("SeqNo", "seq", U32),
-        Field("SourceAddr", "source_address", BYTES, omit=True),
-        Field("SourceNode", "source_node", TEXT, omit=True),
-        Field("SourcePort", "source_port", U16, omit=True),
-        Field("Target", "target", BYTES),
+        MessageField("Nack", "nack", BOOL),
+        MessageField("Node", "node", TEXT),
+        MessageField("Port", "port", U16),
+        MessageField("SeqNo", "seq", U32),
+        MessageField("SourceAddr", "source_address", BYTES, omit=True),
+        MessageField("SourceNode", "source_node", TEXT, omit=True),
+        MessageField("SourcePort", "source_port", U16, omit=True),
+        MessageField("Target", "target", BYTES),
     )
 
     seq: int
@@ -74,54 +74,62 @@ class IndirectPing(Message, frozen=True):
     source_port: int = 0
 
 
-class Ack(Message, frozen=True):
+class Ack(GossipMessage, frozen=True):
     """``payload``: the answering Serf node's coordinate, empty in relayed and TCP acks."""
 
     TYPE = ACK
-    FIELDS = (Field("Payload", "payload", BYTES), Field("SeqNo", "seq", U32))
+    FIELDS = (MessageField("Payload", "payload", BYTES), MessageField("SeqNo", "seq", U32))
 
     seq: int
     payload: bytes = b""
 
 
-class Nack(Message, frozen=True):
+class Nack(GossipMessage, frozen=True):
     TYPE = NACK
-    FIELDS = (Field("SeqNo", "seq", U32),)
+    FIELDS = (MessageField("SeqNo", "seq", U32),)
 
     seq: int
 
 
-class Suspect(Message, frozen=True):
+class Suspect(GossipMessage, frozen=True):
     TYPE = SUSPECT
-    FIELDS = (Field("From", "sender", TEXT), Field("Incarnation", "incarnation", U32), Field("Node", "node", TEXT))
+    FIELDS = (
+        MessageField("From", "sender", TEXT),
+        MessageField("Incarnation", "incarnation", U32),
+        MessageField("Node", "node", TEXT),
+    )
 
     incarnation: int
     node: str
     sender: str
 
 
-class Dead(Message, frozen=True):
+class Dead(GossipMessage, frozen=True):
     """``node == sender`` means that the node left gracefully."""
 
     TYPE = DEAD
-    FIELDS = (Field("From", "sender", TEXT), Field("Incarnation", "incarnation", U32), Field("Node", "node", TEXT))
+    FIELDS = (
+        MessageField("From", "sender", TEXT),
+        MessageField("Incarnation", "incarnation", U32),
+        MessageField("Node", "node", TEXT),
+    )
 
     incarnation: int
     node: str
     sender: str
 
 
-class Alive(Message, frozen=True):
+class Alive(GossipMessage, frozen=True):
     """``versions``: protocol min, max, current, then the delegate's three. ``port`` 0 means the receiver's own."""
 
     TYPE = ALIVE
     FIELDS = (
-        Field("Addr", "address", BYTES),
-        Field("Incarnation", "incarnation", U32),
-        Field("Meta", "meta", BYTES),
-        Field("Node", "node", TEXT),
-        Field("Port", "port", U16),
-        Field("Vsn", "versions", BYTES),
+        MessageField("Addr", "address", BYTES),
+        MessageField("Incarnation", "incarnation", U32),
+        MessageField("Meta", "meta", BYTES),
+        MessageField("Node", "node", TEXT),
+        MessageField("Port", "port", U16),
+        MessageField("Vsn", "versions", BYTES),
     )
 
     incarnation: int
@@ -132,14 +140,14 @@ class Alive(Message, frozen=True):
     versions: bytes = b""
 
 
-class Err(Message, frozen=True):
+class Err(GossipMessage, frozen=True):
     TYPE = ERR
-    FIELDS = (Field("Error", "text", TEXT),)
+    FIELDS = (MessageField("Error", "text", TEXT),)
 
     text: str
 
 
-class User(msgspec.Struct, frozen=True):
+class UserMessage(msgspec.Struct, frozen=True):
     """A message of the layer above (Serf), opaque here."""
 
     TYPE: ClassVar[int] = USER
@@ -152,9 +160,9 @@ class User(msgspec.Struct, frozen=True):
 
 class PushPullHeader(MapMessage, frozen=True):
     FIELDS = (
-        Field("Join", "join", BOOL),
-        Field("Nodes", "nodes", I64),
-        Field("UserStateLen", "user_state_length", I64),
+        MessageField("Join", "join", BOOL),
+        MessageField("Nodes", "nodes", I64),
+        MessageField("UserStateLen", "user_state_length", I64),
     )
 
     nodes: int
@@ -163,7 +171,7 @@ class PushPullHeader(MapMessage, frozen=True):
 
 
 class UserHeader(MapMessage, frozen=True):
-    FIELDS = (Field("UserMsgLen", "length", I64),)
+    FIELDS = (MessageField("UserMsgLen", "length", I64),)
 
     length: int
 
@@ -172,13 +180,13 @@ class NodeState(MapMessage, frozen=True):
     """One record of a push/pull; ``state`` is one of the STATE constants."""
 
     FIELDS = (
-        Field("Addr", "address", BYTES),
-        Field("Incarnation", "incarnation", U32),
-        Field("Meta", "meta", BYTES),
-        Field("Name", "name", TEXT),
-        Field("Port", "port", U16),
-        Field("State", "state", I64),
-        Field("Vsn", "versions", BYTES),
+        MessageField("Addr", "address", BYTES),
+        MessageField("Incarnation", "incarnation", U32),
+        MessageField("Meta", "meta", BYTES),
+        MessageField("Name", "name", TEXT),
+        MessageField("Port", "port", U16),
+        MessageField("State", "state", I64),
+        MessageField("Vsn", "versions", BYTES),
     )
 
     name: str
@@ -209,7 +217,7 @@ def encode_push_pull(join: bool, records: list[bytes], user_state: bytes) -> byt
 
 
 SimpleMessage = Ping | IndirectPing | Ack | Nack | Suspect | Dead | Alive | Err
-AnyMessage = SimpleMessage | User | PushPull
+AnyMessage = SimpleMessage | UserMessage | PushPull
 
 _BY_TYPE: dict[int, type[SimpleMessage]] = {
     kind.TYPE: kind for kind in (Ping, IndirectPing, Ack, Nack, Suspect, Dead, Alive, Err)
@@ -220,7 +228,7 @@ _CLAIMS = frozenset((SUSPECT, ALIVE, DEAD))
 _CACHED_SIZE_MAX = 1024  # bytes of a message; the cache holds 2048 of them, mostly far smaller
 
 
-def decode_simple(data: bytes) -> SimpleMessage | User:
+def decode_simple(data: bytes) -> SimpleMessage | UserMessage:
     """A message that is not a wrapper. Raises DecodeError; an unknown type byte is one."""
     if not data:
         raise DecodeError("empty message")
@@ -228,7 +236,7 @@ def decode_simple(data: bytes) -> SimpleMessage | User:
     if kind in _CLAIMS and len(data) <= _CACHED_SIZE_MAX:
         return _decode_claim(data)
     if kind == USER:
-        return User(data[1:])
+        return UserMessage(data[1:])
     found = _BY_TYPE.get(kind)
     if found is None:
         raise DecodeError(f"unknown message type {kind}")

@@ -14,7 +14,7 @@ import msgspec
 from pyconsul.errors import DecodeError, OverBudgetError
 from pyconsul.gossip.keyring import OVERHEAD, Keyring
 from pyconsul.gossip.lzw import Pause, compress, decompress, no_pause
-from pyconsul.gossip.messages import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, SimpleMessage, User, decode_simple
+from pyconsul.gossip.messages import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, SimpleMessage, UserMessage, decode_simple
 from pyconsul.gossip.msgpack_codec import pack, raw_at
 
 PACKET_BUDGET = 1400  # bytes of an outgoing datagram
@@ -128,7 +128,7 @@ def split_compound(body: bytes) -> list[bytes]:
 class Packet(msgspec.Struct, frozen=True):
     """What a datagram held: its messages in order, and what was wrong with parts of it."""
 
-    messages: list[SimpleMessage | User]
+    messages: list[SimpleMessage | UserMessage]
     errors: list[DecodeError]
 
 

@@ -5,8 +5,8 @@ Source: SWIM section 3.1, Lifeguard's nacks, and docs/design/gossip.md, "Probing
 
 from __future__ import annotations
 
-from pyconsul.gossip.context import Context, OpenStream, Timer
-from pyconsul.gossip.member import NAME_MAX, Node
+from pyconsul.gossip.context import GossipContext, OpenStream, Timer
+from pyconsul.gossip.member import NAME_MAX, SwimNode
 from pyconsul.gossip.messages import Ack, Dead, IndirectPing, Nack, Ping, Suspect
 from pyconsul.gossip.swim import LOGGER, Swim
 from pyconsul.system.limits import limit_reached
@@ -30,7 +30,7 @@ class _Probe:
         "tcp_ok",
     )
 
-    def __init__(self, target: Node, ping: Ping, start: float, deadline: float) -> None:
+    def __init__(self, target: SwimNode, ping: Ping, start: float, deadline: float) -> None:
         self.target = target
         self.ping = ping
         self.seq = ping.seq
@@ -59,7 +59,7 @@ class _Relay:
 class Prober:
     def __init__(self, swim: Swim) -> None:
         self._swim = swim
-        self._context: Context = swim.context
+        self._context: GossipContext = swim.context
         self._timings = swim.timings
         self._seq = 0
         self._index = 0
@@ -80,7 +80,7 @@ class Prober:
         if target is not None:
             self._begin(target)
 
-    def _next_target(self) -> Node | None:
+    def _next_target(self) -> SwimNode | None:
         swim = self._swim
         for _ in range(len(swim.order)):
             if self._index >= len(swim.order):
@@ -94,7 +94,7 @@ class Prober:
                 return node
         return None
 
-    def _begin(self, target: Node) -> None:
+    def _begin(self, target: SwimNode) -> None:
         swim, context = self._swim, self._context
         config = swim.config
         interval = swim.awareness.scale(self._timings.probe_interval)

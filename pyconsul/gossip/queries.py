@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, DecodeError, OverBudgetError
 from pyconsul.gossip.context import KeyringChanged, QueryDone, QueryReply
 from pyconsul.gossip.filters import matches
@@ -24,10 +25,10 @@ from pyconsul.gossip.serf_messages import (
     KeyRequest,
     KeyResponse,
     MemberState,
-    Query,
     QueryResponse,
     Relay,
     RelayAddress,
+    SerfQuery,
     decode_serf,
 )
 from pyconsul.system.limits import limit_reached
@@ -43,7 +44,6 @@ TIMEOUT_MULT = 16
 RELAY_PROTOCOL_MIN = 5
 RELAYS_MAX = 5
 """The largest relay factor, as in Consul. It limits amplification: the response address may be forged."""
-NANOSECONDS = 1_000_000_000
 
 
 class QueryOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,7 +98,7 @@ class Queries:
         """
         swim = self._serf.swim
         timeout = options.timeout or self.default_timeout()
-        query = Query(
+        query = SerfQuery(
             self.clock.time,
             self._context.random.getrandbits(32),
             swim.config.address,
@@ -107,7 +107,7 @@ class Queries:
             options.filters,
             QUERY_ACK if options.want_acks else 0,
             options.relay_factor,
-            int(timeout * NANOSECONDS),
+            int(timeout * SECOND),
             name,
             payload,
         )
@@ -142,7 +142,7 @@ class Queries:
 
     # --- receiving ---------------------------------------------------------------------------------------------
 
-    def receive(self, query: Query) -> bool:
+    def receive(self, query: SerfQuery) -> bool:
         """Returns whether to rebroadcast the query, even if its filters exclude this member.
 
         Raises OverBudgetError if the filters are too expensive: then it is dropped.
@@ -175,7 +175,7 @@ class Queries:
             self._context.warn("serf", f"serf: Failed to process query {query.name!r}: {error}")
         return not query.flags & QUERY_NO_BROADCAST
 
-    def _respond(self, query: Query, flags: int, payload: bytes) -> None:
+    def _respond(self, query: SerfQuery, flags: int, payload: bytes) -> None:
         serf = self._serf
         message = QueryResponse(query.ltime, query.id, serf.me, flags, payload).encode()
         limit = serf.config.timings.query_size_max
@@ -190,7 +190,7 @@ class Queries:
             ):
                 serf.swim.send_user(node.address, node.port, relay)
 
-    def _internal(self, query: Query) -> bytes | None:
+    def _internal(self, query: SerfQuery) -> bytes | None:
         """The response to one of Serf's internal queries; None if there is none to send."""
         if query.name == "_serf_conflict":
             return self._conflict(query.payload.decode("utf-8", "surrogateescape"))
@@ -229,7 +229,7 @@ class Queries:
         self._context.emit(KeyringChanged(tuple(ring.keys)))
         return KeyResponse(True).encode()
 
-    def _list_keys(self, query: Query) -> bytes:
+    def _list_keys(self, query: SerfQuery) -> bytes:
         ring = self._serf.swim.config.security.ring
         if ring is None or not ring.keys:
             return KeyResponse(False, "Keyring is empty (encryption not enabled)").encode()

@@ -15,7 +15,7 @@ from pyconsul.gossip.snapshot import Restored, parse_endpoint
 from pyconsul.system.clock import Random
 
 
-class Target(msgspec.Struct, frozen=True):
+class ReconnectTarget(msgspec.Struct, frozen=True):
     """``address``: 4 or 16 bytes."""
 
     name: str
@@ -27,11 +27,11 @@ class Reconnect:
     """This member is the first to join its own list, so its own name is never tried."""
 
     def __init__(self, restored: Restored) -> None:
-        self._missing: dict[str, Target] = {}
+        self._missing: dict[str, ReconnectTarget] = {}
         for name, text in {**restored.failed, **restored.nodes}.items():
             endpoint = parse_endpoint(text)
             if endpoint is not None:
-                self._missing[name] = Target(name, *endpoint)
+                self._missing[name] = ReconnectTarget(name, *endpoint)
 
     def settle(self, name: str) -> bool:
         """Stops trying a member that has joined or left. Returns whether it was still missing."""
@@ -46,15 +46,15 @@ class Reconnect:
         self._missing.clear()
         return names
 
-    def target(self, members: Iterable[Member], random: Random) -> Target | None:
+    def target(self, members: Iterable[Member], random: Random) -> ReconnectTarget | None:
         """A random member to try now, or None: the whole cluster tries about one at a time."""
         alive: set[tuple[bytes, int]] = set()
-        gone: list[Target] = []
+        gone: list[ReconnectTarget] = []
         for member in members:
             if member.status == ALIVE:
                 alive.add((normal_address(member.address), member.port))
             elif member.status == FAILED:
-                gone.append(Target(member.name, member.address, member.port))
+                gone.append(ReconnectTarget(member.name, member.address, member.port))
         # Skip addresses that an alive member uses under another name.
         gone += [each for each in self._missing.values() if (each.address, each.port) not in alive]
         if not gone or random.random() > len(gone) / max(1, len(alive)):

@@ -12,26 +12,26 @@ import msgspec
 
 from pyconsul.errors import ConfigError, DecodeError, OverBudgetError
 from pyconsul.gossip.admission import MergeCheck, member_of, reason_to_refuse, reason_to_refuse_name
-from pyconsul.gossip.context import BroadcastDone, Context, GossipEvent
+from pyconsul.gossip.context import BroadcastDone, GossipContext, GossipEvent
 from pyconsul.gossip.coordinates import Coordinates
 from pyconsul.gossip.lamport import LamportClock
-from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, Node, endpoint_text
+from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, SwimNode, endpoint_text
 from pyconsul.gossip.members import Members
 from pyconsul.gossip.messages import Alive, NodeState
 from pyconsul.gossip.name_conflicts import NameConflicts
 from pyconsul.gossip.queries import Queries
 from pyconsul.gossip.queue import BroadcastQueue
 from pyconsul.gossip.recent_intents import RecentIntent, RecentIntents
-from pyconsul.gossip.reconnect import Reconnect, Target
+from pyconsul.gossip.reconnect import Reconnect, ReconnectTarget
 from pyconsul.gossip.serf_messages import (
     META_MAX,
     JoinIntent,
     LeaveIntent,
-    Query,
     QueryResponse,
     Relay,
+    SerfQuery,
     SerfState,
-    UserEvent,
+    UserEventMessage,
     decode_serf,
     decode_tags,
     encode_tags,
@@ -41,7 +41,7 @@ from pyconsul.gossip.serf_queues import SerfQueues
 from pyconsul.gossip.snapshot import Recorder, Restored
 from pyconsul.gossip.swim import Swim
 from pyconsul.gossip.timings import Timings
-from pyconsul.gossip.user_events import EventBuffer
+from pyconsul.gossip.user_events import SeenEvents
 
 LOGGER = "serf"
 MESSAGE_SIZE_MAX = 10 * 1024
@@ -63,7 +63,9 @@ class SerfConfig(msgspec.Struct, kw_only=True):
 class Serf:
     """The members and their states; the Delegate of Swim."""
 
-    def __init__(self, config: SerfConfig, context: Context, recorder: Recorder | None, restored: Restored) -> None:
+    def __init__(
+        self, config: SerfConfig, context: GossipContext, recorder: Recorder | None, restored: Restored
+    ) -> None:
         self.config = config
         self.context = context
         self.members = Members()
@@ -80,7 +82,7 @@ class Serf:
             lambda: len(self.members),
             lambda token: self.context.emit(BroadcastDone(token)),
         )
-        self.events: EventBuffer
+        self.events: SeenEvents
         self.queries: Queries
         self._restored = restored
         self._reconnect: Reconnect
@@ -88,7 +90,7 @@ class Serf:
     def attach(self, swim: Swim) -> None:
         """Completes the initialization: Serf and Swim refer to each other."""
         self.swim = swim
-        self.events = EventBuffer(self.context, self.recorder, self.config.timings.event_size_max)
+        self.events = SeenEvents(self.context, self.recorder, self.config.timings.event_size_max)
         self.queries = Queries(self)
         self._reconnect = Reconnect(self._restored)
         self.clock.witness(self._restored.clock)
@@ -158,10 +160,10 @@ class Serf:
             self._rebroadcast(self.queues.intents, self._leave_intent(message), payload)
         elif isinstance(message, JoinIntent):
             self._rebroadcast(self.queues.intents, self._join_intent(message, first_hand=True), payload)
-        elif isinstance(message, UserEvent):
+        elif isinstance(message, UserEventMessage):
             fresh = self.events.receive(message.ltime, message.name, message.payload)
             self._rebroadcast(self.queues.events, fresh, payload)
-        elif isinstance(message, Query):
+        elif isinstance(message, SerfQuery):
             self._rebroadcast(self.queues.queries, self.queries.receive(message), payload)
         elif isinstance(message, QueryResponse):
             self.queries.receive_response(message)
@@ -256,7 +258,7 @@ class Serf:
 
     # --- events from SWIM --------------------------------------------------------------------------------------
 
-    def node_joined(self, node: Node) -> None:
+    def node_joined(self, node: SwimNode) -> None:
         known = self.members.get(node.name)
         status, ltime = ALIVE, known.status_ltime if known is not None else 0
         intent = self._recent_intents.take(node.name)
@@ -273,7 +275,7 @@ class Serf:
         flaps = known is not None and known.status == FAILED and self.context.now - known.leave_time < FLAP_SECONDS
         self._emit("member-join", member, flaps)
 
-    def node_left(self, node: Node) -> None:
+    def node_left(self, node: SwimNode) -> None:
         member = self.members.get(node.name)
         if member is None or member.status not in (ALIVE, LEAVING):
             return
@@ -287,7 +289,7 @@ class Serf:
         self.context.info(LOGGER, f"serf: EventMember{kind}: {node.name} {member.address_text}")
         self._emit("member-leave" if status == LEFT else "member-failed", changed)
 
-    def node_updated(self, node: Node) -> None:
+    def node_updated(self, node: SwimNode) -> None:
         member = self.members.get(node.name)
         if member is None:
             return
@@ -299,7 +301,7 @@ class Serf:
     def is_contested(self, name: str) -> bool:
         return any(each == name for each, _ in self.name_conflicts.rivals(running=True))
 
-    def name_conflict(self, node: Node, claim: Alive) -> None:
+    def name_conflict(self, node: SwimNode, claim: Alive) -> None:
         self.name_conflicts.add(claim)
         other = endpoint_text(claim.address, claim.port)
         if node.name != self.me:
@@ -375,7 +377,7 @@ class Serf:
     def ack_payload(self) -> bytes:
         return self.coordinates.own.encode()
 
-    def ping_complete(self, node: Node, seconds: float, payload: bytes) -> None:
+    def ping_complete(self, node: SwimNode, seconds: float, payload: bytes) -> None:
         try:
             self.coordinates.observe(node.name, payload, seconds, node.name in self.members)
         except DecodeError as error:
@@ -409,7 +411,7 @@ class Serf:
         if self.members.get(member.name) is member:  # it may have come back meanwhile
             self._erase(member)
 
-    def reconnect_target(self) -> Target | None:
+    def reconnect_target(self) -> ReconnectTarget | None:
         """The member to reconnect to now, if any."""
         target = self._reconnect.target(self.members.values(), self.context.random)
         if target is not None:

@@ -22,8 +22,8 @@ from pyconsul.gossip.fields import (
     U16,
     U32,
     U64,
-    Field,
     MapMessage,
+    MessageField,
     load_map,
     load_text,
 )
@@ -53,7 +53,11 @@ class SerfMessage(MapMessage, frozen=True):
 
 class LeaveIntent(SerfMessage, frozen=True):
     TYPE = LEAVE
-    FIELDS = (Field("LTime", "ltime", U64), Field("Node", "node", TEXT), Field("Prune", "prune", BOOL))
+    FIELDS = (
+        MessageField("LTime", "ltime", U64),
+        MessageField("Node", "node", TEXT),
+        MessageField("Prune", "prune", BOOL),
+    )
 
     ltime: int
     node: str
@@ -62,21 +66,21 @@ class LeaveIntent(SerfMessage, frozen=True):
 
 class JoinIntent(SerfMessage, frozen=True):
     TYPE = JOIN
-    FIELDS = (Field("LTime", "ltime", U64), Field("Node", "node", TEXT))
+    FIELDS = (MessageField("LTime", "ltime", U64), MessageField("Node", "node", TEXT))
 
     ltime: int
     node: str
 
 
-class UserEvent(SerfMessage, frozen=True):
+class UserEventMessage(SerfMessage, frozen=True):
     """``coalesce``: receivers may drop all but the newest event of a name."""
 
     TYPE = USER_EVENT
     FIELDS = (
-        Field("CC", "coalesce", BOOL),
-        Field("LTime", "ltime", U64),
-        Field("Name", "name", TEXT),
-        Field("Payload", "payload", BYTES),
+        MessageField("CC", "coalesce", BOOL),
+        MessageField("LTime", "ltime", U64),
+        MessageField("Name", "name", TEXT),
+        MessageField("Payload", "payload", BYTES),
     )
 
     ltime: int
@@ -85,22 +89,22 @@ class UserEvent(SerfMessage, frozen=True):
     coalesce: bool = False
 
 
-class Query(SerfMessage, frozen=True):
+class SerfQuery(SerfMessage, frozen=True):
     """``filters`` are encoded, see filters.py; ``timeout`` is in nanoseconds; responses go to ``address``:``port``."""
 
     TYPE = QUERY
     FIELDS = (
-        Field("Addr", "address", BYTES),
-        Field("Filters", "filters", BYTE_STRINGS),
-        Field("Flags", "flags", U32),
-        Field("ID", "id", U32),
-        Field("LTime", "ltime", U64),
-        Field("Name", "name", TEXT),
-        Field("Payload", "payload", BYTES),
-        Field("Port", "port", U16),
-        Field("RelayFactor", "relay_factor", U8),
-        Field("SourceNode", "source_node", TEXT),
-        Field("Timeout", "timeout", I64),
+        MessageField("Addr", "address", BYTES),
+        MessageField("Filters", "filters", BYTE_STRINGS),
+        MessageField("Flags", "flags", U32),
+        MessageField("ID", "id", U32),
+        MessageField("LTime", "ltime", U64),
+        MessageField("Name", "name", TEXT),
+        MessageField("Payload", "payload", BYTES),
+        MessageField("Port", "port", U16),
+        MessageField("RelayFactor", "relay_factor", U8),
+        MessageField("SourceNode", "source_node", TEXT),
+        MessageField("Timeout", "timeout", I64),
     )
 
     ltime: int
@@ -119,11 +123,11 @@ class Query(SerfMessage, frozen=True):
 class QueryResponse(SerfMessage, frozen=True):
     TYPE = QUERY_RESPONSE
     FIELDS = (
-        Field("Flags", "flags", U32),
-        Field("From", "sender", TEXT),
-        Field("ID", "id", U32),
-        Field("LTime", "ltime", U64),
-        Field("Payload", "payload", BYTES),
+        MessageField("Flags", "flags", U32),
+        MessageField("From", "sender", TEXT),
+        MessageField("ID", "id", U32),
+        MessageField("LTime", "ltime", U64),
+        MessageField("Payload", "payload", BYTES),
     )
 
     ltime: int
@@ -137,17 +141,17 @@ class MemberState(MapMessage, frozen=True):
     """A member in the response to a name conflict query."""
 
     FIELDS = (
-        Field("Addr", "address", BYTES),
-        Field("DelegateCur", "delegate_cur", U8),
-        Field("DelegateMax", "delegate_max", U8),
-        Field("DelegateMin", "delegate_min", U8),
-        Field("Name", "name", TEXT),
-        Field("Port", "port", U16),
-        Field("ProtocolCur", "protocol_cur", U8),
-        Field("ProtocolMax", "protocol_max", U8),
-        Field("ProtocolMin", "protocol_min", U8),
-        Field("Status", "status", I64),
-        Field("Tags", "tags", TEXT_MAP),
+        MessageField("Addr", "address", BYTES),
+        MessageField("DelegateCur", "delegate_cur", U8),
+        MessageField("DelegateMax", "delegate_max", U8),
+        MessageField("DelegateMin", "delegate_min", U8),
+        MessageField("Name", "name", TEXT),
+        MessageField("Port", "port", U16),
+        MessageField("ProtocolCur", "protocol_cur", U8),
+        MessageField("ProtocolMax", "protocol_max", U8),
+        MessageField("ProtocolMin", "protocol_min", U8),
+        MessageField("Status", "status", I64),
+        MessageField("Tags", "tags", TEXT_MAP),
     )
 
     name: str
@@ -176,7 +180,7 @@ class ConflictResponse(msgspec.Struct, frozen=True):
 
 class KeyRequest(SerfMessage, frozen=True):
     TYPE = KEY_REQUEST
-    FIELDS = (Field("Key", "key", BYTES_NEVER_NIL),)
+    FIELDS = (MessageField("Key", "key", BYTES_NEVER_NIL),)
 
     key: bytes = b""
 
@@ -186,10 +190,10 @@ class KeyResponse(SerfMessage, frozen=True):
 
     TYPE = KEY_RESPONSE
     FIELDS = (
-        Field("Keys", "keys", TEXTS),
-        Field("Message", "message", TEXT),
-        Field("PrimaryKey", "primary_key", TEXT),
-        Field("Result", "result", BOOL),
+        MessageField("Keys", "keys", TEXTS),
+        MessageField("Message", "message", TEXT),
+        MessageField("PrimaryKey", "primary_key", TEXT),
+        MessageField("Result", "result", BOOL),
     )
 
     result: bool
@@ -199,7 +203,11 @@ class KeyResponse(SerfMessage, frozen=True):
 
 
 class RelayAddress(MapMessage, frozen=True):
-    FIELDS = (Field("IP", "address", BYTES), Field("Port", "port", U16), Field("Zone", "zone", TEXT))
+    FIELDS = (
+        MessageField("IP", "address", BYTES),
+        MessageField("Port", "port", U16),
+        MessageField("Zone", "zone", TEXT),
+    )
 
     address: bytes
     port: int
@@ -362,8 +370,8 @@ def decode_tags(meta: bytes) -> dict[str, str]:
 AnySerfMessage = (
     LeaveIntent
     | JoinIntent
-    | UserEvent
-    | Query
+    | UserEventMessage
+    | SerfQuery
     | QueryResponse
     | ConflictResponse
     | KeyRequest
@@ -373,7 +381,8 @@ AnySerfMessage = (
 )
 
 _MAPPED: dict[int, type[SerfMessage]] = {
-    kind.TYPE: kind for kind in (LeaveIntent, JoinIntent, UserEvent, Query, QueryResponse, KeyRequest, KeyResponse)
+    kind.TYPE: kind
+    for kind in (LeaveIntent, JoinIntent, UserEventMessage, SerfQuery, QueryResponse, KeyRequest, KeyResponse)
 }
 
 

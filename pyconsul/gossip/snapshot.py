@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from pyconsul.gossip.context import Context, Record
+from pyconsul.gossip.context import AppendToSnapshot, GossipContext
 
 SIZE_MIN = 128 * 1024
 SIZE_PER_NODE = 256
@@ -78,7 +78,7 @@ class Recorder:
     learned from the first peer that responds.
     """
 
-    def __init__(self, context: Context, restored: Restored, size: int) -> None:
+    def __init__(self, context: GossipContext, restored: Restored, size: int) -> None:
         self._context = context
         self._nodes = dict(restored.nodes)
         self._failed = dict(restored.failed)
@@ -127,7 +127,7 @@ class Recorder:
     def leave(self) -> None:
         """Records a graceful leave. After this only clocks are written."""
         self._left = True
-        self._context.emit(Record(("leave",), sync=True))
+        self._context.emit(AppendToSnapshot(("leave",), sync=True))
 
     def _write(self, *lines: str, sync: bool = False) -> None:
         self._size += _size(lines)
@@ -141,9 +141,9 @@ class Recorder:
                 f"query-clock: {self._query_clock}",
             )
             self._size = _size(lines)
-            self._context.emit(Record(lines, rewrite=True))
+            self._context.emit(AppendToSnapshot(lines, rewrite=True))
         else:
-            self._context.emit(Record(lines, sync))
+            self._context.emit(AppendToSnapshot(lines, sync))
 
 
 def _size(lines: Iterable[str]) -> int:

@@ -25,8 +25,8 @@ from pyconsul.gossip.messages import (
     Ping,
     PushPull,
     PushPullHeader,
-    User,
     UserHeader,
+    UserMessage,
 )
 from pyconsul.gossip.msgpack_codec import StreamingUnpacker
 from pyconsul.gossip.packet import Security, add_compression, add_label, compressed_part
@@ -45,7 +45,7 @@ RATIO_FREE = 16 * 1024
 NOT_ENCRYPTED = "Encryption is configured but remote state is not encrypted"
 NOT_CONFIGURED = "Remote state is encrypted and encryption is not configured"
 
-StreamMessage = Ping | Ack | Err | User | PushPull
+StreamMessage = Ping | Ack | Err | UserMessage | PushPull
 
 
 class StreamError(DecodeError):
@@ -214,7 +214,7 @@ class _Body:
             return None
         return PushPull(self._header.join, tuple(self._nodes), state)
 
-    def _user(self) -> User | None:
+    def _user(self) -> UserMessage | None:
         if self._length is None:
             fields = self._input.next_map()
             if fields is None:
@@ -223,7 +223,7 @@ class _Body:
             if not 0 <= self._length <= MESSAGE_MAX:
                 raise StreamError("user message over the limit", silent=True)
         payload = self._input.read_bytes(self._length)
-        return None if payload is None else User(payload)
+        return None if payload is None else UserMessage(payload)
 
 
 def encode_user_stream(payload: bytes) -> bytes:

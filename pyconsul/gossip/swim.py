@@ -14,9 +14,9 @@ from typing import Protocol
 import msgspec
 
 from pyconsul.gossip.awareness import Awareness
-from pyconsul.gossip.context import BroadcastDone, Context, Datagram, Timer
+from pyconsul.gossip.context import BroadcastDone, Datagram, GossipContext, Timer
 from pyconsul.gossip.foreign import sentinel_records
-from pyconsul.gossip.member import VERSIONS, Node, address_text, endpoint_text
+from pyconsul.gossip.member import VERSIONS, SwimNode, address_text, endpoint_text
 from pyconsul.gossip.messages import (
     STATE_ALIVE,
     STATE_DEAD,
@@ -26,7 +26,7 @@ from pyconsul.gossip.messages import (
     Dead,
     NodeState,
     Suspect,
-    User,
+    UserMessage,
     encode_push_pull,
 )
 from pyconsul.gossip.packet import (
@@ -69,13 +69,13 @@ class SwimConfig(msgspec.Struct, kw_only=True):
 class SwimDelegate(Protocol):
     """The layer above: Serf. It is called from within the core's entry points, and may call back."""
 
-    def node_joined(self, node: Node) -> None: ...
+    def node_joined(self, node: SwimNode) -> None: ...
 
-    def node_left(self, node: Node) -> None: ...
+    def node_left(self, node: SwimNode) -> None: ...
 
-    def node_updated(self, node: Node) -> None: ...
+    def node_updated(self, node: SwimNode) -> None: ...
 
-    def name_conflict(self, node: Node, claim: Alive) -> None: ...
+    def name_conflict(self, node: SwimNode, claim: Alive) -> None: ...
 
     def is_contested(self, name: str) -> bool:
         """Whether a running agent claims this member's name from another address."""
@@ -97,7 +97,7 @@ class SwimDelegate(Protocol):
 
     def ack_payload(self) -> bytes: ...
 
-    def ping_complete(self, node: Node, seconds: float, payload: bytes) -> None: ...
+    def ping_complete(self, node: SwimNode, seconds: float, payload: bytes) -> None: ...
 
 
 def push_pull_interval(interval: float, members: int) -> float:
@@ -110,13 +110,13 @@ def push_pull_interval(interval: float, members: int) -> float:
 class Swim:
     """The node records, this member's included. ``order``: the same records in probe order."""
 
-    def __init__(self, config: SwimConfig, context: Context, delegate: SwimDelegate) -> None:
+    def __init__(self, config: SwimConfig, context: GossipContext, delegate: SwimDelegate) -> None:
         self.config = config
         self.timings = config.timings
         self.context = context
         self.delegate = delegate
-        self.nodes: dict[str, Node] = {}
-        self.order: list[Node] = []
+        self.nodes: dict[str, SwimNode] = {}
+        self.order: list[SwimNode] = []
         self.incarnation = 0
         self.leaving = False
         self.awareness = Awareness(config.timings.awareness_max_multiplier)
@@ -156,7 +156,7 @@ class Swim:
     def others_alive(self) -> bool:
         return any(not node.gone and node.name != self.me for node in self.order)
 
-    def _refute(self, node: Node, accused: int) -> None:
+    def _refute(self, node: SwimNode, accused: int) -> None:
         self.incarnation = _next_incarnation(max(self.incarnation, accused))
         node.update(self.incarnation, node.state, self.context.now)
         self.awareness.apply(1)
@@ -189,7 +189,7 @@ class Swim:
         if node is None:
             if not own and not (self._has_room(claim) and self._address_allowed(claim)):
                 return
-            node = Node(claim.node, claim.address, port, self.context.now)
+            node = SwimNode(claim.node, claim.address, port, self.context.now)
             self._insert(node)
         elif node.address != claim.address or node.port != port:
             if not self._address_allowed(claim):
@@ -212,7 +212,7 @@ class Swim:
             return
         self._accept_alive(node, claim, port)
 
-    def _accept_alive(self, node: Node, claim: Alive, port: int) -> None:
+    def _accept_alive(self, node: SwimNode, claim: Alive, port: int) -> None:
         self.queue.push(claim.encode(), node.name)
         was_gone = node.gone
         meta_changed = node.meta != claim.meta
@@ -226,7 +226,7 @@ class Swim:
         elif meta_changed:
             self.delegate.node_updated(node)
 
-    def move(self, node: Node, claim: Alive) -> None:
+    def move(self, node: SwimNode, claim: Alive) -> None:
         """Accepts a claim that was rejected only for its address. The member fails at the old one, and joins again."""
         old, new = endpoint_text(node.address, node.port), endpoint_text(claim.address, claim.port)
         self.context.info(LOGGER, f"memberlist: {node.name} has moved to {new}, no acks received from {old}")
@@ -250,14 +250,14 @@ class Swim:
         )
         return False
 
-    def _may_take_over(self, node: Node) -> bool:
+    def _may_take_over(self, node: SwimNode) -> bool:
         """A name whose owner left, or is dead for long enough, may be claimed from another address."""
         if node.state == STATE_LEFT:
             return True
         reclaim = self.timings.dead_node_reclaim_time
         return node.state == STATE_DEAD and reclaim > 0 and self.context.now - node.state_change > reclaim
 
-    def _report_conflict(self, node: Node, claim: Alive) -> None:
+    def _report_conflict(self, node: SwimNode, claim: Alive) -> None:
         mine = endpoint_text(node.address, node.port)
         theirs = endpoint_text(claim.address, claim.port)
         self.context.log(
@@ -288,7 +288,7 @@ class Swim:
         wanted, shortest, longest = bounds(self.timings, len(self.order))
         self._watch_suspicion(node, Suspicion(claim.sender, wanted, shortest, longest, self.context.now))
 
-    def _watch_suspicion(self, node: Node, suspicion: Suspicion) -> None:
+    def _watch_suspicion(self, node: SwimNode, suspicion: Suspicion) -> None:
         self._cancel_suspicion(node.name)
         since = node.state_change
 
@@ -323,7 +323,7 @@ class Swim:
             return
         self._dead(claim, None)
 
-    def _resend_refutation(self, node: Node, claim: Dead, source: tuple[bytes, int] | None) -> None:
+    def _resend_refutation(self, node: SwimNode, claim: Dead, source: tuple[bytes, int] | None) -> None:
         """Sends an accuser the refutation that it missed.
 
         Its stale claim is not rebroadcast, so the accused will hardly see it, and would stay dead for the accuser until
@@ -351,7 +351,7 @@ class Swim:
 
     # --- the list ----------------------------------------------------------------------------------------------
 
-    def _insert(self, node: Node) -> None:
+    def _insert(self, node: SwimNode) -> None:
         """Inserts a new node at a random position, so that members probe it at different times."""
         self.nodes[node.name] = node
         self.order.append(node)
@@ -366,9 +366,9 @@ class Swim:
             self.order = kept
             self.nodes = {node.name: node for node in kept}
 
-    def random_nodes(self, count: int, wanted: Callable[[Node], bool]) -> list[Node]:
+    def random_nodes(self, count: int, wanted: Callable[[SwimNode], bool]) -> list[SwimNode]:
         """Up to ``count`` random records that are ``wanted``, never ourselves."""
-        found: list[Node] = []
+        found: list[SwimNode] = []
         size, me = len(self.order), self.me
         for _ in range(DRAWS_MAX if size > DRAWS_MAX else 0):
             if len(found) >= count:
@@ -400,7 +400,7 @@ class Swim:
 
     def send_user(self, address: bytes, port: int, payload: bytes) -> None:
         """A message of the layer above, alone in its datagram."""
-        self.send(address, port, [User(payload).encode()])
+        self.send(address, port, [UserMessage(payload).encode()])
 
     def fetch(self, used: int = 0, parts_used: int = 0) -> list[bytes]:
         """Broadcasts for one datagram of which ``used`` bytes and ``parts_used`` parts are taken: ours, then Serf's."""
@@ -414,7 +414,7 @@ class Swim:
         """Sends queued broadcasts to a few random members, including recently dead ones, which may still refute."""
         limit = self.context.now - self.timings.gossip_to_the_dead_time
 
-        def wanted(node: Node) -> bool:
+        def wanted(node: SwimNode) -> bool:
             return not node.gone or (node.state == STATE_DEAD and node.state_change > limit)
 
         for node in self.random_nodes(self.timings.gossip_nodes, wanted):
@@ -438,5 +438,5 @@ def _next_incarnation(incarnation: int) -> int:
     return incarnation % 0xFFFFFFFF + 1
 
 
-def _alive_claim(node: Node) -> Alive:
+def _alive_claim(node: SwimNode) -> Alive:
     return Alive(node.incarnation, node.name, node.address, node.port, node.meta, node.versions)

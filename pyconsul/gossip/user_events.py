@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pyconsul.codec.utf8 import valid_text
 from pyconsul.errors import CallerError
-from pyconsul.gossip.context import Context, GossipEvent
+from pyconsul.gossip.context import GossipContext, GossipEvent
 from pyconsul.gossip.lamport import LamportClock
-from pyconsul.gossip.serf_messages import EVENTS_PER_TIME_MAX, EventSlot, UserEvent
+from pyconsul.gossip.serf_messages import EVENTS_PER_TIME_MAX, EventSlot, UserEventMessage
 from pyconsul.gossip.snapshot import Recorder
 
 BUFFER_SIZE = 512
@@ -15,10 +15,10 @@ SIZE_MAX = 4 * 1024 * 1024
 OVERHEAD = 200
 
 
-class EventBuffer:
+class SeenEvents:
     """The events of the last 512 Lamport times, so that none is delivered twice."""
 
-    def __init__(self, context: Context, recorder: Recorder | None, size_max: int) -> None:
+    def __init__(self, context: GossipContext, recorder: Recorder | None, size_max: int) -> None:
         self._context = context
         self._recorder = recorder
         self._size_max = size_max
@@ -41,7 +41,7 @@ class EventBuffer:
 
     def fire(self, name: str, payload: bytes) -> bytes:
         """Delivers an event locally and returns the message to broadcast. Raises CallerError if it is too large."""
-        event = UserEvent(self.clock.time, name, payload)
+        event = UserEventMessage(self.clock.time, name, payload)
         message = event.encode()
         size = len(name.encode("utf-8", "surrogateescape")) + len(payload)
         if max(size, len(message)) > self._size_max:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check
 
 
-def alias_result(alias: CheckDefinition, found: bool, checks: Iterable[Check]) -> Result:
+def alias_result(alias: CheckDefinition, found: bool, checks: Iterable[Check]) -> StatusAndOutput:
     """``found``: the service exists. ``checks``: all checks on the target node; node checks count for every service."""
     service_id = alias.alias_service
     if service_id and not found:

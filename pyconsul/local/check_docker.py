@@ -10,7 +10,7 @@ from urllib.parse import quote
 import msgspec
 
 from pyconsul.local.check_script import STATUSES, Output
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.local.docker_api import versions
 from pyconsul.model.catalog import CRITICAL
 from pyconsul.system.lazy_import import import_in_thread
@@ -23,7 +23,7 @@ FRAME_HEADER_BYTES = 8
 """The header of each output frame: the stream, three zeros, the length."""
 
 
-class EngineError(Exception):
+class DockerExecError(Exception):
     """The Docker Engine returned an error."""
 
 
@@ -44,7 +44,7 @@ def _host() -> str:
     return os.environ.get("DOCKER_HOST") or DEFAULT_HOST
 
 
-async def run_docker(definition: CheckDefinition, timeout_s: float) -> Result:
+async def run_docker(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
     await import_in_thread("aiohttp")
     import aiohttp
 
@@ -54,7 +54,7 @@ async def run_docker(definition: CheckDefinition, timeout_s: float) -> Result:
     base = "http://docker" if kind == "unix" else f"http://{address.rstrip('/')}"
     output = Output(definition.output_limit)
     try:
-        async with asyncio.timeout(timeout_s), aiohttp.ClientSession(connector=connector) as session:
+        async with asyncio.timeout(timeout_seconds), aiohttp.ClientSession(connector=connector) as session:
             base += (await versions(session, base)).prefix
             made = await _request(
                 session, "POST", f"{base}/containers/{quote(container, safe='')}/exec",
@@ -64,7 +64,7 @@ async def run_docker(definition: CheckDefinition, timeout_s: float) -> Result:
             ended = await _request(session, "GET", f"{base}/exec/{made.id}/json")
     except TimeoutError:
         return CRITICAL, f"exec in container {container}: the program did not end in time"
-    except (EngineError, aiohttp.ClientError, msgspec.MsgspecError, OSError, EOFError) as error:
+    except (DockerExecError, aiohttp.ClientError, msgspec.MsgspecError, OSError, EOFError) as error:
         return CRITICAL, f"exec failed for container {container}: {error}"
     if ended.exit_code is None:
         return CRITICAL, f"exec failed for container {container}: the engine does not tell how the program ended"
@@ -93,4 +93,4 @@ async def _expect_success(response: aiohttp.ClientResponse) -> None:
     """Raises EngineError with the Engine's message, such as no such container, or container is paused."""
     if response.status >= 300:
         message = await response.text()
-        raise EngineError(f"status {response.status}: {message.strip()}")
+        raise DockerExecError(f"status {response.status}: {message.strip()}")

@@ -10,7 +10,7 @@ from pyconsul.codec import protobuf
 from pyconsul.errors import DecodeError
 from pyconsul.local.check_sockets import failure_text
 from pyconsul.local.check_tls import WITHOUT_AGENT_TLS, CheckTls
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.net.outbound.connect import connected, proxy_of
 from pyconsul.net.outbound.http2 import Http2Connection
@@ -39,19 +39,23 @@ class GrpcError(Exception):
         super().__init__(f"rpc error: code = {code} desc = {description}")
 
 
-async def run_h2ping(definition: CheckDefinition, timeout_s: float, tls: CheckTls = WITHOUT_AGENT_TLS) -> Result:
+async def run_h2ping(
+    definition: CheckDefinition, timeout_seconds: float, tls: CheckTls = WITHOUT_AGENT_TLS
+) -> StatusAndOutput:
     await import_in_thread("h2.connection")
     address = definition.h2ping
     security = tls.of(definition, ONLY_HTTP2) if definition.h2ping_use_tls else None
     try:
-        async with asyncio.timeout(timeout_s), connected(address, security) as stream:
+        async with asyncio.timeout(timeout_seconds), connected(address, security) as stream:
             await Http2Connection(stream).ping()
     except OSError as error:
         return CRITICAL, f"HTTP2 ping failed: {failure_text(address, error)}"
     return PASSING, "HTTP2 ping was successful"
 
 
-async def run_grpc(definition: CheckDefinition, timeout_s: float, tls: CheckTls = WITHOUT_AGENT_TLS) -> Result:
+async def run_grpc(
+    definition: CheckDefinition, timeout_seconds: float, tls: CheckTls = WITHOUT_AGENT_TLS
+) -> StatusAndOutput:
     await import_in_thread("h2.connection")
     target = definition.grpc
     address, _, service = target.partition("/")
@@ -62,7 +66,7 @@ async def run_grpc(definition: CheckDefinition, timeout_s: float, tls: CheckTls 
     elif security is not None and address.startswith(":"):
         security = security._replace(server_name="localhost")
     try:
-        async with asyncio.timeout(timeout_s), connected(address, security, proxy_of("https", address)) as stream:
+        async with asyncio.timeout(timeout_seconds), connected(address, security, proxy_of("https", address)) as stream:
             status = await _health(Http2Connection(stream), "https" if security else "http", authority, service)
     except GrpcError as error:
         return CRITICAL, str(error)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.local.check_script import run_program
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 
 TRANSITIONAL = ("activating", "deactivating", "maintenance")
@@ -16,10 +16,10 @@ def why_not() -> str:
     return "" if which("systemctl") else "there is no systemctl on this host"
 
 
-async def run_os_service(definition: CheckDefinition, timeout_s: float) -> Result:
+async def run_os_service(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
     name = definition.os_service
     args = ["systemctl", "is-active", "--", name]
-    status, output = await run_program(args, timeout_s, definition.output_limit)
+    status, output = await run_program(args, timeout_seconds, definition.output_limit)
     state = output.strip()
     if status == PASSING:
         return PASSING, f'Service "{name}" is healthy'

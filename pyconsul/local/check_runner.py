@@ -20,7 +20,7 @@ from pyconsul.local.check_http2 import run_grpc, run_h2ping
 from pyconsul.local.check_script import run_script
 from pyconsul.local.check_sockets import run_tcp, run_udp
 from pyconsul.local.check_tls import CheckTls
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, WARNING
 from pyconsul.system.clock import Random
 from pyconsul.system.failures import reported_as
@@ -43,12 +43,12 @@ class Probe(NamedTuple):
     """How to run one kind of check.
 
     ``run`` takes the definition and a timeout in seconds. It never raises because of what the target does.
-    ``timeout_s`` is the default timeout. ``why_not`` returns why this agent cannot run such checks, or "".
+    ``timeout_seconds`` is the default timeout. ``why_not`` returns why this agent cannot run such checks, or "".
     ``is_script``: the definition names a program, so scripts must be enabled.
     """
 
-    run: Callable[[CheckDefinition, float], Awaitable[Result]]
-    timeout_s: float = 10.0
+    run: Callable[[CheckDefinition, float], Awaitable[StatusAndOutput]]
+    timeout_seconds: float = 10.0
     why_not: Callable[[], str] = _nothing
     is_script: bool = False
 
@@ -83,7 +83,7 @@ def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None
         raise CallerError(f"This agent cannot run {definition.kind} checks: {why}", 500)
 
 
-class Threshold:
+class StatusThreshold:
     """Accepts a new status after enough equal results in a row. The very first result is always accepted."""
 
     def __init__(self, definition: CheckDefinition) -> None:
@@ -133,23 +133,23 @@ class CheckRunner:
         await self._tasks.stop()
 
     async def _run(self, check_id: str, definition: CheckDefinition) -> None:
-        interval_s = max(definition.interval_ns / SECOND, INTERVAL_SECONDS_MIN)
-        threshold = Threshold(definition)
-        pause = self._random.uniform(0, interval_s)
+        interval_seconds = max(definition.interval_ns / SECOND, INTERVAL_SECONDS_MIN)
+        threshold = StatusThreshold(definition)
+        pause = self._random.uniform(0, interval_seconds)
         while True:
             await asyncio.sleep(pause)
-            pause = interval_s
+            pause = interval_seconds
             found, output = await self.once(definition)
             status = threshold.update(found)
             if status is not None:
                 with errors_logged(self._logger, "failed to take the result of a check"):
                     await self._report(check_id, status, output)
 
-    async def once(self, definition: CheckDefinition) -> Result:
+    async def once(self, definition: CheckDefinition) -> StatusAndOutput:
         """Runs a check once. If that fails, the check is critical: it must not keep a stale status."""
         probe = self._probes[definition.kind]
         try:
-            status, output = await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_s)
+            status, output = await probe.run(definition, definition.timeout_ns / SECOND or probe.timeout_seconds)
         except Exception as error:
             status, output = CRITICAL, f"cannot run this check: {error or type(error).__name__}"
         return status, valid_text(output)  # it may quote whatever the target sent

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.utf8 import to_text
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.processes import StartError, child_process
 
@@ -23,11 +23,11 @@ _unkillable: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
 """Processes that outlived their timeout because they run as another user. No second one is started meanwhile."""
 
 
-async def run_script(definition: CheckDefinition, timeout_s: float) -> Result:
-    return await run_program(definition.script_args, timeout_s, definition.output_limit)
+async def run_script(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
+    return await run_program(definition.script_args, timeout_seconds, definition.output_limit)
 
 
-async def run_program(args: Sequence[str], timeout_s: float, output_bytes_max: int) -> Result:
+async def run_program(args: Sequence[str], timeout_seconds: float, output_bytes_max: int) -> StatusAndOutput:
     """Runs the program and returns status and output. Never raises because of what the program does."""
     key = tuple(args)
     previous = _unkillable.pop(key, None)
@@ -36,7 +36,7 @@ async def run_program(args: Sequence[str], timeout_s: float, output_bytes_max: i
         return CRITICAL, f"The last run has not ended, and may not be killed: process {previous.pid}"
     output = Output(output_bytes_max)
     try:
-        async with child_process(args, output) as process, asyncio.timeout(timeout_s):
+        async with child_process(args, output) as process, asyncio.timeout(timeout_seconds):
             code = await process.wait()
             await output.ended.wait()  # its child processes may keep it open
     except StartError as error:
@@ -45,7 +45,7 @@ async def run_program(args: Sequence[str], timeout_s: float, output_bytes_max: i
         if process.returncode is None:
             _unkillable[key] = process
         printed = output.text()
-        return CRITICAL, f"Timed out ({format_seconds(timeout_s)}) running check" + (printed and f"\n\n{printed}")
+        return CRITICAL, f"Timed out ({format_seconds(timeout_seconds)}) running check" + (printed and f"\n\n{printed}")
     return STATUSES.get(code, CRITICAL), output.text()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 
-from pyconsul.local.definitions import CheckDefinition, Result
+from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.net.outbound.addresses import dial, resolve
 from pyconsul.system.oserrors import errno_text
@@ -16,23 +16,23 @@ def failure_text(address: str, error: OSError) -> str:
     return f"dial tcp {address}: i/o timeout" if isinstance(error, TimeoutError) else str(error)
 
 
-async def run_tcp(definition: CheckDefinition, timeout_s: float) -> Result:
+async def run_tcp(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
     address = definition.tcp
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout(timeout_seconds):
             (await dial(address)).close()
     except OSError as error:
         return CRITICAL, failure_text(address, error)
     return PASSING, f"TCP connect {address}: Success"
 
 
-async def run_udp(definition: CheckDefinition, timeout_s: float) -> Result:
+async def run_udp(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
     """Sends an empty datagram. A response passes and so does a timeout; only an error, such as a refusal, is
     critical.
     """
     address = definition.udp
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout(timeout_seconds):
             family, target = (await resolve(address, "udp"))[0]
             with socket.socket(family, socket.SOCK_DGRAM) as probe:
                 probe.setblocking(False)

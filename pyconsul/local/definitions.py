@@ -13,7 +13,7 @@ DEREGISTER_AFTER_MIN_NS = 60_000_000_000
 INVALID_CHECK = "Invalid check: "
 """The prefix of errors from ``check_rules``."""
 
-Result = tuple[str, str]
+StatusAndOutput = tuple[str, str]
 """Status and output of one run of a check."""
 
 

@@ -21,7 +21,7 @@ from pyconsul.local.anti_entropy import AntiEntropy
 from pyconsul.local.check_alias import alias_result
 from pyconsul.local.check_runner import CheckRunner, Probe, must_be_runnable, probes_with
 from pyconsul.local.check_tls import CheckTls
-from pyconsul.local.definitions import CheckDefinition, LocalCheck, Result
+from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
 from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport
@@ -357,11 +357,11 @@ class LocalServices:
         await consensus.read(ReadMode.STALE)
         return consensus.store.catalog
 
-    async def run_alias(self, alias: CheckDefinition, timeout_s: float) -> Result:
+    async def run_alias(self, alias: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
         """Runs an alias check for a service or node of the catalog."""
         node = alias.alias_node
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asyncio.timeout(timeout_seconds):
                 catalog = await self.catalog_about(node)
         except (PyconsulError, TimeoutError) as error:
             return CRITICAL, f"Failure checking aliased node or service: {error or 'no answer in time'}"

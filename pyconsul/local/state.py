@@ -46,7 +46,7 @@ class LocalState:
         self,
         node: str,
         random: Random,
-        check_update_interval_s: float = 300.0,
+        check_update_interval_seconds: float = 300.0,
         output_bytes_max: int = OUTPUT_BYTES_MAX,
     ) -> None:
         self.node = node
@@ -68,7 +68,7 @@ class LocalState:
         self.removed_services: set[str] = set()
         self.removed_checks: set[str] = set()
         self._random = random
-        self._check_update_interval_s = check_update_interval_s
+        self._check_update_interval_seconds = check_update_interval_seconds
         self._output_bytes_max = output_bytes_max
         self._watches = Watches()
 
@@ -239,10 +239,10 @@ class LocalState:
         if (old.status, status) != (PASSING, PASSING):  # aliases show the output of failing checks only
             self._aliases.changed(old.service_id)
         first_reason = status != PASSING and not old.output and check.output_due is None
-        if old.status != status or first_reason or not self._check_update_interval_s:
+        if old.status != status or first_reason or not self._check_update_interval_seconds:
             self.dirty_checks.add(old.check_id)
         elif check.output_due is None:
-            half = self._check_update_interval_s / 2
+            half = self._check_update_interval_seconds / 2
             check.output_due = now + half + self._random.uniform(0, 2 * half)
             self._timers.set(old.check_id, check.output_due)
 

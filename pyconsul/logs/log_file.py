@@ -6,13 +6,14 @@ import math
 import os
 from pathlib import Path
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.errors import ConfigError
 from pyconsul.system.clock import Clock, GracePeriod
 from pyconsul.system.descriptors import from_reserve
 from pyconsul.system.oserrors import go_error
 
 DEFAULT_STEM = "consul"
-FUTURE_NS = 1e9
+FUTURE_NS = SECOND
 """How far a name's timestamp may be in the future: two files of the same moment get different ones."""
 NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND | os.O_CLOEXEC
 
@@ -40,7 +41,7 @@ class LogFile:
         self.path = ""
         self._handle = -1
         self._bytes = 0
-        self._opened_s = 0.0
+        self._opened_seconds = 0.0
         try:
             self._open_next()
         except OSError as error:
@@ -49,7 +50,7 @@ class LogFile:
     def write(self, data: bytes) -> None:
         """Writes one or more complete lines. Raises OSError."""
         full = self._bytes and self._bytes + len(data) > self._max_bytes
-        if full or self._clock.monotonic() - self._opened_s >= self._max_seconds:
+        if full or self._clock.monotonic() - self._opened_seconds >= self._max_seconds:
             os.close(self._handle)
             self._handle = -1
             self._open_next()
@@ -68,8 +69,8 @@ class LogFile:
     def _open_next(self) -> None:
         self._handle = -1
         self._bytes = 0
-        self._opened_s = self._clock.monotonic()
-        stamp = int(self._clock.wall() * 1e9)
+        self._opened_seconds = self._clock.monotonic()
+        stamp = int(self._clock.wall() * SECOND)
         while True:
             self.path = f"{self._folder}/" * bool(self._folder) + f"{self._stem}-{stamp}{self._extension}"
             try:
@@ -96,7 +97,7 @@ class LogFile:
         return future + past
 
     def _future_and_past(self) -> tuple[list[Path], list[Path]]:
-        start, end, now = f"{self._stem}-", self._extension, self._clock.wall() * 1e9 + FUTURE_NS
+        start, end, now = f"{self._stem}-", self._extension, self._clock.wall() * SECOND + FUTURE_NS
         found: list[tuple[int, Path]] = []
         for path in from_reserve(lambda: list(Path(self._folder or ".").iterdir())):
             middle = path.name.removeprefix(start).removesuffix(end)

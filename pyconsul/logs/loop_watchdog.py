@@ -49,7 +49,7 @@ class StallCounter:
         self._last = start
         self._unreported: Stall | None = None
         self._unreported_count = 0
-        self._reported_s = start.now - REPORT_INTERVAL_SECONDS
+        self._reported_seconds = start.now - REPORT_INTERVAL_SECONDS
 
     def tick(self, moment: ClockSample, stack: str) -> None:
         """Handles a tick. ``stack``: the calls sampled since the last one."""
@@ -66,10 +66,10 @@ class StallCounter:
     def take(self, now: float) -> tuple[Stall, int] | None:
         """The longest stall since the last report, and the number of stalls; at most once a second."""
         block = self._unreported
-        if block is None or now - self._reported_s < REPORT_INTERVAL_SECONDS:
+        if block is None or now - self._reported_seconds < REPORT_INTERVAL_SECONDS:
             return None
         count, self._unreported_count = self._unreported_count, 0
-        self._unreported, self._reported_s = None, now
+        self._unreported, self._reported_seconds = None, now
         return block, count
 
 

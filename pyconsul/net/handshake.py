@@ -8,7 +8,7 @@ from collections.abc import Callable
 import msgspec
 
 from pyconsul.errors import DecodeError, RpcError
-from pyconsul.formats import FIRST, RELEASES, SECOND
+from pyconsul.formats import FORMAT_1, FORMAT_2, RELEASES
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import DIAL_SECONDS_MAX, Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
@@ -51,7 +51,7 @@ async def _version(state: _Handshake, connection: FrameConnection) -> tuple[int,
     if reply.failure is None:
         return GET_VERSION.read_result(reply.result)
     reply = await state.call(connection, KNOWN_SINCE_SECOND)
-    format_ = FIRST if reply.failure is not None and reply.failure.kind == UNKNOWN else SECOND
+    format_ = FORMAT_1 if reply.failure is not None and reply.failure.kind == UNKNOWN else FORMAT_2
     return format_, RELEASES[format_]
 
 

@@ -22,7 +22,7 @@ from pyconsul.version import VERSION
 A = TypeVar("A")
 R = TypeVar("R")
 
-Done = Callable[[RpcFailure | RpcError | None, bytes], None]
+OnRpcResult = Callable[[RpcFailure | RpcError | None, bytes], None]
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_reply = msgspec.msgpack.Decoder(RpcReply).decode
@@ -58,7 +58,7 @@ class RpcClient:
         self._connection: FrameConnection | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._queued: dict[int, tuple[Method[Any, Any], bytes]] = {}  # until connected
-        self.waiting: dict[int, Done] = {}
+        self.waiting: dict[int, OnRpcResult] = {}
         """The callbacks of pending calls, by request number."""
         self.fetching = 0
         """The number of chunked replies in progress: they need this connection for their next chunk."""
@@ -67,7 +67,7 @@ class RpcClient:
         self.on_redial: Callable[[], None] = self.finish
         """Called when the server wants another connection."""
 
-    def call(self, method: Method[A, Any], argument: A, done: Done) -> int:
+    def call(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> int:
         """Returns the number of the request, for ``forget``.
 
         ``done`` is called once from the loop: with (None, result), with the peer's failure, or with an RpcError.
@@ -87,7 +87,7 @@ class RpcClient:
         """The number that the next call will get."""
         return self._number + 1
 
-    def _register(self, done: Done) -> int:
+    def _register(self, done: OnRpcResult) -> int:
         self._number += 1
         self.waiting[self._number] = done
         return self._number
@@ -172,7 +172,7 @@ class RpcClient:
             error = RpcError(f"{self.address} does not keep up", sent=False)
             asyncio.get_running_loop().call_soon(self.complete, number, error, b"")
 
-    def send_legacy(self, method: Method[A, Any], argument: A, done: Done) -> None:
+    def send_legacy(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> None:
         """Sends a request in the layout of an older server, for ``LegacyAdapter``."""
         if self._connection is None:
             asyncio.get_running_loop().call_soon(done, RpcError("EOF", sent=False), b"")

@@ -10,29 +10,29 @@ from pyconsul.system.lazy_exports import lazy_exports
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.raft.config import Change, RaftConfig
+    from pyconsul.raft.config import MembershipChange, RaftConfig
     from pyconsul.raft.core import Raft
     from pyconsul.raft.messages import NORMAL, AnyMessage, Configuration, Entry, HardState, Ready, Server, SnapshotMeta
-    from pyconsul.raft.role import Role
+    from pyconsul.raft.role import RaftRole
 
 __all__ = [
     "NORMAL",
     "AnyMessage",
-    "Change",
     "Configuration",
     "Entry",
     "HardState",
+    "MembershipChange",
     "Raft",
     "RaftConfig",
+    "RaftRole",
     "Ready",
-    "Role",
     "Server",
     "SnapshotMeta",
 ]
 
 __getattr__ = lazy_exports(
     __name__,
-    "pyconsul.raft.config.Change",
+    "pyconsul.raft.config.MembershipChange",
     "pyconsul.raft.config.RaftConfig",
     "pyconsul.raft.core.Raft",
     "pyconsul.raft.messages.NORMAL",
@@ -43,5 +43,5 @@ __getattr__ = lazy_exports(
     "pyconsul.raft.messages.Ready",
     "pyconsul.raft.messages.Server",
     "pyconsul.raft.messages.SnapshotMeta",
-    "pyconsul.raft.role.Role",
+    "pyconsul.raft.role.RaftRole",
 )

@@ -104,10 +104,10 @@ class RemoveServer(msgspec.Struct, frozen=True):
     id: str
 
 
-Change = AddVoter | AddNonVoter | DemoteVoter | RemoveServer
+MembershipChange = AddVoter | AddNonVoter | DemoteVoter | RemoveServer
 
 
-def changed(configuration: Configuration, change: Change) -> Configuration:
+def changed(configuration: Configuration, change: MembershipChange) -> Configuration:
     """The configuration after the change; at most one server differs. Raises CallerError if no voter would be left."""
     servers: list[Server] = []
     known = False

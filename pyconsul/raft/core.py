@@ -22,8 +22,8 @@ from typing import Any
 from pyconsul.errors import CallerError, NotLeaderError, OverloadedError, PeerError
 from pyconsul.raft import on_append, on_config, on_read, on_snapshot, on_vote
 from pyconsul.raft.config import (
-    Change,
     Configurations,
+    MembershipChange,
     RaftConfig,
     checked,
     configurations_in,
@@ -59,7 +59,7 @@ from pyconsul.raft.messages import (
 )
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.quorum import majority, reached
-from pyconsul.raft.role import LEADER, Role
+from pyconsul.raft.role import LEADER, RaftRole
 from pyconsul.system.clock import Random
 from pyconsul.system.invariant import invariant
 
@@ -103,7 +103,7 @@ class Raft:
         for index, configuration in configurations_in(self.log.entries):
             if index > self.configurations.index:
                 self.configurations.append(index, configuration)
-        self.role = Role.FOLLOWER
+        self.role = RaftRole.FOLLOWER
         self.leader_id = ""
         self.voters: tuple[str, ...] = ()
         self.is_voter = False
@@ -143,7 +143,7 @@ class Raft:
         self.read_states: list[ReadState] = []
         self.chunk_requests: list[ChunkRequest] = []
         self.snapshot_chunk: SnapshotChunk | None = None
-        self.reported = SoftState(Role.FOLLOWER, "")
+        self.reported = SoftState(RaftRole.FOLLOWER, "")
 
     # ---- queries
 
@@ -376,7 +376,7 @@ class Raft:
         if self.transfer is not None:
             raise OverloadedError("leadership is being transferred")
 
-    def propose_configuration(self, change: Change) -> int:
+    def propose_configuration(self, change: MembershipChange) -> int:
         """Appends a configuration that differs by one server. It is in force at once. Returns its index.
 
         Raises NotLeaderError; RetryError while another change is not committed yet, no entry of this term is committed,
@@ -548,7 +548,7 @@ class Raft:
             self.vote = ""
         if self.role is LEADER:
             self._clear_leader_state()
-        self.role = Role.FOLLOWER
+        self.role = RaftRole.FOLLOWER
         self.votes = {}
         self.set_leader(leader)
         self.reset_election_timer()
@@ -586,7 +586,7 @@ class Raft:
         invariant(self.role is not LEADER, "two leaders in one term", term=self.term, own=self.id, other=leader)
         known = self.leader_id in ("", leader)
         invariant(known, "two leaders in one term", term=self.term, one=self.leader_id, other=leader)
-        if self.role is not Role.FOLLOWER:
+        if self.role is not RaftRole.FOLLOWER:
             self.become_follower(self.term, leader)
         self.set_leader(leader)
         self.contact_elapsed = 0
@@ -607,4 +607,4 @@ _HANDLERS: dict[type, Callable[[Raft, Any], None]] = {
     ReadIndexReply: on_read.on_read_index_reply,
 }
 
-__all__ = ["Raft", "Role"]
+__all__ = ["Raft", "RaftRole"]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Protocol, Union
 
 import msgspec
 
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 
 NUMBER_MAX = 1 << 62
 """Larger terms, indexes and sizes are rejected on decoding: half of what network and disk can hold, so that
@@ -213,7 +213,7 @@ class ChunkRequest(msgspec.Struct, frozen=True):
 class SoftState(msgspec.Struct, frozen=True):
     """Role and leader ID (empty if unknown). Not stored on disk."""
 
-    role: Role
+    role: RaftRole
     leader: str
 
 

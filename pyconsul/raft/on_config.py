@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.raft import on_append, on_read, on_vote
-from pyconsul.raft.config import AddVoter, Change, changed, encode_configuration
+from pyconsul.raft.config import AddVoter, MembershipChange, changed, encode_configuration
 from pyconsul.raft.messages import CONFIG, Configuration, Entry, TimeoutNow
 from pyconsul.raft.progress import Progress, SendState
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 
 if TYPE_CHECKING:
     from pyconsul.raft.core import Raft
@@ -44,7 +44,7 @@ def may_campaign(raft: Raft) -> bool:
 def members_changed(raft: Raft) -> None:
     """Called when the configuration in force changed: by a new entry, or because the log was truncated."""
     read_members(raft)
-    if raft.role is not Role.LEADER:
+    if raft.role is not RaftRole.LEADER:
         return
     members = {server.id for server in raft.configuration.servers}
     for member in sorted(members - raft.peers.keys() - {raft.id}):
@@ -56,7 +56,7 @@ def members_changed(raft: Raft) -> None:
         raft.transfer = None
 
 
-def propose(raft: Raft, change: Change) -> int:
+def propose(raft: Raft, change: MembershipChange) -> int:
     """See Raft.propose_configuration."""
     if raft.transfer is not None:
         raise RetryError("leadership is being transferred")
@@ -188,5 +188,5 @@ def tick_transfer(raft: Raft) -> None:
 
 def on_timeout_now(raft: Raft, message: TimeoutNow) -> None:
     """The leader asked this server to take over: it skips pre-vote, and others vote although a leader is alive."""
-    if raft.role is Role.FOLLOWER and raft.is_voter and not raft.is_incomplete:
+    if raft.role is RaftRole.FOLLOWER and raft.is_voter and not raft.is_incomplete:
         on_vote.campaign(raft, pre_vote=False, transfer=True)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from pyconsul.raft.messages import ReadIndexReply, ReadIndexRequest, ReadState
 from pyconsul.raft.progress import Progress
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 from pyconsul.system.clock import Random
 
 if TYPE_CHECKING:
@@ -126,10 +126,10 @@ def answer(raft: Raft, requester: str, context: int, index: int) -> None:
 def ask(raft: Raft, context: int, lease: bool) -> None:
     """Adds a request from this server's own clients."""
     limit = raft.config.max_pending_reads
-    if raft.role is Role.LEADER and len(raft.reads) < limit:
+    if raft.role is RaftRole.LEADER and len(raft.reads) < limit:
         reads = raft.reads
         (reads.leased if lease else reads.waiting).append(("", context))
-    elif raft.role is Role.FOLLOWER and raft.leader_id and len(raft.follower_reads) < limit:
+    elif raft.role is RaftRole.FOLLOWER and raft.leader_id and len(raft.follower_reads) < limit:
         forwarded = raft.follower_reads
         (forwarded.leased if lease else forwarded.waiting).append(context)
     else:
@@ -189,7 +189,7 @@ def count_round(raft: Raft) -> None:
 
 
 def on_read_index_request(raft: Raft, message: ReadIndexRequest) -> None:
-    if raft.role is Role.LEADER and len(raft.reads) < raft.config.max_pending_reads:
+    if raft.role is RaftRole.LEADER and len(raft.reads) < raft.config.max_pending_reads:
         reads = raft.reads
         (reads.leased if message.lease else reads.waiting).append((message.sender, message.context))
     else:

@@ -13,7 +13,7 @@ from pyconsul.raft import on_append, on_config
 from pyconsul.raft.config import Configurations, configurations_in
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta, SnapshotReply
 from pyconsul.raft.progress import Progress, SendState
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 from pyconsul.system.invariant import invariant
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ def installed(raft: Raft, meta: SnapshotMeta) -> bool:
     raft.incoming = None
     raft.retry = Backoff()
     kept = raft.log.install(meta)
-    if not kept and raft.role is not Role.FOLLOWER:
+    if not kept and raft.role is not RaftRole.FOLLOWER:
         raft.become_follower(raft.term, "")  # it stood for election with a log that it no longer has
     raft.configurations = Configurations(meta.configuration_index, meta.configuration)
     for index, configuration in configurations_in(raft.log.entries):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyconsul.raft.messages import ANYTHING, NOTHING, PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
-from pyconsul.raft.quorum import Outcome, outcome
-from pyconsul.raft.role import Role
+from pyconsul.raft.quorum import VoteOutcome, outcome
+from pyconsul.raft.role import RaftRole
 
 if TYPE_CHECKING:
     from pyconsul.raft.core import Raft
@@ -20,9 +20,9 @@ def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:
     raft.reset_election_timer()
     raft.set_leader("")
     if pre_vote:
-        raft.role = Role.PRECANDIDATE
+        raft.role = RaftRole.PRECANDIDATE
     else:
-        raft.role = Role.CANDIDATE
+        raft.role = RaftRole.CANDIDATE
         raft.term += 1
         raft.vote = raft.id
     raft.votes = {raft.id: True}
@@ -42,10 +42,10 @@ def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:
 
 def _tally(raft: Raft) -> None:
     result = outcome(raft.voters, raft.votes)
-    if result is Outcome.LOST:
+    if result is VoteOutcome.LOST:
         raft.become_follower(raft.term, "")
-    elif result is Outcome.WON:
-        if raft.role is Role.PRECANDIDATE:
+    elif result is VoteOutcome.WON:
+        if raft.role is RaftRole.PRECANDIDATE:
             campaign(raft, pre_vote=False)
         else:
             raft.become_leader()
@@ -75,7 +75,7 @@ def on_pre_vote_request(raft: Raft, message: PreVoteRequest) -> None:
 
 
 def on_pre_vote_reply(raft: Raft, message: PreVoteReply) -> None:
-    if raft.role is not Role.PRECANDIDATE or (message.granted and message.term != raft.term + 1):
+    if raft.role is not RaftRole.PRECANDIDATE or (message.granted and message.term != raft.term + 1):
         return
     raft.votes[message.sender] = message.granted
     _tally(raft)
@@ -86,7 +86,7 @@ def on_vote_request(raft: Raft, message: VoteRequest) -> None:
 
     It does not matter whether this server is a voter in its own log: it may be one in the candidate's (section 4.2.2).
     """
-    free = raft.vote == message.sender or (raft.vote == "" and raft.leader_id == "" and raft.role is Role.FOLLOWER)
+    free = raft.vote == message.sender or (raft.vote == "" and raft.leader_id == "" and raft.role is RaftRole.FOLLOWER)
     granted = free and _may_lead(raft, message)
     if granted:
         raft.vote = message.sender
@@ -97,7 +97,7 @@ def on_vote_request(raft: Raft, message: VoteRequest) -> None:
 
 
 def on_vote_reply(raft: Raft, message: VoteReply) -> None:
-    if raft.role is not Role.CANDIDATE:
+    if raft.role is not RaftRole.CANDIDATE:
         return
     raft.votes[message.sender] = message.granted
     _tally(raft)

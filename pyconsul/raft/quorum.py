@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from enum import Enum
 
 
-class Outcome(Enum):
+class VoteOutcome(Enum):
     """The result of a vote so far."""
 
     PENDING = "pending"
@@ -28,7 +28,7 @@ def reached(values: Iterable[int]) -> int:
     return ordered[(len(ordered) - 1) // 2] if ordered else 0
 
 
-def outcome(voters: Iterable[str], votes: Mapping[str, bool]) -> Outcome:
+def outcome(voters: Iterable[str], votes: Mapping[str, bool]) -> VoteOutcome:
     """Counts the votes of voters only. Without voters nobody can win."""
     total = granted = refused = 0
     for voter in voters:
@@ -40,7 +40,7 @@ def outcome(voters: Iterable[str], votes: Mapping[str, bool]) -> Outcome:
             refused += 1
     needed = majority(total)
     if total and granted >= needed:
-        return Outcome.WON
+        return VoteOutcome.WON
     if total - refused < needed:
-        return Outcome.LOST
-    return Outcome.PENDING
+        return VoteOutcome.LOST
+    return VoteOutcome.PENDING

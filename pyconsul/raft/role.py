@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 
-class Role(StrEnum):
+class RaftRole(StrEnum):
     """A precandidate asks whether it would win an election; a candidate holds one. Neither knows a leader."""
 
     FOLLOWER = "follower"
@@ -14,5 +14,5 @@ class Role(StrEnum):
     LEADER = "leader"
 
 
-LEADER = Role.LEADER
+LEADER = RaftRole.LEADER
 """An alias for hot paths: looking up an enum member costs ten times as much."""

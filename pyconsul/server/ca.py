@@ -203,11 +203,16 @@ class CertificateAuthority:
 
     def _in_use(self, ca: CaState) -> list[Root]:
         """A retired root is kept for two leaf TTLs: after that, none of its leaves is in use."""
-        kept_s, wall, monotonic = 2 * read_settings(ca.config).leaf_seconds, self._clock.wall(), self._clock.monotonic()
+        kept_seconds, wall, monotonic = (
+            2 * read_settings(ca.config).leaf_seconds,
+            self._clock.wall(),
+            self._clock.monotonic(),
+        )
         unused = self._pruning.overdue(
             root.id
             for root in ca.roots
-            if root.retired and min(wall - root.retired, monotonic - self._retired_at.get(root.id, -math.inf)) >= kept_s
+            if root.retired
+            and min(wall - root.retired, monotonic - self._retired_at.get(root.id, -math.inf)) >= kept_seconds
         )
         return [root for root in ca.roots if root.id not in unused]
 

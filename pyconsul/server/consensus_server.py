@@ -16,7 +16,7 @@ import msgspec
 
 from pyconsul.errors import PyconsulError, StorageError
 from pyconsul.raft.messages import SoftState
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 from pyconsul.server import leaving
 from pyconsul.server.bootstrapper import Bootstrapper, Discover
 from pyconsul.server.ca import CertificateAuthority
@@ -182,7 +182,7 @@ class ConsensusServer:
             "initial configuration",
             extra=pairs(index=core.configuration_index, servers=format_configuration(core.configuration)),
         )
-        log_role(Role.FOLLOWER, core.leader_id, core.term, connections.own_address, self._raft_logger)
+        log_role(RaftRole.FOLLOWER, core.leader_id, core.term, connections.own_address, self._raft_logger)
         if [each.id for each in core.configuration.servers] == [self.config.node_id]:
             core.campaign()  # a single voter need not wait for an election timeout
         self.raft.start()
@@ -251,12 +251,12 @@ class ConsensusServer:
     def _role_changed(self, soft: SoftState) -> None:
         core = self.raft.core
         log_role(soft.role, soft.leader, core.term, self.connections.own_address, self._raft_logger)
-        if soft.role is not Role.LEADER and self._expiry.active:
+        if soft.role is not RaftRole.LEADER and self._expiry.active:
             self._logger.info("cluster leadership lost")
             self.duties.end()
         self._leader_changes.changed(soft.leader)
         self.consensus.format_gate.refresh()
-        if soft.role is Role.LEADER and self.config.names_primary and is_founding(core):
+        if soft.role is RaftRole.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(
                 SECONDARY, self._secondary_recorded
             )  # before the first node makes the state look old

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from pyconsul.errors import NotYetError, PyconsulError, RpcError
-from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, RELEASES
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.catalog import Node
 from pyconsul.net.format_probe import probe_format
@@ -73,7 +73,7 @@ class FormatGate:
         if server is not None and server.format is not None:
             return server.format
         so_far = self._raft.machine.store.format
-        return so_far if server is None else self._probed.get(server_id, min(so_far, SECOND))
+        return so_far if server is None else self._probed.get(server_id, min(so_far, FORMAT_2))
 
     # Writing
 
@@ -98,14 +98,14 @@ class FormatGate:
 
     def encode(self, command: Command[Any]) -> bytes:
         """The command as the leader logs it."""
-        return encode_for_first_release(command) if self.oldest() == FIRST else encode(command)
+        return encode_for_first_release(command) if self.oldest() == FORMAT_1 else encode(command)
 
     def encode_for(self, leader_id: str, command: Command[Any]) -> bytes:
         """Encodes a command to forward to the leader. Raises NotYetError."""
         self._require(leader_id, required_format(command))
         known = self.format_of(leader_id)
         command = without_dispensable(command, known)
-        return encode_for_first_release(command) if known == FIRST else encode(command)
+        return encode_for_first_release(command) if known == FORMAT_1 else encode(command)
 
     def _require(self, server_id: str, need: Requirement) -> None:
         known = self.format_of(server_id)
@@ -136,7 +136,7 @@ class FormatGate:
         """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft
         before, self.format = self.format, raft.machine.store.format
-        if self.format > max(before, SECOND):  # an empty state has the second format, whatever the log has
+        if self.format > max(before, FORMAT_2):  # an empty state has the second format, whatever the log has
             log.info(
                 "data format in use, with no way back to versions before oldest_version",
                 extra=pairs(format=self.format, oldest_version=RELEASES[self.format]),
@@ -144,7 +144,7 @@ class FormatGate:
         # Before it has applied the log of former leaders, a leader does not know the format.
         is_known = not raft.is_leader or raft.leads_and_caught_up
         oldest = self.oldest()
-        known = min(oldest, self.format) if is_known else FIRST
+        known = min(oldest, self.format) if is_known else FORMAT_1
         self.plain = frozenset(
             command
             for command in COMMANDS
@@ -161,6 +161,6 @@ class FormatGate:
 
 def _format_marker(number: int) -> Command[Any]:
     """The entry that raises the log's format. For the second format, the layout of a node is the marker."""
-    if number > SECOND:
+    if number > FORMAT_2:
         return FormatSet(number, RELEASES[number])
     return Txn([NodeOp("get", Node("", "", "", ""))])

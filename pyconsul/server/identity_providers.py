@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 
 from pyconsul.acl.jwt_config import JwtConfig
 from pyconsul.errors import CallerError, ConfigError
-from pyconsul.net.outbound.fetch import FetchError, Request, download
+from pyconsul.net.outbound.fetch import FetchError, FetchRequest, download
 from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.failures import report
 from pyconsul.system.limits import limit_reached
@@ -33,8 +33,8 @@ TIMED_OUT = f"no answer within {SECONDS_MAX:.0f} seconds"
 CONCURRENCY_MAX = 32
 """Concurrent requests to one host."""
 RESPONSE_BYTES_MAX = 1_048_576
-JWKS_TTL_S = 300.0
-JWKS_REFETCH_S = 1.0
+JWKS_TTL_SECONDS = 300.0
+JWKS_REFETCH_SECONDS = 1.0
 """The least time between two fetches of a JWKS: anybody can log in with an unknown key ID."""
 
 _semaphores: WeakKeyDictionary[asyncio.AbstractEventLoop, defaultdict[str, asyncio.Semaphore]] = WeakKeyDictionary()
@@ -69,7 +69,7 @@ async def _request(url: str, ca_pem: str, body: object, bearer: str) -> tuple[in
     if bearer:
         headers.append(("Authorization", f"Bearer {bearer.strip()}"))
     tls = Tls.of(await asyncio.to_thread(_context, ca_pem))  # plain HTTP may redirect to HTTPS
-    request = Request("GET", url.strip(), headers, tls=tls)
+    request = FetchRequest("GET", url.strip(), headers, tls=tls)
     if body is not None:
         headers = [*headers, ("Content-Type", "application/json")]
         request = request._replace(method="POST", headers=headers, body=json.dumps(body).encode())
@@ -100,12 +100,12 @@ class JwksCache:
         self._ca_pem = ca_pem
         self._discovery = discovery
         self._keys: list[PyJWK] = []
-        self._tried = self._fetched = -JWKS_TTL_S
+        self._tried = self._fetched = -JWKS_TTL_SECONDS
         self._fetching: asyncio.Task[None] | None = None
 
     async def keys(self, key_id: str | None) -> list[PyJWK]:
         """The keys that may have signed a token with this key ID (``kid``). Raises CallerError."""
-        found = self._matching(key_id) if time.monotonic() - self._fetched < JWKS_TTL_S else []
+        found = self._matching(key_id) if time.monotonic() - self._fetched < JWKS_TTL_SECONDS else []
         try:
             async with asyncio.timeout(SECONDS_MAX):
                 is_new = False
@@ -122,7 +122,7 @@ class JwksCache:
 
     async def _refresh(self) -> None:
         try:
-            await asyncio.sleep(self._tried + JWKS_REFETCH_S - time.monotonic())
+            await asyncio.sleep(self._tried + JWKS_REFETCH_SECONDS - time.monotonic())
             self._tried = time.monotonic()
             self._keys = await self._fetch_jwks()
             self._fetched = time.monotonic()

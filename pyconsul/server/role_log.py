@@ -6,7 +6,7 @@ import asyncio
 import logging
 
 from pyconsul.raft.messages import Configuration
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 from pyconsul.server.consensus import Consensus
 from pyconsul.system.log import pairs
 
@@ -14,13 +14,13 @@ OLD_LEADER_SECONDS = 1.0
 """How long a deposed leader may still reply to requests in flight."""
 
 
-def log_role(role: Role, leader: str, term: int, address: str, logger: logging.Logger) -> None:
+def log_role(role: RaftRole, leader: str, term: int, address: str, logger: logging.Logger) -> None:
     """Logs the role of the server at ``address``. ``leader``: the leader's ID, for a follower."""
-    if role is Role.LEADER:
+    if role is RaftRole.LEADER:
         logger.info("entering leader state", extra=pairs(leader=f"Node at {address} [Leader]", term=term))
-    elif role is Role.CANDIDATE:
+    elif role is RaftRole.CANDIDATE:
         logger.info("entering candidate state", extra=pairs(node=f"Node at {address} [Candidate]", term=term))
-    elif role is Role.FOLLOWER:
+    elif role is RaftRole.FOLLOWER:
         logger.info("entering follower state", extra=pairs(follower=f"Node at {address} [Follower]", leader=leader))
 
 

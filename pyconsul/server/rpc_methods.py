@@ -19,7 +19,7 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.formats import FIFTH, FIRST, SECOND, THIRD
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
 from pyconsul.model.ca import Certificate
@@ -39,60 +39,60 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
     address: str
 
 
-APPLY = Method[bytes, bytes]("apply", FIRST)
+APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 """Argument: an encoded command. Result: its result (state/fsm/commands.py)."""
 
-RENEW_SESSION = Method[bytes, Session | None]("session.renew", FIRST)
+RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1)
 """Argument: the session's id."""
 
-STATUS_PEERS = Method[None, list[str]]("status.peers", FIRST)
+STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
 """Result: the RPC addresses of the server's Raft peers, [] before bootstrap."""
 
-PEER_IDS = Method[None, list[str]]("status.peer-ids", SECOND)
+PEER_IDS = Method[None, list[str]]("status.peer-ids", FORMAT_2)
 """Result: the IDs of the server's Raft peers, [] before bootstrap."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""
 
-RAFT_CONFIGURATION = Method[None, tuple[list[RaftRow], int]]("operator.raft-configuration", FIRST)
+RAFT_CONFIGURATION = Method[None, tuple[list[RaftRow], int]]("operator.raft-configuration", FORMAT_1)
 """Result: the peers, and the index, as ConsensusApi.raft_configuration returns them."""
 
-AUTOPILOT_STATE = Method[None, AutopilotState | None]("operator.autopilot-problems", FIFTH)
-PLAIN_AUTOPILOT_STATE = Method[None, PlainAutopilotState | None]("operator.autopilot-state", FIRST)
+AUTOPILOT_STATE = Method[None, AutopilotState | None]("operator.autopilot-problems", FORMAT_5)
+PLAIN_AUTOPILOT_STATE = Method[None, PlainAutopilotState | None]("operator.autopilot-state", FORMAT_1)
 
-REMOVE_PEER = Method[RemovePeerRequest, None]("operator.remove-peer", FIRST)
+REMOVE_PEER = Method[RemovePeerRequest, None]("operator.remove-peer", FORMAT_1)
 """The reply comes when the change is committed."""
 
-TRANSFER_LEADER = Method[bytes, None]("operator.transfer-leader", FIRST)
+TRANSFER_LEADER = Method[bytes, None]("operator.transfer-leader", FORMAT_1)
 """Argument: the ID of the next leader, or nothing. The reply comes when this server has stepped down."""
 
-BOOTSTRAP_ACL = Method[Token, Token]("operator.bootstrap-access", SECOND)
+BOOTSTRAP_ACL = Method[Token, Token]("operator.bootstrap-access", FORMAT_2)
 """Argument: the first management token. Result: the token as it is stored."""
 
-REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replication-status", THIRD)
+REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replication-status", FORMAT_3)
 """Result: None in the primary datacenter."""
 
-HAS_DISK_SPACE = Method[None, bool]("status.has-room", FIRST)
+HAS_DISK_SPACE = Method[None, bool]("status.has-room", FORMAT_1)
 """Result: whether the server has free disk space."""
 
-SERVER_HEALTH = Method[None, HealthReport]("status.health", FIFTH)
+SERVER_HEALTH = Method[None, HealthReport]("status.health", FORMAT_5)
 """Client agents may call it, too."""
 
-INIT_CA = Method[None, None]("authority.begin", SECOND)
+INIT_CA = Method[None, None]("authority.begin", FORMAT_2)
 """The reply comes when there is a root."""
 
 Purpose = Literal["service", "agent"]
 
-CERTIFY = Method[tuple[str, str, Purpose], Certificate]("authority.certify", SECOND)
+CERTIFY = Method[tuple[str, str, Purpose], Certificate]("authority.certify", FORMAT_2)
 """Argument: name, CSR, kind of SPIFFE ID. Only followers of earlier releases call it."""
 
-SIGN_INTERMEDIATE = Method[str, str]("authority.certify-signer", THIRD)
+SIGN_INTERMEDIATE = Method[str, str]("authority.certify-signer", FORMAT_3)
 """Argument: a CSR. Result: an intermediate CA certificate for a secondary datacenter."""
 
-CONFIGURE_CA = Method[tuple[str, dict[str, Any]], None]("authority.configure", SECOND)
+CONFIGURE_CA = Method[tuple[str, dict[str, Any]], None]("authority.configure", FORMAT_2)
 """Argument: provider, configuration. The reply comes when the change is committed."""
 
-SESSION_TIMES = Method[None, dict[str, float]]("session.times", FIRST)
+SESSION_TIMES = Method[None, dict[str, float]]("session.times", FORMAT_1)
 """Result: {session id: seconds left} as ConsensusApi.session_times returns it."""
 
 _KINDS: dict[str, type[PyconsulError]] = {

@@ -12,7 +12,7 @@ import msgspec
 
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.formats import FIRST, RELEASE_TAG, RELEASES, format_of, own_tags
+from pyconsul.formats import FORMAT_1, RELEASE_TAG, RELEASES, format_of, own_tags
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.version import BUILD_TAG
 
@@ -131,5 +131,5 @@ def parse_server(name: str, host: str, status: int, tags: Mapping[str, str]) -> 
         build=build.partition(":")[0],
         status=status,
         format=format_of(tags),
-        release=tags.get(RELEASE_TAG, RELEASES[FIRST]),
+        release=tags.get(RELEASE_TAG, RELEASES[FORMAT_1]),
     )

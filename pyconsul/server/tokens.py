@@ -20,6 +20,7 @@ from pyconsul.acl.resolver import (
     UnknownTokenError,
 )
 from pyconsul.acl.rules import rules_of
+from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import Policy, Token
 from pyconsul.server.backend import result_of
@@ -132,7 +133,7 @@ class TokenResolver:
             if secret:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)
             token = Token(ANONYMOUS_ID, ANONYMOUS_SECRET)  # until the first leader has created it
-        expires, index = token.expires_ns / 1e9, acl.permissions_index(secret)
+        expires, index = token.expires_ns / SECOND, acl.permissions_index(secret)
         return ResolvedToken(
             token.accessor, self._authorizer(token), expires, token.description, local=token.local, index=index
         )

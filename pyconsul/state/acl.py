@@ -11,6 +11,7 @@ import msgspec
 
 from pyconsul.acl.identities import node_policy, service_policy
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.quote import quote
 from pyconsul.errors import ApplyError
 from pyconsul.model.acl import AclRecord, AuthMethod, BindingRule, Policy, Role, Token
@@ -29,7 +30,7 @@ POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES = (
 """The names of the tables, for watches and ``index``."""
 
 BOOTSTRAP = "acl-token-bootstrap"
-_EXPIRY_STEP_NS = 60 * 10**9
+_EXPIRY_STEP_NS = 60 * SECOND
 
 
 class AclTables:

@@ -48,7 +48,7 @@ class Source(Protocol):
         """About how many bytes the item takes."""
 
 
-class Change(msgspec.Struct, eq=False, gc=False):
+class FeedChange(msgspec.Struct, eq=False, gc=False):
     """An item before and after ``index``; None where it does not exist. Readers keep its encodings in ``encoded``."""
 
     index: int
@@ -61,7 +61,7 @@ class Event(msgspec.Struct, eq=False, gc=False):
     """The changes of one log entry in one topic, or a part of a snapshot. ``number`` is unique, for cache keys."""
 
     index: int
-    changes: list[Change]
+    changes: list[FeedChange]
     size: int = 0
     number: int = msgspec.field(default_factory=_numbers.__next__)
 
@@ -125,7 +125,7 @@ class ItemTopic(Topic):
     def __init__(self, source: Source) -> None:
         super().__init__(source.name, source.index())
         self.source = source
-        self._items: dict[Hashable, Change] = {}
+        self._items: dict[Hashable, FeedChange] = {}
         self._unloaded = source.keys()
         self._snapshot: list[Event] | None = None
 
@@ -173,12 +173,12 @@ class ItemTopic(Topic):
         size = sum(self.source.size(change.old if change.new is None else change.new) for change in changes)
         return Event(index, changes, size)
 
-    def _update(self, key: Hashable, index: int) -> Change | None:
+    def _update(self, key: Hashable, index: int) -> FeedChange | None:
         last, new = self._items.get(key), self.source.read(key)
         old = None if last is None else last.new
         if new == old:
             return None
-        change = Change(index, old, new)
+        change = FeedChange(index, old, new)
         if new is None:
             del self._items[key]
         else:

@@ -19,8 +19,8 @@ from pyconsul.state.history_pages import (
     PAGE_BYTES,
     VALUE_MAX,
     DeletedTree,
+    HistorySegment,
     Page,
-    Segment,
     Unpacked,
     change_of,
     estimated_size,
@@ -92,7 +92,7 @@ class History:
         self.since_at = 0
         self.now = 0
         self.notes: list[Note] = []
-        self.pages: list[Segment] = []
+        self.pages: list[HistorySegment] = []
         """Each key's changes are in order. Those of different keys are not."""
         self.closed: list[Change] = []
         self.open: dict[bytes, Change] = {}
@@ -319,7 +319,7 @@ class History:
             if prefix not in before:
                 self.forget(prefix, True, index)
 
-    def discard_damaged(self) -> list[Segment]:
+    def discard_damaged(self) -> list[HistorySegment]:
         """Replaces the pages that a read has found damaged by a gap, and returns them."""
         damaged = [page for page in self.pages if page.damage]
         if damaged:
@@ -343,7 +343,7 @@ class History:
 
         self.gaps = [*filterfalse(is_covered, self.gaps), new]
 
-    def _remove_pages(self, is_removed: Callable[[Segment], bool]) -> None:
+    def _remove_pages(self, is_removed: Callable[[HistorySegment], bool]) -> None:
         left = [not is_removed(page) for page in self.pages]
         self._swept, self._packed = sum(left[: self._swept]), sum(left[: self._packed])
         self.pages = [page for page, stays in zip(self.pages, left, strict=True) if stays]
@@ -382,7 +382,7 @@ class History:
                 return
             if self._swept == self._packed or reads == PAGES_AT_ONCE:
                 return
-            page: Segment | None = pages[self._swept]
+            page: HistorySegment | None = pages[self._swept]
             if page is not None and self._sweeping.may_affect(page):
                 reads += 1
                 page = next(self.purges.pages(page), page)  # a damaged one stays for ``discard_damaged``

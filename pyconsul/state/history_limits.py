@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from pyconsul.model.history import DROPPED, Change, Gap
 from pyconsul.state.history import History
-from pyconsul.state.history_pages import Segment, heaviest_prefix, merged_gap
+from pyconsul.state.history_pages import HistorySegment, heaviest_prefix, merged_gap
 
 GAPS_MAX = 64
 """Prefixes whose history begins later than the rest. When there are so many, the two most similar ones are merged."""
@@ -28,7 +28,7 @@ def expired(history: History, oldest_at: int, now: int, index_max: int) -> Gap |
         return None
     partly = (each for each in history.pages if each.oldest_at < oldest_at <= each.at and each.oldest > history.since)
     read = (next(each.batches(), []) for each in nsmallest(PAGES_READ_MAX, partly, key=attrgetter("oldest")))
-    changes: Iterable[Segment | Change] = chain(history.pages, history.closed, history.open.values(), *read)
+    changes: Iterable[HistorySegment | Change] = chain(history.pages, history.closed, history.open.values(), *read)
     stamps = [(each.index, each.at) for each in changes if each.index > history.since]
     stamps += [(gap.up_to, gap.at) for gap in history.gaps]
     kept = [index for index, at in stamps if oldest_at <= at <= now]
@@ -63,7 +63,7 @@ def excess(history: History, bytes_max: int, by_prefix: bool) -> Gap | None:
     return Gap(prefix, page.index, page.at, DROPPED)
 
 
-def _without_last_bulk(pages: list[Segment], bytes_max: int) -> list[Segment]:
+def _without_last_bulk(pages: list[HistorySegment], bytes_max: int) -> list[HistorySegment]:
     """Spares the newest command that takes from an eighth to half of the limit: it may have deleted a folder by
     mistake, and that is no churn.
     """
@@ -74,5 +74,5 @@ def _without_last_bulk(pages: list[Segment], bytes_max: int) -> list[Segment]:
     return [page for page in pages if page.index != newest]
 
 
-def _size(pages: list[Segment]) -> int:
+def _size(pages: list[HistorySegment]) -> int:
     return sum(page.size for page in pages)

@@ -73,7 +73,7 @@ def merged_gap(one: Gap, other: Gap) -> Gap:
     return Gap(common_prefix(one.prefix, other.prefix), max(one.up_to, other.up_to), max(one.at, other.at), one.cause)
 
 
-class Segment:
+class HistorySegment:
     """Some changes, with a summary by which most searches skip them.
 
     ``first`` and ``last``: the range of their keys. ``oldest`` and ``index``: that of their indexes. ``oldest_at`` and
@@ -106,7 +106,7 @@ class Segment:
         return Gap(self.prefix, self.index, self.at, DAMAGED)
 
 
-class Page(Segment):
+class Page(HistorySegment):
     """``data`` is None once the page is on disk, where ``load`` reads it. Another thread sets both, ``load`` first."""
 
     __slots__ = ("__weakref__", "_checksum", "_hashes", "data", "load")
@@ -158,7 +158,7 @@ class Page(Segment):
             yield _decode(zlib.decompress(data))
 
 
-class Unpacked(Segment):
+class Unpacked(HistorySegment):
     """Changes in memory."""
 
     __slots__ = ("_changes",)
@@ -170,7 +170,7 @@ class Unpacked(Segment):
     def batches(self) -> Iterator[list[Change]]:
         yield self._changes
 
-    def rest(self, count: int) -> Segment | None:
+    def rest(self, count: int) -> HistorySegment | None:
         """What is left without the first batch, which has ``count`` changes."""
         return None
 
@@ -198,7 +198,7 @@ class DeletedTree(Unpacked):
         if changes:
             yield changes
 
-    def rest(self, count: int) -> Segment | None:
+    def rest(self, count: int) -> HistorySegment | None:
         skip = self._skip + count
         for number, block in enumerate(self._blocks):
             if skip < len(block):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pyconsul.model.history import Change
-from pyconsul.state.history_pages import Page, Segment
+from pyconsul.state.history_pages import HistorySegment, Page
 
 COMPARED_MAX = 16
 """Up to this many purges are compared with the summary of a page. With more, it is read."""
@@ -41,7 +41,7 @@ class Purges:
         )
         return Purges(keys, prefixes)
 
-    def may_affect(self, segment: Segment) -> bool:
+    def may_affect(self, segment: HistorySegment) -> bool:
         if len(self) > COMPARED_MAX:
             return True
         return any(up_to >= segment.oldest and segment.may_have(key) for key, up_to in self._keys.items()) or any(
@@ -63,7 +63,7 @@ class Purges:
             purged.update(id(each) for each in candidates if each.index <= prefixes.get(each.key[:length], 0))
         return [each for each in changes if id(each) not in purged] if purged else changes
 
-    def pages(self, segment: Segment) -> Iterator[Page | None]:
+    def pages(self, segment: HistorySegment) -> Iterator[Page | None]:
         """The segment as pages without purged changes. For each batch that is read and leaves nothing: None."""
         if isinstance(segment, Page) and not self.may_affect(segment):
             yield segment

@@ -22,7 +22,7 @@ from pyconsul.errors import ApplyError
 from pyconsul.model.history import DAMAGED, DROPPED, EXCLUDED, Change, Gap
 from pyconsul.model.kv import KVEntry
 from pyconsul.state.history import PACE_MAX
-from pyconsul.state.history_pages import Segment, Unpacked
+from pyconsul.state.history_pages import HistorySegment, Unpacked
 from pyconsul.state.sorted_map import Slice, prefix_end
 from pyconsul.state.store import Store
 
@@ -66,7 +66,7 @@ class UndoStep(msgspec.Struct, frozen=True, gc=False):
     then: KeyVersion | None
 
 
-class UndoPlan(NamedTuple):
+class PlannedUndo(NamedTuple):
     """``left``: the keys or prefixes that cannot be restored, and why."""
 
     to: int
@@ -118,7 +118,7 @@ class HistoryReader:
         self._keys = keys = KeyRanges(allowed, (key, prefix_end(key) if recurse else key + b"\0"))
         self._gaps = [gap for gap in history.gaps if self._concerns(gap)]
         self._now: Slice[KVEntry] | KVEntry | None = None
-        self._segments: list[Segment | None] = []
+        self._segments: list[HistorySegment | None] = []
         """None: one that turned out to have no matching change."""
         if not keys.ranges:
             return
@@ -135,7 +135,9 @@ class HistoryReader:
 
     # Scanning
 
-    def _scan(self, is_needed: Callable[[Segment], bool], newest_first: bool = True) -> Iterator[tuple[int, Change]]:
+    def _scan(
+        self, is_needed: Callable[[HistorySegment], bool], newest_first: bool = True
+    ) -> Iterator[tuple[int, Change]]:
         """The matching changes, with the number of their segment. Only those of the same key are in order."""
         keys, since, numbers = self._keys, self.since, range(len(self._segments))
         for number in reversed(numbers) if newest_first else numbers:
@@ -159,14 +161,14 @@ class HistoryReader:
         """The maximum of a function that is never above a change's index; 0 without changes."""
         largest = 0
 
-        def is_needed(segment: Segment) -> bool:
+        def is_needed(segment: HistorySegment) -> bool:
             return segment.index > largest
 
         for _, change in self._scan(is_needed):
             largest = max(largest, index_of(change))
         return largest
 
-    def _may_match(self, segment: Segment) -> bool:
+    def _may_match(self, segment: HistorySegment) -> bool:
         return self._keys.overlap(segment.first, segment.last) if self._recurse else segment.may_have(self._key)
 
     def now(self, key: bytes) -> KVEntry | None:
@@ -313,7 +315,7 @@ class HistoryReader:
             raise NotRetainedError(f"there is no change in the history that could be undone{why}")
         return first - 1
 
-    def undo(self, index: int, with_values: bool = True) -> UndoPlan:
+    def undo(self, index: int, with_values: bool = True) -> PlannedUndo:
         """Plans the writes that revert all keys to this index. Raises NotRetainedError."""
         steps: dict[bytes, UndoStep] = {}
         left: dict[bytes, str] = {}
@@ -332,7 +334,7 @@ class HistoryReader:
             else:
                 steps[key] = UndoStep(key, now, then if with_values else msgspec.structs.replace(then, value=None))
         gaps = self.gaps(index) if self._recurse else []
-        return UndoPlan(
+        return PlannedUndo(
             index, [steps.pop(key) for key in _sorted(steps)], [*gaps, *((key, left[key]) for key in _sorted(left))]
         )
 

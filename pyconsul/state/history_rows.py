@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from pyconsul.model.history import Change, Gap, HistoryRow
-from pyconsul.state.history_pages import Segment
+from pyconsul.state.history_pages import HistorySegment
 from pyconsul.state.history_purges import Purges
 
 HEAD, PAGE, CLOSED, OPEN, GAP = range(5)
@@ -36,7 +36,7 @@ class HistoryView:
     """
 
     def __init__(
-        self, rows: list[HistoryRow], pages: list[Segment], purges: Purges, gaps: list[Gap], stores_gaps: bool
+        self, rows: list[HistoryRow], pages: list[HistorySegment], purges: Purges, gaps: list[Gap], stores_gaps: bool
     ) -> None:
         self._rows = rows
         self._pages = pages

@@ -11,7 +11,7 @@ from pyconsul.state.sorted_map import Names, SortedMap, prefix_end
 Range = tuple[bytes, bytes | None]
 
 
-class Page:
+class KeyPage:
     """The first ``size`` names under ``prefix`` that sort after ``after``. Keys are truncated after ``separator``.
 
     ``ranges``: only the keys in these sorted, half-open ranges count. ``steps`` fills ``parts``, the names in batches,

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.feed import Change, Event, Feed, Topic
+from pyconsul.state.feed import Event, Feed, FeedChange, Topic
 from pyconsul.state.sorted_map import Slice, prefix_end
 
 RECENT_BYTES_MAX = 16 * 1024 * 1024
@@ -34,7 +34,7 @@ Name = bytes | str
 """A key or prefix, or the name of a service in lower case."""
 
 Record = tuple[int, Name, Any, Any, int]
-"""Index, name, ``Change.old``, ``Change.new`` and size. ``old`` is only set if something is gone; for a key, it is the
+"""Index, name, ``FeedChange.old``, ``new`` and size. ``old`` is only set if something is gone; for a key, it is the
 name. It may also be ``Many``.
 """
 
@@ -88,13 +88,13 @@ def _event(records: list[Record], names: Iterable[Name]) -> Event | None:
     changes, size, index = [], 0, records[0][0]
     for _, _, old, new, record_size in records:
         if type(old) is not Many:
-            changes.append(Change(index, old, new))
+            changes.append(FeedChange(index, old, new))
             size += record_size
         elif not old.keys:
             return Event(index, [], CHANGE_BYTES)
         else:
             for keys in (old.under(name) for name in names if isinstance(name, bytes)):
-                changes += [Change(index, key, None) for key in keys]
+                changes += [FeedChange(index, key, None) for key in keys]
                 size += _size_of(keys)
     if size > EVENT_BYTES_MAX:
         return Event(index, [], CHANGE_BYTES)

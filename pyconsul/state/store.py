@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from pyconsul.errors import ApplyError
-from pyconsul.formats import FIFTH, FIRST, FOURTH, SECOND
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_4, FORMAT_5
 from pyconsul.model.history import FOREVER
 from pyconsul.model.txn import TxnOp, TxnResult
 from pyconsul.state import txn
@@ -55,7 +55,7 @@ class Contents(msgspec.Struct):
     index: int
     kv_index: int
     rows: dict[int, Any]
-    format: int = SECOND
+    format: int = FORMAT_2
 
 
 class Store:
@@ -94,7 +94,7 @@ class Store:
         self.acl = AclTables(self.journal, self.watches, self.index_table)
         self.applied_index = 0
         self.shift = 0
-        self.format = SECOND
+        self.format = FORMAT_2
         self.epoch = object()
         self.first_index = 0
         self.viewer: object = None
@@ -135,10 +135,10 @@ class Store:
     def use_format(self, number: int) -> None:
         """Switches the log and the state to this data format."""
         self.format = number
-        self.history.stores_gaps = number >= FOURTH
-        self.history.rewind_ms_max = QUICK_MS if number >= FIFTH else FOREVER
-        self.acl.pins_repeated_links = number < FIFTH
-        is_first = number == FIRST
+        self.history.stores_gaps = number >= FORMAT_4
+        self.history.rewind_ms_max = QUICK_MS if number >= FORMAT_5 else FOREVER
+        self.acl.pins_repeated_links = number < FORMAT_5
+        is_first = number == FORMAT_1
         self.registration = (FirstReleaseRegistration if is_first else Registration)(self.catalog, self.sessions)
         self._txn = (FirstReleaseRunner if is_first else txn.Runner)(
             self.kv, self.locks, self.catalog, self.registration
@@ -202,7 +202,7 @@ class Store:
 
     def end_timeline(self) -> None:
         """For a recovery by ``peers.json``: the indexes after this one may have meant something else before."""
-        if self.format >= FIFTH:
+        if self.format >= FORMAT_5:
             self.timeline.set(RECOVERED)
 
     def abort_restore(self) -> None:
@@ -229,7 +229,7 @@ class PendingRestore:
         store.index_table.set(SHIFT, store.shift)
         store.first_index = store.state_index
         store.use_format(before.format)
-        store.timeline.load([(self.id, 0)] if store.format >= FIFTH else [])
+        store.timeline.load([(self.id, 0)] if store.format >= FORMAT_5 else [])
         store.kv.stored_index = key_index
         store.effects.append(StateReplaced(before))
         return store

@@ -235,7 +235,7 @@ class Runner:
         def lookup() -> Node | None:
             return self._catalog.node_by_id(node.id) if node.id else self._catalog.node(node.node)
 
-        target = Target(
+        target = TxnTarget(
             "Node",
             f"node {quote(node.node)}",
             node,
@@ -253,7 +253,7 @@ class Runner:
         def now() -> Service | None:
             return self._catalog.service(service.node, service.id)
 
-        target = Target(
+        target = TxnTarget(
             "Service",
             f"service {quote(service.id)} on node {quote(service.node)}",
             service,
@@ -271,7 +271,7 @@ class Runner:
         def now() -> Check | None:
             return self._catalog.check(check.node, check.check_id)
 
-        target = Target(
+        target = TxnTarget(
             "Check",
             f"check {quote(check.check_id)} on node {quote(check.node)}",
             check,
@@ -284,7 +284,7 @@ class Runner:
         return None if found is None else CheckResult(found)
 
 
-class Target(msgspec.Struct, Generic[Row], frozen=True):
+class TxnTarget(msgspec.Struct, Generic[Row], frozen=True):
     """The catalog row that an operation refers to. ``kind`` and ``name`` are used in messages."""
 
     kind: str
@@ -298,7 +298,7 @@ class Target(msgspec.Struct, Generic[Row], frozen=True):
     delete: Callable[[], object]
 
 
-def apply_verb(verb: str, target: Target[Row]) -> Row | None:
+def apply_verb(verb: str, target: TxnTarget[Row]) -> Row | None:
     """The row after the operation; None if it was deleted. Raises ApplyError."""
     if verb == "get":
         found = target.lookup()

@@ -8,12 +8,12 @@ from typing import TypeVar
 
 from pyconsul.system.work_thread import WorkThread
 
-Result = TypeVar("Result")
+T = TypeVar("T")
 
 _thread = WorkThread("small_files")
 
 
-async def run_in_file_queue(work: Callable[[], Result]) -> Result:
+async def run_in_file_queue(work: Callable[[], T]) -> T:
     """Runs ``work`` in a single worker thread, in FIFO order, so that the last write of a file wins.
 
     It completes even if the caller is cancelled because a client has disconnected.

@@ -21,7 +21,7 @@ from pyconsul.storage.segment import (
     HARD_STATE,
     MAX_FILE_BYTES,
     RESET,
-    Damage,
+    SegmentDamage,
     SegmentHeader,
     decode_header,
     read_batches,
@@ -139,7 +139,7 @@ def _records(path: Path, data: bytes, problem: ProblemFound | None) -> Iterator[
                     yield RecordFound(path, offset, _NAMES.get(kind, f"kind {kind}"), term, index, len(payload))
             note = "closed" if batch.flags & FLAG_CLOSED else ""
             yield RecordFound(path, batch.end - COMMIT_FRAME_BYTES, "commit", 0, batch.sequence, COMMIT_BYTES, note)
-    except Damage as damage:
+    except SegmentDamage as damage:
         if problem is None or not problem.torn:
             yield ProblemFound(path, damage.offset, problem.text if problem else damage.reason)
         else:

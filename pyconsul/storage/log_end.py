@@ -11,7 +11,7 @@ from zlib import crc32
 
 import msgspec
 
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.storage.files import Files, Guard, read_part, replace_file
 
 NAME = "log-end"
@@ -26,7 +26,7 @@ class LogEnd(msgspec.Struct, frozen=True):
 
     batches: int
     segments: tuple[str, ...]
-    format: int = FIFTH
+    format: int = FORMAT_5
 
     def write(self, root: Path, files: Files, guard: Guard) -> None:
         """Raises DiskFullError (the old file is kept), StorageError."""

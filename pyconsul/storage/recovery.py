@@ -24,7 +24,7 @@ from pyconsul.storage.segment import (
     MAX_FILE_BYTES,
     RESET,
     Batch,
-    Damage,
+    SegmentDamage,
     SegmentHeader,
     UnknownVersion,
     decode_header,
@@ -141,7 +141,7 @@ class Replay:
             header = decode_header(data)
         except UnknownVersion as version:
             raise StorageError(f"{path}: {version.reason}: start the newer version that wrote it") from version
-        except Damage as damage:
+        except SegmentDamage as damage:
             raise self.corruption(path, damage.offset, damage.reason) from damage
         if path.name != header.name:
             raise self.corruption(path, 0, f"the header belongs to a file named {header.name}")
@@ -165,12 +165,14 @@ class Replay:
                 if batch.end - reported >= PROGRESS_EVERY_BYTES:
                     reported = batch.end
                     progress(reported)
-        except Damage as damage:
+        except SegmentDamage as damage:
             self._classify_damage(path, data, header, is_last, damage)
         if self.end == HEADER_BYTES:
             raise self.corruption(path, self.end, "the first batch is missing")
 
-    def _classify_damage(self, path: Path, data: bytes, header: SegmentHeader, is_last: bool, damage: Damage) -> None:
+    def _classify_damage(
+        self, path: Path, data: bytes, header: SegmentHeader, is_last: bool, damage: SegmentDamage
+    ) -> None:
         """A torn tail is remembered in ``torn_bytes``; everything else raises CorruptionError."""
         if not is_last:
             why = "a later segment exists, so this was on disk"

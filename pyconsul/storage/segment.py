@@ -46,7 +46,7 @@ FLAG_CLOSED = 1  # the log was closed cleanly
 FrameTuple = tuple[int, int, int, bytes, int]  # kind, term, index, payload, offset in the file
 
 
-class Damage(Exception):
+class SegmentDamage(Exception):
     """The bytes at ``offset`` are not what was written there. ``start``: where their batch begins.
 
     Whether that is a torn tail or corruption is for the caller to decide.
@@ -60,7 +60,7 @@ class Damage(Exception):
         self.sequence = sequence
 
 
-class UnknownVersion(Damage):
+class UnknownVersion(SegmentDamage):
     """Not corruption: a newer version of pyconsul wrote the file."""
 
 
@@ -99,12 +99,12 @@ class Batch(msgspec.Struct, gc=False):
 def decode_header(data: bytes) -> SegmentHeader:
     """Raises Damage, UnknownVersion. (A later version must keep magic, version, and the checksum at the end.)"""
     if len(data) < HEADER_BYTES:
-        raise Damage(0, len(data), "the file ends within its header", 0)
+        raise SegmentDamage(0, len(data), "the file ends within its header", 0)
     magic, version, serial, first_index, sequence, ident, crc = HEADER.unpack_from(data)
     if magic != MAGIC:
-        raise Damage(0, 0, "this is not the header of a log segment", 0)
+        raise SegmentDamage(0, 0, "this is not the header of a log segment", 0)
     if crc != crc32(data[: HEADER_BYTES - 4]):
-        raise Damage(0, 0, "the checksum of the header is wrong", 0)
+        raise SegmentDamage(0, 0, "the checksum of the header is wrong", 0)
     if version != VERSION:
         raise UnknownVersion(0, len(MAGIC), f"format version {version} is not known to this version of pyconsul", 0)
     return SegmentHeader(serial, first_index, sequence, ident)
@@ -191,24 +191,24 @@ def read_batches(data: bytes, header: SegmentHeader) -> Iterator[Batch]:
         while True:
             payload = position + FRAME_BYTES
             if payload > size:
-                raise Damage(start, position, "the file ends within a record", sequence)
+                raise SegmentDamage(start, position, "the file ends within a record", sequence)
             want, length, kind, term, index = unpack(data, position)
             end = payload + length
             if length > MAX_PAYLOAD_BYTES or end > size:
-                raise Damage(start, position, f"a record of {length} bytes does not fit into the file", sequence)
+                raise SegmentDamage(start, position, f"a record of {length} bytes does not fit into the file", sequence)
             if crc(view[position + 4 : end], salt) != want:
-                raise Damage(start, position, "the checksum of a record is wrong", sequence)
+                raise SegmentDamage(start, position, "the checksum of a record is wrong", sequence)
             if kind == COMMIT:
                 break
             frames.append((kind, term, index, data[payload:end], position))
             position = end
         if length != _COMMIT.size:
-            raise Damage(start, position, "a commit record has a wrong size", sequence)
+            raise SegmentDamage(start, position, "a commit record has a wrong size", sequence)
         ident, body_crc, flags = _COMMIT.unpack_from(data, payload)
         if ident != header.id or index != start or term != sequence:
-            raise Damage(start, position, f"a commit record of batch {term} at {index} stands here", sequence)
+            raise SegmentDamage(start, position, f"a commit record of batch {term} at {index} stands here", sequence)
         if crc(view[start:position]) != body_crc:
-            raise Damage(start, position, f"the checksum of batch {sequence} is wrong", sequence)
+            raise SegmentDamage(start, position, f"the checksum of batch {sequence} is wrong", sequence)
         position = end
         yield Batch(start, end, sequence, flags, frames)
         sequence += 1
@@ -218,15 +218,15 @@ def ends_before_first_commit(data: bytes) -> bool:
     """Whether a segment was cut or zeroed within its header or its first batch, so that nothing of it is usable."""
     try:
         header = decode_header(data)
-    except Damage as damage:
+    except SegmentDamage as damage:
         return written_bytes(data) < HEADER_BYTES and not isinstance(damage, UnknownVersion)
     try:
         return next(read_batches(data, header), None) is None
-    except Damage as damage:
+    except SegmentDamage as damage:
         return not was_followed(data, header, damage)
 
 
-def was_followed(data: bytes, header: SegmentHeader, damage: Damage) -> bool:
+def was_followed(data: bytes, header: SegmentHeader, damage: SegmentDamage) -> bool:
     """Whether the batch that ``damage`` lies in was followed by another one, and had thus been synced.
 
     A commit record holds the segment's id, which occurs nowhere else after the header; so each candidate is found by

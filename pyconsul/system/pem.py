@@ -38,7 +38,7 @@ SYSTEM_CA_FOLDERS = "/etc/ssl/certs:/etc/pki/tls/certs"
 REMOVE_PASSPHRASE = "nobody can type it in when it is needed, so take it off: openssl pkey -in {} -out NEW_FILE"
 
 
-class Block(NamedTuple):
+class PemBlock(NamedTuple):
     """A PEM block. ``label``: the text after BEGIN."""
 
     label: str
@@ -58,7 +58,7 @@ class Block(NamedTuple):
         return self.is_key and (self.label.startswith("ENCRYPTED") or "ENCRYPTED" in self.text.partition("-----\n")[2])
 
 
-def blocks(data: bytes) -> list[Block]:
+def blocks(data: bytes) -> list[PemBlock]:
     """The blocks of a file, in order and normalized. Text around them is skipped."""
     # Descriptions above the blocks may be in any encoding, so they are cut off first.
     begin = data.find(b"-----BEGIN ")
@@ -70,10 +70,10 @@ def blocks(data: bytes) -> list[Block]:
         return []
 
 
-def blocks_in(text: str) -> list[Block]:
+def blocks_in(text: str) -> list[PemBlock]:
     """The same for text, such as a field of an HTTP request."""
     found = _BLOCK.findall(text.encode("ascii", "ignore").decode("ascii"))
-    return [Block(label, _normalize(label, body)) for label, body in found]
+    return [PemBlock(label, _normalize(label, body)) for label, body in found]
 
 
 def _normalize(label: str, body: str) -> str:
@@ -84,7 +84,7 @@ def _normalize(label: str, body: str) -> str:
     return f"-----BEGIN {label}-----{body}-----END {label}-----\n"
 
 
-def read_blocks(path: str) -> list[Block]:
+def read_blocks(path: str) -> list[PemBlock]:
     """Raises ConfigError, also for a file that cannot be read."""
     try:
         return blocks(read_data(path))

@@ -41,7 +41,8 @@ class TimeSlices:
     """
 
     __slots__ = (
-        "_clock", "_deadline", "_now", "_parent", "_paused", "_root", "_scheduled", "_waiting", "_working", "began_s",
+        "_clock", "_deadline", "_now", "_parent", "_paused", "_root", "_scheduled", "_waiting", "_working",
+        "began_seconds",
     )  # fmt: skip
 
     def __init__(self, clock: Clock, parent: TimeSlices | None = None) -> None:
@@ -50,7 +51,7 @@ class TimeSlices:
         self._parent = parent
         self._root: TimeSlices | None = None if parent is None else parent._root or parent
         """The ancestor whose time slice this is. None, not ``self``: that would be a reference cycle."""
-        self.began_s = 0.0
+        self.began_seconds = 0.0
         """When the current time slice began, or the last one. Only without a parent."""
         self._scheduled = False
         """``_work`` is going to be called: by the parent, or else by the loop, and then a time slice is running."""
@@ -115,8 +116,8 @@ class TimeSlices:
         if self._parent is not None:
             self._parent.later(self._work)
         else:
-            self.began_s = self._now()
-            self._deadline = self.began_s + SLICE_SECONDS
+            self.began_seconds = self._now()
+            self._deadline = self.began_seconds + SLICE_SECONDS
             asyncio.get_running_loop().call_soon(self._work)
         self._scheduled = True
 

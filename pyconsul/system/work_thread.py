@@ -15,7 +15,7 @@ from typing import ParamSpec, TypeVar, TypeVarTuple
 from pyconsul.system.limits import limit_reached
 
 Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
+T = TypeVar("T")
 Values = TypeVarTuple("Values")
 
 WAIT_SECONDS = 5.0
@@ -33,13 +33,13 @@ class ThreadPool(ThreadPoolExecutor):
         """Since when."""
 
     def submit(
-        self, work: Callable[Arguments, Result], /, *arguments: Arguments.args, **named: Arguments.kwargs
-    ) -> Future[Result]:
+        self, work: Callable[Arguments, T], /, *arguments: Arguments.args, **named: Arguments.kwargs
+    ) -> Future[T]:
         submitted = monotonic()
         if len(starts := self._running.copy().values()) >= self._size:
             self._waited(submitted - max(starts))
 
-        def run() -> Result:
+        def run() -> T:
             job = object()
             started = self._running[job] = monotonic()
             self._waited(started - submitted)
@@ -73,5 +73,5 @@ class WorkThread:
         """A forked process does not have the threads of its parent, but the executor would wait for them."""
         self._executor = ThreadPool(self._name, self._size)
 
-    async def run(self, work: Callable[[*Values], Result], *arguments: *Values) -> Result:
+    async def run(self, work: Callable[[*Values], T], *arguments: *Values) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)

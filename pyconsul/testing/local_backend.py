@@ -22,6 +22,7 @@ from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.limits import HttpSettings
 from pyconsul.api.publisher import Publisher
+from pyconsul.codec.duration import SECOND
 from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ApplyError, CallerError, NoLeaderError, PyconsulError
 from pyconsul.formats import FORMAT
@@ -212,7 +213,7 @@ class LocalOperators:
         self._node_name = node_name
         self._node_id = node_id
         self._address = address
-        self._since_ns = int(SystemClock().wall() * 1e9)
+        self._since_ns = int(SystemClock().wall() * SECOND)
         self._verification: Verification | None = None
 
     async def autopilot_state(self) -> AutopilotState | None:
@@ -241,7 +242,7 @@ class LocalOperators:
     async def verify(self) -> Verification:
         """A single server is its own majority."""
         verdict = ServerVerdict(self._node_id, self._node_name, AGREES)
-        at_ns = int(SystemClock().wall() * 1e9)
+        at_ns = int(SystemClock().wall() * SECOND)
         self._verification = Verification(self._consensus.machine.applied_index, at_ns, [verdict])
         return self._verification
 

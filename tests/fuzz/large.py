@@ -13,7 +13,7 @@ from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.messages import STATE_ALIVE, Alive, NodeState, PushPull, PushPullHeader
 from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.packet import COMPRESS_HEAD, add_compression, make_compound
-from pyconsul.gossip.serf_messages import Query, SerfState, encode_tags
+from pyconsul.gossip.serf_messages import SerfQuery, SerfState, encode_tags
 from pyconsul.net.frames import frame
 from pyconsul.rpc.wire import http2
 from pyconsul.state.archive.container import ArchiveWriter, Meta
@@ -45,7 +45,7 @@ def _queries() -> bytes:
     item = b"\1" + pack({"Expr": "(a?b?){180}z", "Tag": "id"})
     return make_compound(
         [
-            b"\x08" + Query(3, number, ADDRESS, 8301, "p", (item,), 1, 3, 10**9, "q", b"").encode()
+            b"\x08" + SerfQuery(3, number, ADDRESS, 8301, "p", (item,), 1, 3, 10**9, "q", b"").encode()
             for number in range(110)
         ]
     )

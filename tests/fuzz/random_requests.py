@@ -23,7 +23,7 @@ from pyconsul.formats import FORMAT, RELEASES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, Endpoints
+from pyconsul.rpc.consul.endpoints import ENDPOINTS, RpcEndpoints
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
@@ -184,7 +184,7 @@ class Server:
         self._app = (await local_server(CONFIG, self._backend)).app
         resolver = self._app.api.resolver
         http = ForwardedHttp(self._backend, CONFIG, SystemClock(), seeded_random(1), Metrics(), resolver=resolver)
-        self._dispatcher = RpcDispatcher(Endpoints(http, self._backend.datacenter))
+        self._dispatcher = RpcDispatcher(RpcEndpoints(http, self._backend.datacenter))
         for method, target, body in SITE:
             response = await self.send(method, target, json.dumps(body).encode())
             assert response.status == 200, (target, response.body)

@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.errors import ApplyError, CallerError
-from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND, THIRD
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, FORMAT_3, RELEASES
 from pyconsul.model.catalog import Node
 from pyconsul.model.history import Author
 from pyconsul.server.command_checks import as_logged
@@ -112,16 +112,16 @@ def walk(seed: int, succeeded: Counter[type] | None = None) -> str:
 
     ``succeeded``: counts the commands that were not refused, by type.
     """
-    random, replicas, number = Random(seed), Replicas(), FIRST + seed % FORMAT
-    encode = encode_for_first_release if number == FIRST else c.encode
+    random, replicas, number = Random(seed), Replicas(), FORMAT_1 + seed % FORMAT
+    encode = encode_for_first_release if number == FORMAT_1 else c.encode
     first: list[c.Command[Any]] = [c.Register(Node("", NAMES[0], "", ""))]
-    if number > SECOND:
+    if number > FORMAT_2:
         first += [c.FormatSet(number, RELEASES[number]), c.HistoryKeep(seed // FORMAT % 2 == 0)]
     for command in first:
         replicas.apply(command, encode(command))
     commands = RandomCommands(random)
     for command in islice(commands, WALK_COMMANDS):
-        if number == FIRST:
+        if number == FORMAT_1:
             command = _without_later_fields(command)
         try:
             data = encode(command)
@@ -130,7 +130,7 @@ def walk(seed: int, succeeded: Counter[type] | None = None) -> str:
             continue  # it never reaches the log
         if required_format(command).format > replicas.leader.store.format:
             continue
-        if number >= THIRD and command.signed and random.random() < 0.9:
+        if number >= FORMAT_3 and command.signed and random.random() < 0.9:
             data = with_header(data, random.choice([b"", AUTHOR]), random.choice(TIMES_MS))
         try:
             result = replicas.apply(command, data)
@@ -158,7 +158,7 @@ def _without_later_fields(value: Any) -> Any:
     if not isinstance(value, msgspec.Struct):
         return value
     counts = FIELDS.get(type(value), {})
-    kept = fields_of(type(value))[: counts.get(FIRST)]
+    kept = fields_of(type(value))[: counts.get(FORMAT_1)]
     return type(value)(*(_without_later_fields(getattr(value, field.name)) for field in kept))
 
 

@@ -28,7 +28,7 @@ from pyconsul.codec.join_entry import parse_pairs, redact_entry
 from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.url import parse_url
 from pyconsul.codec.utf8 import to_text
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
 from pyconsul.config.templates.expand import expand
 from pyconsul.dns.backend import LocalDnsBackend
@@ -58,7 +58,7 @@ from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage, Configuration, HardState, Server
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.client import ClientConnection
@@ -182,7 +182,7 @@ def _of_consul(first: int) -> Target:
         async def serve() -> None:
             backend, clock = LocalBackend(), SystemClock()
             http = ForwardedHttp(backend, AGENT, clock, seeded_random(1), Metrics())
-            endpoints = Endpoints(http, "dc1")
+            endpoints = RpcEndpoints(http, "dc1")
             connection = protocols(endpoints, TimeSlices(clock), AutoEncrypt(), RpcDispatcher(endpoints))[first]()
             await _received(cast(asyncio.Protocol, connection), data, turn)
             backend.consensus.close()
@@ -405,7 +405,7 @@ def join_entry(data: bytes, turn: Turn) -> None:
 def address_template(data: bytes, turn: Turn) -> None:
     """A value of ``bind_addr``."""
     interfaces = [InterfaceAddress("eth0", ip_address(ip), 24) for ip in ("10.0.0.1", "127.0.0.1", "fd00::1")]
-    network = Network(lambda: interfaces, lambda: [DefaultRoute("eth0")])
+    network = HostNetwork(lambda: interfaces, lambda: [DefaultRoute("eth0")])
     expand("bind_addr", to_text(data), network)
 
 

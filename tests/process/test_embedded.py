@@ -19,7 +19,7 @@ import pyconsul
 import pyconsul.testing
 from pyconsul.agent import member_agent
 from pyconsul.agent.telemetry import Telemetry
-from pyconsul.agent.watches import Watches
+from pyconsul.agent.watches import AgentWatches
 from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
 from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.storage.raft_storage import RaftStorage
@@ -170,7 +170,7 @@ def test_a_server_in_a_thread_stops_after_a_failure_even_if_a_part_cannot(
     error = InvariantError("planted")
     monkeypatch.setattr(Telemetry, "run", AsyncMock(side_effect=error))
     monkeypatch.setattr(LeafCertificateCache, "stop", AsyncMock(side_effect=ZeroDivisionError))
-    monkeypatch.setattr(Watches, "stop", lambda self: asyncio.Event().wait())
+    monkeypatch.setattr(AgentWatches, "stop", lambda self: asyncio.Event().wait())
     monkeypatch.setattr(member_agent, "PART_STOP_SECONDS_MAX", 1.0)
     with pyconsul.Server(tmp_path, bind=block.address(1)) as server:
         assert server.wait(30)

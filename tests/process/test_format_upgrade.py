@@ -11,7 +11,7 @@ import pytest
 
 import pyconsul
 from pyconsul.codec.timeline import NO_TIMELINE
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for
 from tests.releases.released import RELEASES, Release
 
@@ -33,7 +33,9 @@ def timeline(server: AgentProcess) -> str:
         return next(each.timeline for each in client.follow("") if each.kind == "end-of-snapshot")
 
 
-@pytest.mark.parametrize("release", [each for each in RELEASES if 1 < each.format < FIFTH], ids=lambda each: each.name)
+@pytest.mark.parametrize(
+    "release", [each for each in RELEASES if 1 < each.format < FORMAT_5], ids=lambda each: each.name
+)
 def test_no_restart_restore_or_recovery_closes_the_way_back(tmp_path: Path, release: Release) -> None:
     program = release.program(tmp_path / "release")
     with Cluster(tmp_path, 1) as cluster:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.formats import SECOND, THIRD
+from pyconsul.formats import FORMAT_2, FORMAT_3
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
 from tests.releases.released import RELEASES
 
@@ -52,7 +52,7 @@ def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tm
 
 
 def test_it_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
-    older = next(each for each in RELEASES if each.format == SECOND).program(tmp_path / "release")
+    older = next(each for each in RELEASES if each.format == FORMAT_2).program(tmp_path / "release")
     with Cluster(tmp_path, 3, extra=["-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
         for agent in cluster.agents:
             agent.command = [*older, "agent"]
@@ -76,7 +76,7 @@ def test_it_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
 
 
 def test_the_history_of_the_last_release_opens_whole_and_stays_equal(tmp_path: Path) -> None:
-    older = next(each for each in RELEASES if each.format == THIRD).program(tmp_path / "release")
+    older = next(each for each in RELEASES if each.format == FORMAT_3).program(tmp_path / "release")
     with Cluster(tmp_path, 3, extra=[*SNAPSHOTS_SOON, "-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
         for agent in cluster.agents:
             agent.command = [*older, "agent"]

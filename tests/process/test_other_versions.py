@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import pyconsul
-from pyconsul.formats import THIRD
+from pyconsul.formats import FORMAT_3
 from pyconsul.testing.processes import PYCONSUL, Cluster, sees, wait_for
 from tests.process.forwarded_requests import Everything
 from tests.releases.released import RELEASES, Release, each_release
@@ -56,7 +56,7 @@ def test_a_client_agent(tmp_path: Path, release: Release, newer: str) -> None:
 def test_a_stream_at_a_client_agent_finds_the_newer_server_and_outlasts_its_absence(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    without_streams = next(each for each in RELEASES if each.format == THIRD).program(tmp_path / "release")
+    without_streams = next(each for each in RELEASES if each.format == FORMAT_3).program(tmp_path / "release")
     with Cluster(tmp_path, 3) as cluster:
         for server in cluster.agents:
             server.command = [*without_streams, "agent"]

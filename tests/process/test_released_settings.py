@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from pyconsul.config import schema
 from pyconsul.config.deprecated import MOVED
-from pyconsul.formats import SECOND, THIRD
+from pyconsul.formats import FORMAT_2, FORMAT_3
 from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
 from tests.releases.released import RELEASES, Release, each_release
 from tests.support.acl_cluster import MANAGEMENT, asked, new_token
@@ -66,8 +66,8 @@ def particular_values(release: Release, address: str, folder: Path) -> dict[str,
     key = load_pem_private_key((tls / "consul-agent-ca-key.pem").read_bytes(), None).public_key()
     public_key = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
     return {
-        "primary_datacenter": "dc1" if release.format >= THIRD else "gone",
-        "acl_datacenter": "dc1" if release.format >= THIRD else "gone",
+        "primary_datacenter": "dc1" if release.format >= FORMAT_3 else "gone",
+        "acl_datacenter": "dc1" if release.format >= FORMAT_3 else "gone",
         "acl*default_policy": "deny",
         "acl*down_policy": "deny",
         "acl*agent_[mr]*": "99999999-2222-3333-4444-555555555555",
@@ -117,7 +117,7 @@ def particular_values(release: Release, address: str, folder: Path) -> dict[str,
 
 def configuration(release: Release, sources: Path, values: dict[str, Any], old_names: bool) -> dict[str, Any]:
     """``old_names``: of a key that has two, only the deprecated name is set, because the other one would win."""
-    module = "pyconsul.config.keys" if release.format >= SECOND else "pyconsul.agent.config_keys"
+    module = "pyconsul.config.keys" if release.format >= FORMAT_2 else "pyconsul.agent.config_keys"
     command = [sys.executable, "-E", "-c", PRINT_KEYS, module]
     keys = json.loads(subprocess.run(command, cwd=sources, stdout=subprocess.PIPE, check=True).stdout)
     names = {".".join(path) for path, _, _ in keys}
@@ -144,7 +144,7 @@ def store(server: AgentProcess, release: Release) -> list[str]:
     assert asked(server, "PUT", f"/v1/kv/app/dsn?acquire={session}", "locked")
     assert asked(server, "PUT", "/v1/kv/secret", "hidden")
     paths = ["/v1/kv/?recurse", "/v1/session/list", "/v1/catalog/service/db", "/v1/agent/services"]
-    if release.format < SECOND:
+    if release.format < FORMAT_2:
         return paths
     asked(server, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "db", "Protocol": "http"})
     asked(server, "PUT", "/v1/connect/intentions/exact?source=*&destination=db", {"Action": "deny"})
@@ -181,7 +181,7 @@ def test_every_key(tmp_path: Path, release: Release) -> None:
 
 def test_deprecated_names_alone(tmp_path: Path) -> None:
     """This release knew nearly all keys by both names, and ignored ``acl_datacenter``."""
-    upgrade(tmp_path, next(each for each in RELEASES if each.format == SECOND), old_names=True)
+    upgrade(tmp_path, next(each for each in RELEASES if each.format == FORMAT_2), old_names=True)
 
 
 def upgrade(tmp_path: Path, release: Release, *, old_names: bool) -> None:
@@ -192,7 +192,7 @@ def upgrade(tmp_path: Path, release: Release, *, old_names: bool) -> None:
         keys = configuration(release, tmp_path / "release", values, old_names)
         (tmp_path / "all.json").write_text(json.dumps(keys))
         start(server, program)
-        token = new_token(server, "app", RULES) if release.format >= SECOND else ""
+        token = new_token(server, "app", RULES) if release.format >= FORMAT_2 else ""
         before = {path: asked(server, "GET", path) for path in store(server, release)}
         assert all(before.values())
         server.kill9()

@@ -16,7 +16,7 @@ from pyconsul.errors import PeerError
 from pyconsul.gossip.admission import MergeCheck
 from pyconsul.gossip.context import Datagram, GossipEvent, OpenStream
 from pyconsul.gossip.core import GossipCore
-from pyconsul.gossip.member import ALIVE, VERSIONS, Member, Node
+from pyconsul.gossip.member import ALIVE, VERSIONS, Member, SwimNode
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_DEAD, STATE_LEFT
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.serf import SerfConfig
@@ -133,7 +133,7 @@ class Cluster:
             swim = host.core.swim
             for other in self.hosts.values():
                 if other is not host:
-                    node = Node(other.name, other.address, PORT, self.now)
+                    node = SwimNode(other.name, other.address, PORT, self.now)
                     node.meta, node.versions = metas[other.name], VERSIONS
                     node.incarnation, node.state = other.core.swim.incarnation, STATE_ALIVE
                     swim.nodes[other.name] = node

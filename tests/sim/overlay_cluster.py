@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.errors import PyconsulError, RetryError
 from pyconsul.model.kv import KVEntry
 from pyconsul.system.clock import Random, seeded_random
@@ -68,7 +68,7 @@ class Runtime:
     def view(self) -> View:
         return View(list(self.entries.values()))
 
-    def apply(self, transaction: Sequence[Change]) -> bool:
+    def apply(self, transaction: Sequence[RepairWrite]) -> bool:
         for change in transaction:
             before = self.entries.get(change.key)
             if (before.modify_index if before else 0) != change.index:
@@ -97,7 +97,7 @@ class HelperStore:
             raise RetryError("the host is not registered")
         return view
 
-    async def commit(self, transaction: Sequence[Change]) -> bool:
+    async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
         await self._travel()
         done = self.runtime.apply(transaction)
         self.runtime.seen["done" if done else "conflict"] += 1
@@ -143,7 +143,7 @@ class Host:
 
     def register(self) -> None:
         if self.name not in self.runtime.view().hosts:
-            self.runtime.apply([Change(f"{HOSTS}{self.name}", 0, 0, None, b'{"address": ""}')])
+            self.runtime.apply([RepairWrite(f"{HOSTS}{self.name}", 0, 0, None, b'{"address": ""}')])
 
     def hear(self, text: str) -> None:
         self.runtime.seen[next(said for said in SAID if said in text)] += 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyconsul.errors import PyconsulError
-from pyconsul.raft.config import AddNonVoter, AddVoter, Change, DemoteVoter, RemoveServer
+from pyconsul.raft.config import AddNonVoter, AddVoter, DemoteVoter, MembershipChange, RemoveServer
 from tests.sim.raft_node import Node
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class Actors:
         assert leader.core is not None
         target = self.cluster.random.choice(list(self.cluster.nodes))
         address = ADDRESS.format(target)
-        changes: list[Change | None] = [
+        changes: list[MembershipChange | None] = [
             AddVoter(target, address), AddVoter(target, address), AddNonVoter(target, address), DemoteVoter(target),
             RemoveServer(target), None,
         ]  # fmt: skip

@@ -22,7 +22,7 @@ from functools import partial
 from typing import Any
 
 from pyconsul.errors import PyconsulError
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AnyMessage, AppendRequest, Configuration, Server
 from tests.sim.raft_actors import ADDRESS, Actors
 from tests.sim.raft_disk_loss import DiskThief
@@ -139,7 +139,7 @@ class Cluster:
 
     def leader(self) -> Node | None:
         """Somebody who thinks it leads."""
-        leading = [n for n in self.nodes.values() if n.core and n.core.role is Role.LEADER and n.paused_at is None]
+        leading = [n for n in self.nodes.values() if n.core and n.core.role is RaftRole.LEADER and n.paused_at is None]
         return self.random.choice(leading) if leading else None
 
     # ---- the run
@@ -179,7 +179,7 @@ class Cluster:
             node.resume()
 
     def _check_agreement(self) -> None:
-        leading = [n.core for n in self.nodes.values() if n.core and n.core.role is Role.LEADER]
+        leading = [n.core for n in self.nodes.values() if n.core and n.core.role is RaftRole.LEADER]
         if len(leading) != 1:
             raise Violation(f"no single leader after the faults: {[core.id for core in leading]}")
         leader = leading[0]

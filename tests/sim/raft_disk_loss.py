@@ -11,7 +11,7 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from tests.sim.raft_node import Node
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class DiskThief:
         cluster = self.cluster
         cores = [node.core for node in cluster.nodes.values() if node.core]
         newest = max(cores, key=lambda core: core.term, default=None)
-        if newest is not None and newest.role is Role.LEADER and len(newest.voters) >= VOTERS_MIN:
+        if newest is not None and newest.role is RaftRole.LEADER and len(newest.voters) >= VOTERS_MIN:
             victim = cluster.nodes[self.random.choice(newest.voters)]
             all_have_some = all(cluster.nodes[voter].disk.last_index > 1 for voter in newest.voters)
             settled = max(newest.noop_index, newest.configuration_index) <= newest.commit_index
@@ -62,7 +62,9 @@ class DiskThief:
         left = [
             node.id
             for node in cluster.nodes.values()
-            if node.core and node.core.role in (Role.LEADER, Role.CANDIDATE) and node.core.term < victim.lost_in_term
+            if node.core
+            and node.core.role in (RaftRole.LEADER, RaftRole.CANDIDATE)
+            and node.core.term < victim.lost_in_term
         ]
         if left:
             cluster.after(50, self._give_back)

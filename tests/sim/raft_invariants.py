@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyconsul.raft.core import Raft, Role
+from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.messages import Entry, Ready
 from tests.sim.runtime import Violation
 from tests.sim.votes import Votes
@@ -41,7 +41,7 @@ class Checker:
     def check_ready(self, node: Node, ready: Ready) -> None:
         core = node.core
         assert core is not None
-        if core.role is Role.LEADER:
+        if core.role is RaftRole.LEADER:
             leader = self.leaders.setdefault(core.term, node.id)
             if leader != node.id:
                 raise Violation(f"election safety: {leader} and {node.id} lead in term {core.term}")
@@ -78,7 +78,7 @@ class Checker:
         if not log.stable <= log.handed <= log.last_index:
             raise Violation(f"positions: {log.stable} {log.handed} {log.last_index}")
         if core.commit_index > self.commit_max:
-            if core.role is Role.LEADER:
+            if core.role is RaftRole.LEADER:
                 self._check_durable(core)
                 self.committed_in[core.term] = (core.commit_index, core.log.known_term(core.commit_index))
             self.commit_max = core.commit_index

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pyconsul.raft.config import RaftConfig
-from pyconsul.raft.core import Raft, Role
+from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.messages import AnyMessage, ChunkRequest, Ready, SnapshotChunk
 from tests.sim.raft_disk import Disk, Machine
 from tests.sim.runtime import Violation
@@ -238,7 +238,7 @@ class Node:
             return
         missed = int((self.cluster.now - self.paused_at) / TICK) + 1
         self.paused_at = None
-        if self.core.role is Role.LEADER:
+        if self.core.role is RaftRole.LEADER:
             self.core.paused_for(missed)
         self.core.tick()
         self._schedule_tick()

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.api.subscription_health import SubscriptionHealth
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.raft import on_read
 from pyconsul.rpc.forwarding import client_side, to_leader
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
@@ -69,7 +69,7 @@ def streams_stay_at_a_stalled_follower(patch: Patch) -> None:
 
 def _leader_is_too_old_for_forwarding(patch: Patch) -> None:
     """No bug, but then a follower depends on ReadIndex."""
-    patch.setattr(to_leader, "LEADER_FORMAT_MIN", FIFTH + 1)
+    patch.setattr(to_leader, "LEADER_FORMAT_MIN", FORMAT_5 + 1)
 
 
 @bug("late:follower", r"no read at s\d")

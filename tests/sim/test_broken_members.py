@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyconsul.agent.server_agent import ServerAgent
-from pyconsul.gossip.member import Node
+from pyconsul.gossip.member import SwimNode
 from pyconsul.gossip.messages import Dead, Suspect
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.serf import Serf
@@ -79,7 +79,7 @@ def that_we_leave_is_not_contradicted(patch: Patch) -> None:
 def a_failure_is_told_twice(patch: Patch) -> None:
     left = Serf.node_left
 
-    def twice(self: Serf, node: Node) -> None:
+    def twice(self: Serf, node: SwimNode) -> None:
         left(self, node)
         member = self.members.get(node.name)
         if member is not None:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.raft import on_append, on_read, on_vote
-from pyconsul.raft.core import Raft, Role
+from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.log import Log
 from pyconsul.raft.messages import (
     AppendReply,
@@ -120,7 +120,7 @@ def a_heartbeat_answer_speaks_of_unsynced_entries(patch: Patch) -> None:
 
 @bug
 def the_lease_never_ends(patch: Patch) -> None:
-    patch.setattr(Raft, "has_lease", lambda self: self.role is Role.LEADER and self.log.commit >= self.noop_index)
+    patch.setattr(Raft, "has_lease", lambda self: self.role is RaftRole.LEADER and self.log.commit >= self.noop_index)
 
 
 @bug

@@ -26,7 +26,7 @@ from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.leadership import expiry, lock_delays, session_timers
 from pyconsul.server.replication import disk_writer, ticks
 from pyconsul.server.replication.apply import EntryApplier
-from pyconsul.server.replication.disk_writer import Batch, DiskWriter
+from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.tokens import TokenResolver
@@ -84,9 +84,9 @@ def term_and_vote_wait_for_the_next_entries(patch: Patch) -> None:
 def entries_count_as_stored_before_they_are(patch: Patch) -> None:
     save = fakes.SimDiskWriter.save
 
-    def hasty(self: Any, batch: Batch) -> None:
+    def hasty(self: Any, batch: PendingSave) -> None:
         self._loop.call_soon(batch.done)
-        save(self, Batch(batch.hard_state, batch.entries, lambda: None))
+        save(self, PendingSave(batch.hard_state, batch.entries, lambda: None))
 
     patch.setattr(fakes.SimDiskWriter, "save", hasty)
 

@@ -11,7 +11,7 @@ from pyconsul.net.buffer_budget import BYTES_MAX, BufferBudget
 from pyconsul.net.listener import Listener
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.federation.forward import DatacenterForwarder
@@ -41,7 +41,7 @@ async def served_port(
     listener = Listener(logging.getLogger("test"))
     listener.unread = BufferBudget("answers that are not read", listener.unread.drop, unread_bytes_max)
     large = LargeReplies(lambda: listener.unread.bytes, unread_bytes_max)
-    endpoints = Endpoints(http, backend.datacenter, wan_router)
+    endpoints = RpcEndpoints(http, backend.datacenter, wan_router)
     listener.protocols.update(
         protocols(endpoints, listener.time_slices, AutoEncrypt(), RpcDispatcher(endpoints, large))
     )

@@ -15,7 +15,7 @@ from pyconsul.api.query import ReadOptions
 from pyconsul.codec.protobuf import integer, read, sized, text
 from pyconsul.model.acl import Policy
 from pyconsul.model.catalog import write_health
-from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, joined_body
+from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints, joined_body
 from pyconsul.rpc.consul.subscription import subscribe
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
@@ -52,7 +52,7 @@ class FeedServer:
             backend, agent_config(), self.clock, seeded_random(1), self.metrics,
             resolver=None if resolver is None else resolver(self, local),
         )  # fmt: skip
-        self.endpoints, self.time_slices = Endpoints(http, "dc1"), TimeSlices(self.clock)
+        self.endpoints, self.time_slices = RpcEndpoints(http, "dc1"), TimeSlices(self.clock)
         self.publisher, self.app = self.endpoints.publisher, http.app
 
     def count(self, metric: Metric) -> int:

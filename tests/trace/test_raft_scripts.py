@@ -27,7 +27,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.errors import PyconsulError
-from pyconsul.raft.config import AddNonVoter, AddVoter, Change, DemoteVoter, RaftConfig, RemoveServer
+from pyconsul.raft.config import AddNonVoter, AddVoter, DemoteVoter, MembershipChange, RaftConfig, RemoveServer
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import (
     CONFIG,
@@ -162,7 +162,7 @@ class Story:
 
     def do_change(self, name: str, what: str, whom: str) -> None:
         address = f"{whom}:8300"
-        changes: dict[str, Change] = {
+        changes: dict[str, MembershipChange] = {
             "add": AddVoter(whom, address),
             "learn": AddNonVoter(whom, address),
             "demote": DemoteVoter(whom),

@@ -17,8 +17,8 @@ from pyconsul_cli.backups.schedule import snapshot_names
 from pyconsul_cli.backups.storage import Folder, storage_from_flags
 from pyconsul_cli.command import CommandError, Context, failing
 from pyconsul_cli.commands.snapshot import download, upload
-from pyconsul_cli.progress import Progress
-from pyconsul_cli.snapshot_file import Contents, Size, read
+from pyconsul_cli.progress import ProgressLine
+from pyconsul_cli.snapshot_file import Size, SnapshotStats, read
 from pyconsul_cli.temporary_file import temporary_file
 
 LOOPBACK = "127.0.0.1"
@@ -32,10 +32,10 @@ def run(context: Context) -> int:
         with failing(f"Error reading {name}"):
             saved = read(file)
         begun = time.monotonic()
-        with Progress(context.io.stderr) as progress, failing(f"Error restoring {name}"):
+        with ProgressLine(context.io.stderr) as progress, failing(f"Error restoring {name}"):
             restored = _restored(Path(folder), file, progress)
-        took_s = time.monotonic() - begun
-    context.out(f"{name} was restored in {took_s:.1f} s. Its last change has the index {saved.meta.index}.")
+        took_seconds = time.monotonic() - begun
+    context.out(f"{name} was restored in {took_seconds:.1f} s. Its last change has the index {saved.meta.index}.")
     rows = [[kind, f"{size.count:,}", f"{_count(restored, kind):,}"] for kind, size in sorted(saved.types.items())]
     context.table([["Records", "Saved", "Restored"], *rows])
     missing = saved.keys.keys() - restored.keys.keys()
@@ -45,7 +45,7 @@ def run(context: Context) -> int:
     return 0
 
 
-def _count(contents: Contents, kind: str) -> int:
+def _count(contents: SnapshotStats, kind: str) -> int:
     return contents.types.get(kind, Size()).count
 
 
@@ -65,7 +65,7 @@ def _fetch(context: Context, file: BinaryIO) -> str:
     return names[-1]
 
 
-def _restored(folder: Path, file: BinaryIO, progress: Progress) -> Contents:
+def _restored(folder: Path, file: BinaryIO, progress: ProgressLine) -> SnapshotStats:
     """The contents of a snapshot saved after the restore. The server's HTTP API is a Unix socket in ``folder``."""
     address = f"unix://{folder}/http.sock"
     with ExitStack() as stack:

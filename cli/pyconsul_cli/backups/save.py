@@ -11,13 +11,13 @@ from pyconsul_cli.backups.schedule import name_at
 from pyconsul_cli.backups.storage import Storage
 from pyconsul_cli.command import CommandError, failing
 from pyconsul_cli.commands.snapshot import download
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.snapshot_file import verify
 from pyconsul_cli.temporary_file import temporary_file
 
 
 @dataclass(frozen=True, slots=True)
-class SavedSnapshot:
+class SavedBackup:
     """``index``: the last Raft index in it."""
 
     name: str
@@ -25,7 +25,7 @@ class SavedSnapshot:
     size: int
 
 
-def save_snapshot(client: Client, storage: Storage, progress: Progress) -> SavedSnapshot:
+def save_snapshot(client: Client, storage: Storage, progress: ProgressLine) -> SavedBackup:
     """Reads the snapshot back from storage, and deletes it if it is corrupt there. Raises CommandError."""
     with temporary_file() as file, temporary_file() as read_back:
         with failing("Error saving snapshot"):
@@ -41,4 +41,4 @@ def save_snapshot(client: Client, storage: Storage, progress: Progress) -> Saved
         if not same:
             storage.delete(name)
             raise CommandError(f"{name} was damaged when it was read again from {storage.name}: it is deleted")
-    return SavedSnapshot(name, meta.index, size)
+    return SavedBackup(name, meta.index, size)

@@ -33,15 +33,15 @@ def snapshot_names(names: Iterable[str]) -> list[str]:
     return sorted(name for name in names if taken_at(name) is not None)
 
 
-def wait_s(names: Iterable[str], interval_s: float, now: float) -> float:
+def wait_seconds(names: Iterable[str], interval_seconds: float, now: float) -> float:
     """The time until the next snapshot is due. One dated in the future, by a wrong clock, delays nothing."""
     newest = max((at for name in names if (at := taken_at(name)) is not None and at <= now), default=None)
-    return 0.0 if newest is None else max(0.0, newest + interval_s - now)
+    return 0.0 if newest is None else max(0.0, newest + interval_seconds - now)
 
 
-def is_overdue(good_at: float, interval_s: float, now: float) -> bool:
+def is_overdue(good_at: float, interval_seconds: float, now: float) -> bool:
     """Whether two snapshots have been missed since the last good one."""
-    return now - good_at > OVERDUE_INTERVALS * interval_s
+    return now - good_at > OVERDUE_INTERVALS * interval_seconds
 
 
 def beyond_retention(names: Iterable[str], retain: int, newest: str, misdated: GracePeriod[str]) -> list[str]:

@@ -11,40 +11,40 @@ from typing import Any
 from pyconsul.client.aio import LoopTransport
 from pyconsul.client.client import AsyncClient
 from pyconsul.client.http.errors import ClientError
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.times import format_time
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
 from pyconsul.system.clock import GracePeriod, SystemClock
 from pyconsul.system.lazy_import import preload
-from pyconsul_cli.backups.save import SavedSnapshot, save_snapshot
+from pyconsul_cli.backups.save import SavedBackup, save_snapshot
 from pyconsul_cli.backups.schedule import (
     OVERDUE_INTERVALS,
     beyond_retention,
     is_overdue,
     snapshot_names,
     taken_at,
-    wait_s,
+    wait_seconds,
 )
 from pyconsul_cli.backups.storage import Storage, storage_from_flags
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.lazy_modules import OF_DAEMONS
-from pyconsul_cli.progress import Progress, format_size
+from pyconsul_cli.progress import ProgressLine, format_size
 
-SECOND_NS = 1_000_000_000
-RETRY_S = 60.0
+RETRY_SECONDS = 60.0
 """The retry delay after a failure, unless the interval is shorter."""
-SLACK_S = 60
-SHUTDOWN_S = 2.0
+SLACK_SECONDS = 60
+SHUTDOWN_SECONDS = 2.0
 """The timeout of each request at shutdown. The agent may have been stopped first."""
 
 
 class SnapshotAgent:
-    """``interval_s``: the time between two snapshots."""
+    """``interval_seconds``: the time between two snapshots."""
 
-    def __init__(self, context: Context, interval_s: float) -> None:
+    def __init__(self, context: Context, interval_seconds: float) -> None:
         """Raises CommandError."""
         flags = context.flags
         self._context = context
-        self._interval_s = interval_s
+        self._interval_seconds = interval_seconds
         self._retain = flags.integer("retain")
         self._misdated = GracePeriod[str](SystemClock())
         self._lock_key = flags.string("lock-key")
@@ -53,9 +53,9 @@ class SnapshotAgent:
         self._storage.names()  # fail early on wrong settings
         self._blocking = context.client()
 
-    def take(self) -> SavedSnapshot:
+    def take(self) -> SavedBackup:
         """Raises CommandError."""
-        with Progress(self._context.io.stderr) as progress:
+        with ProgressLine(self._context.io.stderr) as progress:
             taken = save_snapshot(self._blocking, self._storage, progress)
         self._log("INFO", f"Saved snapshot: name={taken.name} index={taken.index} size={format_size(taken.size)}")
         try:
@@ -77,7 +77,7 @@ class SnapshotAgent:
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
         while not working.done():
             working.cancel()
-            await asyncio.wait({working}, timeout=SHUTDOWN_S)
+            await asyncio.wait({working}, timeout=SHUTDOWN_SECONDS)
         if not working.cancelled():
             working.result()
 
@@ -91,25 +91,25 @@ class SnapshotAgent:
                         await self._lead(client, lost)
                 except (ClientError, CommandError) as error:
                     self._log("ERROR", str(error))
-                    await asyncio.sleep(min(RETRY_S, self._interval_s))
+                    await asyncio.sleep(min(RETRY_SECONDS, self._interval_seconds))
 
     async def _lead(self, client: AsyncClient, lost: asyncio.Event) -> None:
         """Takes snapshots until the lock is ``lost``."""
-        self._log("INFO", f"Taking snapshots: place={self._storage.name} interval={self._interval_s:g}s")
+        self._log("INFO", f"Taking snapshots: place={self._storage.name} interval={self._interval_seconds:g}s")
         names = snapshot_names(await asyncio.to_thread(self._storage.names))
         good_at = (taken_at(names[-1]) if names else None) or time.time()
-        pause_s = wait_s(names, self._interval_s, time.time())
+        pause_seconds = wait_seconds(names, self._interval_seconds, time.time())
         try:
             await self._report(client, names[-1] if names else "", "")
-            while not await _is_set_within(lost, pause_s):
+            while not await _is_set_within(lost, pause_seconds):
                 try:
                     taken = await asyncio.to_thread(self.take)
                     await self._report(client, taken.name, f", index {taken.index}, {format_size(taken.size)}")
-                    good_at, pause_s = time.time(), self._interval_s
+                    good_at, pause_seconds = time.time(), self._interval_seconds
                 except CommandError as error:
                     self._log("ERROR", str(error))
-                    pause_s = min(RETRY_S, self._interval_s)
-                    status = "critical" if is_overdue(good_at, self._interval_s, time.time()) else "warning"
+                    pause_seconds = min(RETRY_SECONDS, self._interval_seconds)
+                    status = "critical" if is_overdue(good_at, self._interval_seconds, time.time()) else "warning"
                     await client.services.report(SNAPSHOT_SERVICE, status, str(error))
         except asyncio.CancelledError:  # on any other exit, the check must turn critical
             if not lost.is_set():
@@ -119,11 +119,11 @@ class SnapshotAgent:
     async def _report(self, client: AsyncClient, name: str, about: str) -> None:
         """Reports the newest good snapshot. The TTL check turns critical when reports stop, for whatever reason."""
         at = taken_at(name)
-        text = "" if at is None else format_time(int(at) * SECOND_NS)
+        text = "" if at is None else format_time(int(at) * SECOND)
         check: dict[str, Any] = {
             "Name": "Consul Snapshot Agent Saving Snapshots",
             "Notes": text,
-            "TTL": f"{int(OVERDUE_INTERVALS * self._interval_s) + SLACK_S}s",
+            "TTL": f"{int(OVERDUE_INTERVALS * self._interval_seconds) + SLACK_SECONDS}s",
             "DeregisterCriticalServiceAfter": self._deregister_after,
         }
         await client.services.register(SNAPSHOT_SERVICE, meta={LAST_SNAPSHOT: text}, check=check)

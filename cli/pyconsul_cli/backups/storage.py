@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-ABANDONED_S = 3600
+ABANDONED_SECONDS = 3600
 """A temporary file that is unchanged for this long counts as abandoned."""
 
 
@@ -88,7 +88,7 @@ class Folder:
     def _remove_if_abandoned(self, unfinished: str) -> None:
         """Deletes a temporary file left by a killed process, but not one that is still being written."""
         try:
-            if time.time() - os.stat(unfinished).st_mtime > ABANDONED_S:
+            if time.time() - os.stat(unfinished).st_mtime > ABANDONED_SECONDS:
                 os.unlink(unfinished)
         except FileNotFoundError:
             pass  # it was completed and renamed

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.codec.go_flags import DURATION, STRING, Flag
 from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, NO_MERGE_FLAG, OUTPUT_FLAGS, json_body
 from pyconsul_cli.acl_text import AUTH_METHODS
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
 
 TYPE_CHECKING = False
@@ -114,35 +114,35 @@ _CONTENT = (
 )
 
 COMMANDS = {
-    "acl auth-method create": Command(
+    "acl auth-method create": CliCommand(
         create,
         sets="CSN",
         flags=(Flag("type", STRING, "jwt or kubernetes."), _NAME, *_CONTENT, *OUTPUT_FLAGS),
         about="Creates a way to log in, or replaces the one with this name.",
         examples=("acl auth-method create -type jwt -name ci -max-token-ttl 1h -config @ci.json",),
     ),
-    "acl auth-method read": Command(
+    "acl auth-method read": CliCommand(
         read,
         sets="CSN",
         flags=(_NAME, *OUTPUT_FLAGS),
         about="Shows an auth method.",
         examples=("acl auth-method read -name ci",),
     ),
-    "acl auth-method update": Command(
+    "acl auth-method update": CliCommand(
         update,
         sets="CSN",
         flags=(_NAME, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes an auth method. What no flag gives stays as it is.",
         examples=("acl auth-method update -name ci -max-token-ttl 30m",),
     ),
-    "acl auth-method delete": Command(
+    "acl auth-method delete": CliCommand(
         delete,
         sets="CSN",
         flags=(_NAME,),
         about="Deletes an auth method, its binding rules, and the tokens of those who logged in with it.",
         examples=("acl auth-method delete -name ci",),
     ),
-    "acl auth-method list": Command(
+    "acl auth-method list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, NO_MERGE_FLAG, OUTPUT_FLAGS, full_id, json_body
 from pyconsul_cli.acl_text import BINDING_RULES
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -90,35 +90,35 @@ _CONTENT = (
 _METHOD = Flag("method", STRING, "The auth method.", value_name="name")
 
 COMMANDS = {
-    "acl binding-rule create": Command(
+    "acl binding-rule create": CliCommand(
         create,
         sets="CSN",
         flags=(_METHOD, *_CONTENT, *OUTPUT_FLAGS),
         about="Says what those get who log in with an auth method.",
         examples=("acl binding-rule create -method ci -bind-name '${value.team}-web'",),
     ),
-    "acl binding-rule read": Command(
+    "acl binding-rule read": CliCommand(
         read,
         sets="CSN",
         flags=(ID_FLAG, *OUTPUT_FLAGS),
         about="Shows a binding rule.",
         examples=("acl binding-rule read -id f2f7a9b8",),
     ),
-    "acl binding-rule update": Command(
+    "acl binding-rule update": CliCommand(
         update,
         sets="CSN",
         flags=(ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes a binding rule. What no flag gives stays as it is.",
         examples=("acl binding-rule update -id f2f7a9b8 -bind-type role -bind-name app",),
     ),
-    "acl binding-rule delete": Command(
+    "acl binding-rule delete": CliCommand(
         delete,
         sets="CSN",
         flags=(ID_FLAG,),
         about="Deletes a binding rule. Tokens that exist stay as they are.",
         examples=("acl binding-rule delete -id f2f7a9b8",),
     ),
-    "acl binding-rule list": Command(
+    "acl binding-rule list": CliCommand(
         list_all,
         sets="CSN",
         flags=(_METHOD, *OUTPUT_FLAGS),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul_cli.acl_flags import json_body
 from pyconsul_cli.acl_text import TOKENS
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
 
 AGENT_TOKENS = ("default", "agent", "recovery", "config_file_service_registration", "replication")
@@ -38,7 +38,7 @@ def set_agent_token(context: Context) -> int:
 
 
 COMMANDS = {
-    "acl bootstrap": Command(
+    "acl bootstrap": CliCommand(
         bootstrap,
         usage="[FILE]",
         sets="CS",
@@ -49,7 +49,7 @@ COMMANDS = {
         ),
         examples=("acl bootstrap",),
     ),
-    "acl set-agent-token": Command(
+    "acl set-agent-token": CliCommand(
         set_agent_token,
         usage="KIND SECRET",
         sets="CS",

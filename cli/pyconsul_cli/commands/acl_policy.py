@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.codec.go_flags import STRING, STRINGS, Flag
 from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, LISTS, NO_MERGE_FLAG, OUTPUT_FLAGS, full_id, json_body
 from pyconsul_cli.acl_text import POLICIES
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
 
 TYPE_CHECKING = False
@@ -108,35 +108,35 @@ _CONTENT = (
 )
 
 COMMANDS = {
-    "acl policy create": Command(
+    "acl policy create": CliCommand(
         create,
         sets="CSN",
         flags=(_NAME, *_CONTENT, *OUTPUT_FLAGS),
         about="Creates a policy.",
         examples=('acl policy create -name app -rules \'key_prefix "app/" { policy = "write" }\'',),
     ),
-    "acl policy read": Command(
+    "acl policy read": CliCommand(
         read,
         sets="CSN",
         flags=(_NAME, ID_FLAG, *OUTPUT_FLAGS),
         about="Shows a policy with its rules.",
         examples=("acl policy read -name app",),
     ),
-    "acl policy update": Command(
+    "acl policy update": CliCommand(
         update,
         sets="CSN",
         flags=(_NAME, ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes a policy. What no flag gives stays as it is. With -id, -name is the new name.",
         examples=("acl policy update -name app -rules @app.hcl",),
     ),
-    "acl policy delete": Command(
+    "acl policy delete": CliCommand(
         delete,
         sets="CSN",
         flags=(_NAME, ID_FLAG),
         about="Deletes a policy. Tokens and roles lose it at once.",
         examples=("acl policy delete -name app",),
     ),
-    "acl policy list": Command(
+    "acl policy list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,

@@ -19,7 +19,7 @@ from pyconsul_cli.acl_flags import (
     service_identities,
 )
 from pyconsul_cli.acl_text import ROLES
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -121,35 +121,35 @@ def _grants(context: Context, client: Client) -> dict[str, list[Any]]:
 _NAME = Flag("name", STRING, "The role's name.")
 
 COMMANDS = {
-    "acl role create": Command(
+    "acl role create": CliCommand(
         create,
         sets="CSN",
         flags=(_NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, *OUTPUT_FLAGS),
         about="Creates a role, to which tokens can be linked.",
         examples=("acl role create -name app -policy-name app -service-identity web",),
     ),
-    "acl role read": Command(
+    "acl role read": CliCommand(
         read,
         sets="CSN",
         flags=(_NAME, ID_FLAG, *OUTPUT_FLAGS),
         about="Shows a role.",
         examples=("acl role read -name app",),
     ),
-    "acl role update": Command(
+    "acl role update": CliCommand(
         update,
         sets="CSN",
         flags=(ID_FLAG, _NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Changes a role: adds what the flags name, and renames it with -name.",
         examples=("acl role update -id 0f3d1a35 -policy-name operators",),
     ),
-    "acl role delete": Command(
+    "acl role delete": CliCommand(
         delete,
         sets="CSN",
         flags=(_NAME, ID_FLAG),
         about="Deletes a role. Tokens lose it at once.",
         examples=("acl role delete -name app",),
     ),
-    "acl role list": Command(
+    "acl role list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,

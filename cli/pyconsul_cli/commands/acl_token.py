@@ -17,7 +17,7 @@ from pyconsul_cli.acl_flags import (
     service_identities,
 )
 from pyconsul_cli.acl_text import TOKENS
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
@@ -200,7 +200,7 @@ _ACCESSOR = (
 _GRANTS = (*POLICY_FLAGS, *ROLE_FLAGS, *IDENTITY_FLAGS)
 
 COMMANDS = {
-    "acl token create": Command(
+    "acl token create": CliCommand(
         create,
         sets="CSN",
         flags=(
@@ -215,7 +215,7 @@ COMMANDS = {
         about="Creates a token. Requests with its secret have the permissions of its policies, roles and identities.",
         examples=("acl token create -description app -policy-name app",),
     ),
-    "acl token read": Command(
+    "acl token read": CliCommand(
         read,
         sets="CSN",
         flags=(
@@ -227,7 +227,7 @@ COMMANDS = {
         about="Shows a token.",
         examples=("acl token read -self",),
     ),
-    "acl token update": Command(
+    "acl token update": CliCommand(
         update,
         sets="CSN",
         flags=(
@@ -241,21 +241,21 @@ COMMANDS = {
         about="Changes a token. Flags such as -policy-name replace all its policies, -append-policy-name adds one.",
         examples=("acl token update -accessor-id 6a1253d2 -append-policy-name operators",),
     ),
-    "acl token clone": Command(
+    "acl token clone": CliCommand(
         clone,
         sets="CSN",
         flags=(*_ACCESSOR, DESCRIPTION_FLAG, FORMAT_FLAG),
         about="Creates another token with the same permissions.",
         examples=("acl token clone -accessor-id 6a1253d2 -description 'another app'",),
     ),
-    "acl token delete": Command(
+    "acl token delete": CliCommand(
         delete,
         sets="CSN",
         flags=_ACCESSOR,
         about="Revokes a token. It stops working at once.",
         examples=("acl token delete -accessor-id 6a1253d2",),
     ),
-    "acl token list": Command(
+    "acl token list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,

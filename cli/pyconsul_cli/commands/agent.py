@@ -6,7 +6,7 @@ import gc
 
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.flags import AGENT_FLAGS
-from pyconsul_cli.command import Command, Context
+from pyconsul_cli.command import CliCommand, Context
 
 REPEAT = "==> error parsing flags: {}"
 
@@ -29,7 +29,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "agent": Command(
+    "agent": CliCommand(
         run,
         raw=True,
         flags=tuple(AGENT_FLAGS),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, UINT, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.operator_raft import CONNECT_ERROR, REPEAT
 from pyconsul_cli.output import to_json
 
@@ -138,7 +138,7 @@ def _state_lines(found: dict[str, Any]) -> list[str]:
 
 
 COMMANDS = {
-    "operator autopilot get-config": Command(
+    "operator autopilot get-config": CliCommand(
         get_config,
         sets="CS",
         repeat=REPEAT,
@@ -146,7 +146,7 @@ COMMANDS = {
         about="Shows the settings of autopilot.",
         examples=("operator autopilot get-config",),
     ),
-    "operator autopilot set-config": Command(
+    "operator autopilot set-config": CliCommand(
         set_config,
         sets="CS",
         flags=tuple(flag for flag, _ in SETTINGS),
@@ -155,7 +155,7 @@ COMMANDS = {
         about="Changes the settings of autopilot that are given as flags; the others stay.",
         examples=("operator autopilot set-config -cleanup-dead-servers=false",),
     ),
-    "operator autopilot state": Command(
+    "operator autopilot state": CliCommand(
         state,
         sets="CS",
         flags=(FORMAT_FLAG,),

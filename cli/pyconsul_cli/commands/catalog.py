@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, PAIRS, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, Context, failing, to_bytes
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_text
 from pyconsul_cli.output import tabs, to_json
 
@@ -100,14 +100,14 @@ def _meta_query(context: Context) -> list[tuple[str, str]]:
 
 
 COMMANDS = {
-    "catalog datacenters": Command(
+    "catalog datacenters": CliCommand(
         datacenters,
         sets="CS",
         flags=(FORMAT_FLAG,),
         about="Lists the known datacenters, the nearest first.",
         examples=("catalog datacenters",),
     ),
-    "catalog nodes": Command(
+    "catalog nodes": CliCommand(
         nodes,
         sets="CSP",
         flags=(
@@ -121,7 +121,7 @@ COMMANDS = {
         about="Lists the nodes that the servers know.",
         examples=("catalog nodes -service=consul",),
     ),
-    "catalog services": Command(
+    "catalog services": CliCommand(
         services,
         sets="CSN",
         flags=(

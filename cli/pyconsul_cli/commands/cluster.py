@@ -11,10 +11,11 @@ from contextlib import suppress
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.environment import resolve
 from pyconsul.client.http.errors import ClientError
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
 from pyconsul.system.oserrors import errno_text
 from pyconsul_cli.child_process import die_with_parent
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 from pyconsul_cli.own_program import own_program
 
 TYPE_CHECKING = False
@@ -30,14 +31,13 @@ SECURED = "secured"
 """The subfolder for the output of ``pyconsul secure``."""
 KEYRINGS = "node*/serf/local.keyring"
 """Only agents of a secured cluster have these files."""
-POLL_S = 0.1
-STOP_S = 15.0
+POLL_SECONDS = 0.1
+STOP_SECONDS = 15.0
 """How long an agent may take to stop after SIGTERM before SIGKILL."""
 LAST_LINES = 15
-SECOND_NS = 1_000_000_000
 
 
-class Stopped(Exception):
+class ClusterStopped(Exception):
     """A signal stops the cluster: SIGINT, SIGTERM or SIGHUP."""
 
 
@@ -51,16 +51,16 @@ class StopSignal:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         self.pending = True
         if self.armed:
-            raise Stopped
+            raise ClusterStopped
 
     def arm(self) -> None:
         """Raises Stopped when a signal came in the meantime."""
         self.armed = True
         if self.pending:
-            raise Stopped
+            raise ClusterStopped
 
 
-class Node:
+class ClusterAgent:
     """One agent of the cluster."""
 
     def __init__(self, number: int, directory: str) -> None:
@@ -85,7 +85,7 @@ class Node:
     def client(self) -> Client:
         return Client(resolve(self.environ, {}))
 
-    def _flags(self, expect: int, first: Node, datacenter: str) -> list[str]:
+    def _flags(self, expect: int, first: ClusterAgent, datacenter: str) -> list[str]:
         if self.configuration:
             return ["-config-dir=.", "-retry-interval=1s"]
         flags = [
@@ -94,7 +94,7 @@ class Node:
         ]  # fmt: skip
         return flags if first is self else [*flags, f"-retry-join={first.address}", "-retry-interval=1s"]
 
-    def start(self, expect: int, first: Node, datacenter: str) -> None:
+    def start(self, expect: int, first: ClusterAgent, datacenter: str) -> None:
         """Raises CommandError when the log file or the process cannot be created."""
         words = [*own_program(), "agent", f"-data-dir={self.data_dir}"]
         words += self._flags(expect, first, datacenter)
@@ -130,7 +130,7 @@ def run(context: Context) -> int:
         raise CommandError(f"-n must be from 1 to {SIZE_MAX}, not {size}")
     context.no_arguments()
     directory = os.path.abspath(context.flags.string("dir"))
-    nodes = [Node(number, directory) for number in range(1, size + 1)]
+    nodes = [ClusterAgent(number, directory) for number in range(1, size + 1)]
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as error:
@@ -148,7 +148,7 @@ def run(context: Context) -> int:
     before = {number: signal.signal(number, stop) for number in numbers}
     try:
         return _run_cluster(context, nodes, stop)
-    except Stopped:
+    except ClusterStopped:
         return 0
     finally:
         for number in before:
@@ -158,7 +158,7 @@ def run(context: Context) -> int:
             signal.signal(number, handler)
 
 
-def _is_secure(context: Context, nodes: list[Node], directory: str) -> bool:
+def _is_secure(context: Context, nodes: list[ClusterAgent], directory: str) -> bool:
     """True with -secure, and ever after in the same directory. Raises CommandError rather than drop the security."""
     from pathlib import Path
 
@@ -180,7 +180,7 @@ def _is_secure(context: Context, nodes: list[Node], directory: str) -> bool:
     return True
 
 
-def _secure(context: Context, nodes: list[Node], directory: str) -> None:
+def _secure(context: Context, nodes: list[ClusterAgent], directory: str) -> None:
     """Generates the files that are missing from an earlier start. Raises CommandError."""
     from pathlib import Path
 
@@ -201,7 +201,7 @@ def _secure(context: Context, nodes: list[Node], directory: str) -> None:
         context.out(f"{token_text(folder)}\n")
 
 
-def _check_ports(node: Node, ports: dict[str, int]) -> None:
+def _check_ports(node: ClusterAgent, ports: dict[str, int]) -> None:
     import socket
 
     for purpose, port in ports.items():
@@ -215,14 +215,14 @@ def _check_ports(node: Node, ports: dict[str, int]) -> None:
                 raise CommandError(f"Error starting {node.name}: {reason}. {advice}") from error
 
 
-def _run_cluster(context: Context, nodes: list[Node], stop: StopSignal) -> int:
+def _run_cluster(context: Context, nodes: list[ClusterAgent], stop: StopSignal) -> int:
     first = nodes[0]
     context.out(f"==> Starting {len(nodes)} {'agent' if len(nodes) == 1 else 'agents'}")
     for node in nodes:
         node.start(len(nodes), first, context.flags.string("datacenter"))
         context.out(f"    {node.name}: {node.address}, data in {node.data_dir}, log in {node.log_path}")
     stop.arm()
-    deadline = time.monotonic() + context.flags.integer("timeout") / SECOND_NS
+    deadline = time.monotonic() + context.flags.integer("timeout") / SECOND
     _wait(context, nodes, "a leader", deadline, lambda: all(_leader(node) for node in nodes))
     _wait(context, nodes, "all members", deadline, lambda: all(_alive(node) >= len(nodes) for node in nodes))
     _print_summary(context, nodes)
@@ -234,10 +234,10 @@ def _run_cluster(context: Context, nodes: list[Node], stop: StopSignal) -> int:
                 break
         if not nodes:
             raise CommandError("==> All agents have ended")
-        time.sleep(POLL_S)
+        time.sleep(POLL_SECONDS)
 
 
-def _leader(node: Node) -> bool:
+def _leader(node: ClusterAgent) -> bool:
     client = node.client()
     try:
         return client.get("/v1/status/leader").json() not in ("", None)
@@ -247,7 +247,7 @@ def _leader(node: Node) -> bool:
         client.close()
 
 
-def _alive(node: Node) -> int:
+def _alive(node: ClusterAgent) -> int:
     client = node.client()
     try:
         return sum(1 for member in client.get("/v1/agent/members").json_objects() if member.get("Status") == 1)
@@ -257,7 +257,7 @@ def _alive(node: Node) -> int:
         client.close()
 
 
-def _wait(context: Context, nodes: list[Node], what: str, deadline: float, done: Callable[[], bool]) -> None:
+def _wait(context: Context, nodes: list[ClusterAgent], what: str, deadline: float, done: Callable[[], bool]) -> None:
     """Raises CommandError when an agent exits or the deadline passes."""
     show = context.io.stdout.isatty()
     began = time.monotonic()
@@ -279,12 +279,12 @@ def _wait(context: Context, nodes: list[Node], what: str, deadline: float, done:
         if show:
             context.io.stdout.write(f"\r==> Waiting for {what} … {time.monotonic() - began:.0f} s".encode())
             context.io.stdout.flush()
-        time.sleep(POLL_S)
+        time.sleep(POLL_SECONDS)
     if show:
         context.io.stdout.write(b"\r\x1b[K")
 
 
-def _print_summary(context: Context, nodes: list[Node]) -> None:
+def _print_summary(context: Context, nodes: list[ClusterAgent]) -> None:
     from pyconsul_cli.main import main
 
     first = nodes[0]
@@ -301,7 +301,7 @@ def _print_summary(context: Context, nodes: list[Node]) -> None:
     context.out("==> Ctrl-C stops all agents; their data stays")
 
 
-def _stop_all(context: Context, nodes: list[Node]) -> None:
+def _stop_all(context: Context, nodes: list[ClusterAgent]) -> None:
     processes = [(node, node.process) for node in nodes if node.process is not None]
     running = [(node, process) for node, process in processes if process.poll() is None]
     for _, process in running:
@@ -309,7 +309,7 @@ def _stop_all(context: Context, nodes: list[Node]) -> None:
     if running:
         with suppress(OSError):  # the terminal may be gone
             context.out(f"\n==> Stopping {len(running)} {'agent' if len(running) == 1 else 'agents'}")
-    deadline = time.monotonic() + STOP_S
+    deadline = time.monotonic() + STOP_SECONDS
     for node, process in running:
         try:
             process.wait(max(0.0, deadline - time.monotonic()))
@@ -317,18 +317,18 @@ def _stop_all(context: Context, nodes: list[Node]) -> None:
             process.kill()
             process.wait()
             with suppress(OSError):
-                context.err(f"==> {node.name} did not stop within {STOP_S:.0f} s and was killed")
+                context.err(f"==> {node.name} did not stop within {STOP_SECONDS:.0f} s and was killed")
 
 
 COMMANDS = {
-    "cluster up": Command(
+    "cluster up": CliCommand(
         run,
         flags=(
             Flag("n", INT, "How many servers.", SIZE_DEFAULT, value_name="count"),
             Flag("dir", STRING, "Where data and logs go.", "pyconsul-cluster", value_name="dir"),
             Flag("datacenter", STRING, "Name of the datacenter.", "dc1", value_name="dc"),
             Flag("secure", BOOL, "Encrypt everything, and let nobody do anything without a token."),
-            Flag("timeout", DURATION, "How long to wait for a leader.", 60 * SECOND_NS),
+            Flag("timeout", DURATION, "How long to wait for a leader.", 60 * SECOND),
         ),
         about="Starts servers on 127.0.0.1, 127.0.0.2, 127.0.0.3 … with the usual ports, makes them one cluster and "
         "keeps them running until Ctrl-C. Data stays in the directory; started again, the cluster goes on with it.\n\n"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, UINT, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_text
 from pyconsul_cli.output import to_json
 
@@ -97,7 +97,7 @@ def _entry(context: Context, file: str) -> tuple[dict[str, Any], str]:
 
 
 COMMANDS = {
-    "config write": Command(
+    "config write": CliCommand(
         write,
         usage="FILE",
         sets="CSN",
@@ -105,21 +105,21 @@ COMMANDS = {
         about="Creates or replaces the config entry in a file of HCL or JSON; - is the standard input.",
         examples=("config write web.hcl",),
     ),
-    "config read": Command(
+    "config read": CliCommand(
         read,
         sets="CSN",
         flags=(KIND, NAME),
         about="Shows a config entry as JSON.",
         examples=("config read -kind=service-defaults -name=web",),
     ),
-    "config list": Command(
+    "config list": CliCommand(
         list_names,
         sets="CSN",
         flags=(KIND, Flag("filter", STRING, "Only entries that fit this expression.", value_name="expression")),
         about="Lists the names of all config entries of a kind.",
         examples=("config list -kind=service-intentions",),
     ),
-    "config delete": Command(
+    "config delete": CliCommand(
         delete,
         sets="CSN",
         flags=(KIND, NAME, Flag("filename", STRING, "A file that names the entry.", value_name="file"), *CAS),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_object
 from pyconsul_cli.output import to_json
 
@@ -30,13 +30,13 @@ def set_config(context: Context) -> int:
 
 
 COMMANDS = {
-    "connect ca get-config": Command(
+    "connect ca get-config": CliCommand(
         get_config,
         sets="CS",
         about="Shows the configuration of the certificate authority for services.",
         examples=("connect ca get-config",),
     ),
-    "connect ca set-config": Command(
+    "connect ca set-config": CliCommand(
         set_config,
         sets="CS",
         flags=(

@@ -6,18 +6,17 @@ import os
 import time
 
 from pyconsul.client.http.errors import ClientError
-from pyconsul.codec.duration import format_duration
+from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
-from pyconsul_cli.command import Command, CommandError, Context, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, to_bytes
 from pyconsul_cli.output import to_json
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
 
-SECOND_NS = 1_000_000_000
-DURATION_MIN_NS = 10 * SECOND_NS
-INTERVAL_MIN_NS = 5 * SECOND_NS
+DURATION_MIN_NS = 10 * SECOND
+INTERVAL_MIN_NS = 5 * SECOND
 
 STATIC_PATHS = {"agent": "/v1/agent/self", "host": "/v1/agent/host", "members": "/v1/agent/members"}
 """Captured once."""
@@ -53,7 +52,7 @@ def run(context: Context) -> int:
     for target in STATIC_PATHS.keys() & wanted:
         _capture(context, client, STATIC_PATHS[target], os.path.join(output, f"{target}.json"))
     if wanted - STATIC_PATHS.keys():
-        _capture_intervals(context, client, targets, output, duration_ns / SECOND_NS, interval_ns / SECOND_NS)
+        _capture_intervals(context, client, targets, output, duration_ns / SECOND, interval_ns / SECOND)
     index = {
         "Version": 1,
         "AgentVersion": version,
@@ -100,9 +99,9 @@ def _check(client: Client, duration_ns: int, interval_ns: int, targets: list[str
 
 
 def _capture_intervals(
-    context: Context, client: Client, targets: list[str], output: str, duration_s: float, interval_s: float
+    context: Context, client: Client, targets: list[str], output: str, duration_seconds: float, interval_seconds: float
 ) -> None:
-    end = time.monotonic() + duration_s
+    end = time.monotonic() + duration_seconds
     number = 0
     while time.monotonic() < end:
         began = time.monotonic()
@@ -115,11 +114,11 @@ def _capture_intervals(
         if "pprof" in targets:
             for name, path in PROFILES.items():
                 _capture(context, client, path, os.path.join(folder, name))
-        left_s = max(0.0, min(began + interval_s, end) - time.monotonic())
+        left_seconds = max(0.0, min(began + interval_seconds, end) - time.monotonic())
         if "logs" in targets:
-            _capture_log(context, os.path.join(folder, "consul.log"), left_s)
+            _capture_log(context, os.path.join(folder, "consul.log"), left_seconds)
         else:
-            time.sleep(left_s)
+            time.sleep(left_seconds)
         number += 1
 
 
@@ -183,7 +182,7 @@ def wal(context: Context) -> int:
 
 
 COMMANDS = {
-    "debug": Command(
+    "debug": CliCommand(
         run,
         sets="C",
         flags=(
@@ -194,8 +193,8 @@ COMMANDS = {
                 "What to capture; may be repeated (default all but pprof, for which the agent needs enable_debug).",
                 value_name="what",
             ),
-            Flag("duration", DURATION, "How long to capture metrics, logs and profiles.", 120 * SECOND_NS),
-            Flag("interval", DURATION, "How often.", 30 * SECOND_NS),
+            Flag("duration", DURATION, "How long to capture metrics, logs and profiles.", 120 * SECOND),
+            Flag("interval", DURATION, "How often.", 30 * SECOND),
             Flag("output", STRING, "The file, less .tar.gz (default consul-debug-TIME).", value_name="path"),
         ),
         repeat="==> Error parsing flags: {}",
@@ -203,7 +202,7 @@ COMMANDS = {
         "capture: metrics, logs, pprof, host, agent, members.",
         examples=("debug -duration=1m -output=case42", "debug wal /var/lib/pyconsul"),
     ),
-    "debug wal": Command(
+    "debug wal": CliCommand(
         wal,
         usage="DATA_DIR",
         flags=(Flag("records", BOOL, "Show every record, not only the files and what is wrong."),),

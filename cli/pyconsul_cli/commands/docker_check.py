@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import time
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import read_keys
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
-    from pyconsul.docker.damage import Change, Damage
+    from pyconsul.docker.damage import Damage, RepairWrite
     from pyconsul.docker.scan import Scan
 
 DAMAGED = 2
-SECOND_NS = 1_000_000_000
 
 
 def run(context: Context) -> int:
@@ -51,7 +51,7 @@ def _find(context: Context, client: Client, root: str) -> list[Damage]:
     before = _scan(client, root)
     if not find_damages(before, before):
         return []
-    time.sleep(context.flags.integer("wait") / SECOND_NS)
+    time.sleep(context.flags.integer("wait") / SECOND)
     return find_damages(before, _scan(client, root))
 
 
@@ -95,7 +95,7 @@ def _print(context: Context, damages: list[Damage]) -> None:
             context.lines(f"     {line}" for line in _lines(change))
 
 
-def _lines(change: Change) -> list[str]:
+def _lines(change: RepairWrite) -> list[str]:
     """The key's deletion, or a diff of its value."""
     from difflib import unified_diff
 
@@ -115,14 +115,14 @@ def _readable(value: bytes | None) -> list[str]:
 
 
 COMMANDS = {
-    "docker check": Command(
+    "docker check": CliCommand(
         run,
         sets="CS",
         flags=(
             Flag("fix", BOOL, "Cure what is damaged, after showing the changes and asking."),
             Flag("yes", BOOL, "With -fix: do not ask."),
             Flag("prefix", STRING, "What precedes docker/ in the names of the keys: PATH in consul://HOST:PORT/PATH."),
-            Flag("wait", DURATION, "How long something must be wrong to count as damage.", 5 * SECOND_NS),
+            Flag("wait", DURATION, "How long something must be wrong to count as damage.", 5 * SECOND),
         ),
         about="Looks at the networks that Docker engines keep here when they were started with "
         "--cluster-store=consul://…, and says what is damaged, what harm that does and which changes cure it: networks "

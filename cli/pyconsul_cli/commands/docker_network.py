@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 from pyconsul_cli.extras import needing_extra
 
 
@@ -90,7 +90,7 @@ FLAGS = (
 )
 
 COMMANDS = {
-    "docker-network": Command(
+    "docker-network": CliCommand(
         run,
         sets="C",
         flags=FLAGS,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import CLIENT_FLAGS, Command, CommandError, Context
+from pyconsul_cli.command import CLIENT_FLAGS, CliCommand, CommandError, Context
 from pyconsul_cli.commands.docker_network import FLAGS
 from pyconsul_cli.extras import needing_extra
 from pyconsul_cli.own_program import own_program
@@ -253,7 +253,7 @@ _COMMON = (
 )
 
 COMMANDS = {
-    "docker-network install": Command(
+    "docker-network install": CliCommand(
         install,
         sets="C",
         flags=(*FLAGS, *_COMMON),
@@ -261,7 +261,7 @@ COMMANDS = {
         "It shows all changes first, and asks. The flags of docker-network are kept for the service.",
         examples=("docker-network install",),
     ),
-    "docker-network uninstall": Command(
+    "docker-network uninstall": CliCommand(
         uninstall,
         flags=(*(flag for flag in FLAGS if flag.name in ("data-dir", "engine", "socket")), *_COMMON),
         about="Undoes what docker-network install did, and removes the shared networks from this host. Others keep "

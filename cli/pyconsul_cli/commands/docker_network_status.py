@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.docker_network import FLAGS
 from pyconsul_cli.commands.kv_get import read_keys
 from pyconsul_cli.extras import needing_extra
@@ -115,7 +115,7 @@ def _read(client: Client) -> View:
 
 
 COMMANDS = {
-    "docker-network status": Command(
+    "docker-network status": CliCommand(
         status,
         sets="C",
         flags=SOCKETS,
@@ -123,7 +123,7 @@ COMMANDS = {
         "mend it, and exits with 2.",
         examples=("docker-network status",),
     ),
-    "docker-network forget": Command(
+    "docker-network forget": CliCommand(
         forget,
         sets="C",
         usage="HOST",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.client.http.errors import ClientError, StatusError
-from pyconsul_cli.command import Command, CommandError, Context, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, to_bytes
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pyconsul_cli.diagnostics import AgentProbe, Datacenters, Finding
 
 OPEN = 2
-TIMEOUT_S = 3.0
+TIMEOUT_SECONDS = 3.0
 """Per request to an agent."""
 CONCURRENCY = 16
 HTTP_PORT, HTTPS_PORT = 8500, 8501
@@ -192,7 +192,7 @@ def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[st
         found = listeners.exposed(ports, names) if told else None
         if found is None:
             is_local = listeners.is_loopback(address) and not is_own and not listeners.has_wildcard_listener(port)
-            found = [] if is_hidden or is_local else [listeners.Listener(address, port)]
+            found = [] if is_hidden or is_local else [listeners.ListeningSocket(address, port)]
         results = (_allowed(scheme, host if each.is_wildcard else each.host, each.port) for each in found)
         anonymous_access[scheme] = next((result for result in results if result is not None), None)
     expiries = {https: _certificate_expiry(address, https)}
@@ -222,7 +222,7 @@ def _client(address: str, scheme: str, port: int, token: str = "") -> Client:
 
     client = Client(Settings(f"{scheme}://{join_host_port(address, port)}", token))
     client.settings.verify = False
-    client.timeout_s = TIMEOUT_S
+    client.timeout_s = TIMEOUT_SECONDS
     return client
 
 
@@ -272,7 +272,7 @@ def _certificate_expiry(address: str, port: int, first: bytes = b"") -> datetime
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     try:
-        with connect_tcp(address, port, TIMEOUT_S) as plain:
+        with connect_tcp(address, port, TIMEOUT_SECONDS) as plain:
             plain.sendall(first)
             with context.wrap_socket(plain) as wrapped:
                 data = wrapped.getpeercert(binary_form=True)
@@ -282,7 +282,7 @@ def _certificate_expiry(address: str, port: int, first: bytes = b"") -> datetime
 
 
 COMMANDS = {
-    "doctor": Command(
+    "doctor": CliCommand(
         run,
         sets="C",
         about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 
 FILTER_FLAGS = (
     Flag("node", STRING, "Only nodes whose name matches this regular expression.", value_name="regexp"),
@@ -43,7 +43,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "event": Command(
+    "event": CliCommand(
         run,
         usage="[PAYLOAD]",
         sets="CS",

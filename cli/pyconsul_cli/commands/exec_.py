@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 
 from pyconsul.client.http.errors import ClientError
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.event import FILTER_FLAGS, read_filters
 from pyconsul_cli.output import to_json
 from pyconsul_cli.terminal import one_line
@@ -15,12 +16,11 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
 
-SECOND_NS = 1_000_000_000
-SESSION_TTL_S = 15
+SESSION_TTL_SECONDS = 15
 NODE_FAILED = 2
 
 
-class Job:
+class RemoteExecution:
     """One remote execution, with the nodes' results so far."""
 
     def __init__(self, context: Context, client: Client, prefix: str, session: str) -> None:
@@ -35,9 +35,9 @@ class Job:
         self._seen = {f"{self.folder}job"}
         self._renewed_at = time.monotonic()
 
-    def collect(self, wait_s: float) -> bool:
+    def collect(self, wait_seconds: float) -> bool:
         """Waits for new results and prints them; False on timeout. Raises CommandError."""
-        deadline = time.monotonic() + wait_s
+        deadline = time.monotonic() + wait_seconds
         index = 0
         with failing("Failed to read results"):
             while True:
@@ -45,7 +45,7 @@ class Job:
                 self._renew()
                 query = [("keys", "")]
                 if index and left_ms > 0:
-                    query += [("index", str(index)), ("wait", f"{min(left_ms, SESSION_TTL_S * 500)}ms")]
+                    query += [("index", str(index)), ("wait", f"{min(left_ms, SESSION_TTL_SECONDS * 500)}ms")]
                 response = self.client.request("GET", f"/v1/kv/{self.folder}", query)
                 names = response.expect_ok().json_strings() if response.status != 404 else []
                 new = [name for name in names if name not in self._seen]
@@ -57,7 +57,7 @@ class Job:
                 index = response.index
 
     def _renew(self) -> None:
-        if time.monotonic() - self._renewed_at > SESSION_TTL_S / 2:
+        if time.monotonic() - self._renewed_at > SESSION_TTL_SECONDS / 2:
             self.client.put(f"/v1/session/renew/{self.session}")
             self._renewed_at = time.monotonic()
 
@@ -91,7 +91,7 @@ def run(context: Context) -> int:
     client = context.client()
     with failing("Error querying Consul agent"):
         config = client.get("/v1/agent/self").json_object().get("Config") or {}
-    session_fields = {"Name": "Remote Exec", "Behavior": "delete", "TTL": f"{SESSION_TTL_S}s"}
+    session_fields = {"Name": "Remote Exec", "Behavior": "delete", "TTL": f"{SESSION_TTL_SECONDS}s"}
     datacenter = flags.string("datacenter")
     if datacenter and datacenter != config.get("Datacenter"):
         session_fields["Node"] = _foreign_node(context, client, datacenter)
@@ -148,16 +148,16 @@ def _run_job(
     if verbose:
         context.out("Uploaded remote execution spec")
     # The event may overtake the replication of the job to the servers of other nodes.
-    time.sleep(flags.integer("wait-repl") / SECOND_NS)
+    time.sleep(flags.integer("wait-repl") / SECOND)
     with failing("Failed to fire event"):
         payload = to_bytes(to_json({"Prefix": prefix, "Session": session}, indent=None))
         event = client.put("/v1/event/fire/_rexec", filters, payload).json_object()
     if verbose:
         context.out(f"Fired remote execution event: {event.get('ID', '')}")
     began = time.monotonic()
-    found = Job(context, client, prefix, session)
-    wait_s = flags.integer("wait") / SECOND_NS
-    while found.collect(wait_s * 2 if found.acknowledged > found.exited else wait_s):
+    found = RemoteExecution(context, client, prefix, session)
+    wait_seconds = flags.integer("wait") / SECOND
+    while found.collect(wait_seconds * 2 if found.acknowledged > found.exited else wait_seconds):
         pass
     context.out(f"{found.exited} / {found.acknowledged} node(s) completed / acknowledged")
     if verbose:
@@ -175,7 +175,7 @@ def _clean_up(client: Client, prefix: str, session: str) -> None:
 
 
 COMMANDS = {
-    "exec": Command(
+    "exec": CliCommand(
         run,
         usage="COMMAND ... or -",
         sets="CS",
@@ -184,8 +184,8 @@ COMMANDS = {
             Flag("prefix", STRING, "Where in the key-value store the job is kept.", "_rexec", value_name="prefix"),
             Flag("shell", BOOL, "Run the command by a shell.", True),
             Flag("verbose", BOOL, "Tell what is done."),
-            Flag("wait", DURATION, "End after this time without a word from any node.", 2 * SECOND_NS),
-            Flag("wait-repl", DURATION, "Time for the job to reach other servers.", SECOND_NS // 5),
+            Flag("wait", DURATION, "End after this time without a word from any node.", 2 * SECOND),
+            Flag("wait-repl", DURATION, "Time for the job to reach other servers.", SECOND // 5),
         ),
         about="Runs a command on all nodes, or those that the filters name, and shows what they print. Agents "
         "refuse it unless their configuration says disable_remote_exec = false.",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from pyconsul_cli.hint_tools import command_line, start_of
 from pyconsul_cli.hints import hidden_results
@@ -123,7 +123,7 @@ def _print(context: Context, checks: list[Check]) -> None:
 
 
 COMMANDS = {
-    "health": Command(
+    "health": CliCommand(
         run,
         sets="CSN",
         flags=(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul_cli.command import Command, Context, failing
+from pyconsul_cli.command import CliCommand, Context, failing
 
 
 def run(context: Context) -> int:
@@ -19,7 +19,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "info": Command(
+    "info": CliCommand(
         run,
         sets="C",
         about="Prints the figures that the agent keeps about itself, in sections.",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, PAIRS, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.inputs import read_object
 from pyconsul_cli.output import to_json
 
@@ -147,7 +147,7 @@ def _one(context: Context) -> tuple[str, list[tuple[str, str]], str]:
 
 
 COMMANDS = {
-    "intention create": Command(
+    "intention create": CliCommand(
         create,
         usage="SOURCE DESTINATION",
         sets="CSN",
@@ -161,14 +161,14 @@ COMMANDS = {
         about="Allows or denies connections from one service to another; * stands for all services.",
         examples=("intention create web db", "intention create -deny '*' db"),
     ),
-    "intention check": Command(
+    "intention check": CliCommand(
         check,
         usage="SOURCE DESTINATION",
         sets="CSN",
         about="Tells whether a service may connect to another. The exit code is 1 if it may not.",
         examples=("intention check web db",),
     ),
-    "intention match": Command(
+    "intention match": CliCommand(
         match,
         usage="SERVICE",
         sets="CSN",
@@ -179,21 +179,21 @@ COMMANDS = {
         about="Lists the intentions that concern a service. The first one that matches a connection counts.",
         examples=("intention match db",),
     ),
-    "intention get": Command(
+    "intention get": CliCommand(
         get,
         usage="SOURCE DESTINATION",
         sets="CSN",
         about="Shows an intention, named by its services or its ID.",
         examples=("intention get web db",),
     ),
-    "intention delete": Command(
+    "intention delete": CliCommand(
         delete,
         usage="SOURCE DESTINATION",
         sets="CSN",
         about="Deletes an intention, named by its services or its ID.",
         examples=("intention delete web db",),
     ),
-    "intention list": Command(
+    "intention list": CliCommand(
         list_all,
         sets="CSN",
         about="Lists all intentions.",

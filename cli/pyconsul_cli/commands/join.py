@@ -6,7 +6,7 @@ from pyconsul.client.http.errors import ClientError, RequestError
 from pyconsul.codec.go_flags import BOOL, Flag
 from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.codec.redact import redact
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 
 
 def run(context: Context) -> int:
@@ -50,7 +50,7 @@ def _remedy(context: Context, error: ClientError) -> str:
 
 
 COMMANDS = {
-    "join": Command(
+    "join": CliCommand(
         run,
         usage="ADDRESS ...",
         sets="CP",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul_cli.command import Command, Context
+from pyconsul_cli.command import CliCommand, Context
 
 KEY_SIZE = 32
 
@@ -20,7 +20,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "keygen": Command(
+    "keygen": CliCommand(
         run,
         about="Prints a new random key for gossip encryption, to be given to every agent as -encrypt.",
         examples=("keygen",),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.terminal import one_line
 
 TYPE_CHECKING = False
@@ -103,7 +103,7 @@ def _pool_lines(pool: dict[str, Any], field: str) -> str:
 
 
 COMMANDS = {
-    "keyring": Command(
+    "keyring": CliCommand(
         run,
         sets="C",
         flags=(

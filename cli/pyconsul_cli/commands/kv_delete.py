@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, UINT, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
 from pyconsul_cli.commands.kv_history import STILL_ON_DISK
 
@@ -61,7 +61,7 @@ def _confirm_delete_all(context: Context, client: Client) -> None:
 
 
 COMMANDS = {
-    "kv delete": Command(
+    "kv delete": CliCommand(
         run,
         usage="KEY or PREFIX",
         sets="CSN",

@@ -17,7 +17,7 @@ from pyconsul.client.streams import Streams, event_of, index_of
 from pyconsul.client.threads import ThreadTransport, run
 from pyconsul.codec.go_flags import STRING, UINT, Flag
 from pyconsul.codec.quote import quote, visible
-from pyconsul_cli.command import FORMAT_FLAG, Command, Context, failing, to_bytes
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing, to_bytes
 from pyconsul_cli.signals import on_end_signals
 
 
@@ -86,7 +86,7 @@ def _field(text: str) -> str:
 
 
 COMMANDS = {
-    "kv follow": Command(
+    "kv follow": CliCommand(
         follow,
         usage="[PREFIX ...]",
         sets="CSN",

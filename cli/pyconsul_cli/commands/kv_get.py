@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64decode
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.terminal import is_binary, one_line
 
 TYPE_CHECKING = False
@@ -128,7 +128,7 @@ def _detailed(context: Context, entry: dict[str, Any]) -> bytes:
 
 
 COMMANDS = {
-    "kv get": Command(
+    "kv get": CliCommand(
         run,
         usage="[KEY or PREFIX]",
         sets="CSN",

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.redirects import require_clean
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.commands.kv_get import one_key_argument
 from pyconsul_cli.terminal import is_binary, one_line, visible
 
@@ -216,7 +216,7 @@ def _undone(change: dict[str, Any]) -> str:
 
 
 COMMANDS = {
-    "kv history": Command(
+    "kv history": CliCommand(
         history,
         usage="[KEY or FOLDER/]",
         sets="CSN",
@@ -233,7 +233,7 @@ COMMANDS = {
         examples=("kv history app/dsn", "kv history -diff app/"),
         flags_anywhere=True,
     ),
-    "kv undo": Command(
+    "kv undo": CliCommand(
         undo,
         usage="[KEY or FOLDER/]",
         sets="CSN",

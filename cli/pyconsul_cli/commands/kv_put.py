@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, UINT, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import path_to_write, read_data, read_text
 
 
@@ -60,7 +60,7 @@ def _arguments(context: Context) -> tuple[str, bytes]:
 
 
 COMMANDS = {
-    "kv put": Command(
+    "kv put": CliCommand(
         run,
         usage="KEY [DATA]",
         sets="CSN",

@@ -9,10 +9,10 @@ from pyconsul.client.http.urls import clean_path
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul.errors import ConfigError
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
 from pyconsul_cli.inputs import path_to_write, read_text
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 
-class Entry(NamedTuple):
+class ImportedKey(NamedTuple):
     """``query``: what is sent with the value."""
 
     key: str
@@ -77,7 +77,7 @@ def import_(context: Context) -> int:
     for key in _overwritten(written):
         context.err(f"Warning: {key} is there several times with different values, and the last one counts")
     client = context.client()
-    with Progress(context.io.stderr) as progress:
+    with ProgressLine(context.io.stderr) as progress:
         for done, (key, entry) in enumerate(written, 1):
             with failing(f"Error! Failed writing data for key {key}"):
                 client.put(path_to_write(key), entry.query, entry.value)
@@ -87,7 +87,7 @@ def import_(context: Context) -> int:
     return 0
 
 
-def _entries(document: str) -> list[Entry]:
+def _entries(document: str) -> list[ImportedKey]:
     """Parses all entries before any is written. Raises CommandError with Go's messages for malformed data."""
     from pyconsul.codec.json_text import parse_json
 
@@ -109,7 +109,7 @@ def _unmarshal_error(reason: str) -> CommandError:
     return CommandError(f"Cannot unmarshal data: {reason}")
 
 
-def _entry(item: object, number: int) -> Entry:
+def _entry(item: object, number: int) -> ImportedKey:
     """Raises CommandError. ``number``: counted from 1."""
     if not isinstance(item, dict):
         raise _unmarshal_error(f"json: cannot unmarshal {_kind(item)} into Go value of type impexp.Entry\n{EXPECTED}")
@@ -130,7 +130,7 @@ def _entry(item: object, number: int) -> Entry:
     flags = _flags(fields.get("flags"))
     query = [("flags", str(flags))] if flags else []
     query += [(parameter, texts[name]) for name, parameter in _SCOPES.items() if texts[name]]
-    return Entry(texts["key"], query, content)
+    return ImportedKey(texts["key"], query, content)
 
 
 def _flags(value: object) -> int:
@@ -143,9 +143,9 @@ def _flags(value: object) -> int:
     raise _unmarshal_error(f"json: cannot unmarshal {shown} into Go struct field Entry.flags of type uint64")
 
 
-def _overwritten(written: list[tuple[str, Entry]]) -> list[str]:
+def _overwritten(written: list[tuple[str, ImportedKey]]) -> list[str]:
     """Keys that occur again with a different value. Each namespace and partition has its own keys."""
-    found: dict[tuple[object, ...], Entry] = {}
+    found: dict[tuple[object, ...], ImportedKey] = {}
     lost = {}
     for key, entry in written:
         scoped_key = (key, *(pair for pair in entry.query if pair[0] != "flags"))
@@ -154,7 +154,7 @@ def _overwritten(written: list[tuple[str, Entry]]) -> list[str]:
     return list(lost)
 
 
-def _plain_texts(entries: list[Entry]) -> Iterator[tuple[str, str]]:
+def _plain_texts(entries: list[ImportedKey]) -> Iterator[tuple[str, str]]:
     """Keys whose values look like plain text, such as 8080 or user1234, and decode from base64 to binary data."""
     import re
     from base64 import b64encode
@@ -182,14 +182,14 @@ def _kind(value: object) -> str:
 
 
 COMMANDS = {
-    "kv export": Command(
+    "kv export": CliCommand(
         export,
         usage="[PREFIX]",
         sets="CSN",
         about="Prints all keys that begin with a prefix as JSON, values in base64, for 'kv import'.",
         examples=("kv export app/ > app.json",),
     ),
-    "kv import": Command(
+    "kv import": CliCommand(
         import_,
         usage="DATA",
         sets="CSN",

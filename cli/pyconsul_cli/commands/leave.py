@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 
 def leave(context: Context) -> int:
@@ -32,14 +32,14 @@ def force_leave(context: Context) -> int:
 
 
 COMMANDS = {
-    "leave": Command(
+    "leave": CliCommand(
         leave,
         sets="C",
         about="Makes the agent leave its cluster in good order and then stop. A server also leaves the set of servers "
         "that replicate the state.",
         examples=("leave -http-addr=192.168.10.82:8500",),
     ),
-    "force-leave": Command(
+    "force-leave": CliCommand(
         force_leave,
         usage="NODE",
         sets="CP",

@@ -13,10 +13,11 @@ from pyconsul.client.http.errors import ClientError
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError
 from pyconsul.client.requests import Requests
 from pyconsul.client.threads import ThreadTransport
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
 from pyconsul.system.oserrors import exit_text
-from pyconsul_cli.child_process import StartError, children, die_with_parent, start, terminate
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.child_process import ChildStartError, children, die_with_parent, start, terminate
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.signals import on_end_signals
 
 TYPE_CHECKING = False
@@ -27,9 +28,8 @@ if TYPE_CHECKING:
     Events = queue.SimpleQueue[tuple[str, int]]
 
 HANDLER_FAILED = 2
-TIMEOUT_S = 60.0
+TIMEOUT_SECONDS = 60.0
 """The timeout of a request to the agent."""
-SECOND_NS = 1_000_000_000
 NO_NODE = "Missing node registration"
 NOT_ACQUIRED = "Shutdown triggered or timeout during lock acquisition"
 
@@ -73,7 +73,7 @@ def run(context: Context) -> int:
     advice = _no_node_advice(agent, flags.string("datacenter"))
     with on_end_signals(signals.on):
         _verbose(context, "Attempting lock acquisition")
-        if not _acquire(lock, timeout_ns / SECOND_NS if timeout_ns else None, signals, events, advice):
+        if not _acquire(lock, timeout_ns / SECOND if timeout_ns else None, signals, events, advice):
             raise CommandError(NOT_ACQUIRED)
         try:
             failed = _run_child(context, events)
@@ -91,7 +91,7 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
         "errors_max": context.flags.integer("monitor-retry"),
         "on_lost": lambda: events.put(("lost", signal.SIGTERM)),
     }
-    requests = Requests(ThreadTransport(context.client), timeout_s=TIMEOUT_S, retry_s=0)
+    requests = Requests(ThreadTransport(context.client), timeout_s=TIMEOUT_SECONDS, retry_s=0)
     if limit == 1:
         key = f"{prefix.rstrip('/')}/.lock" if prefix else ".lock"
         _verbose(context, f"Setting up lock at path: {key}")
@@ -110,13 +110,13 @@ def _no_node_advice(agent: dict[str, Any], datacenter: str) -> str:
     )
 
 
-def _acquire(lock: Lock, timeout_s: float | None, signals: Signals, events: Events, no_node_advice: str) -> bool:
+def _acquire(lock: Lock, timeout_seconds: float | None, signals: Signals, events: Events, no_node_advice: str) -> bool:
     step = "failed to create session: "
     try:
         lock.prepare()
         step = ""
         signals.waiting = True
-        held = events.empty() and lock.acquire(timeout_s)
+        held = events.empty() and lock.acquire(timeout_seconds)
         signals.waiting = False
     except Interrupted:
         held = False
@@ -142,7 +142,7 @@ def _run_child(context: Context, events: Events) -> bool:
     others = children()
     try:
         child = start(context.args[1:], context.flags.boolean("shell"), context.io, environ, stdin, die_with_parent())
-    except StartError as error:
+    except ChildStartError as error:
         context.err(f"Error starting handler: {error}")
         return True
     threading.Thread(target=lambda: events.put(("child", child.wait())), daemon=True).start()
@@ -176,7 +176,7 @@ def _release(context: Context, lock: Lock) -> None:
 
 
 COMMANDS = {
-    "lock": Command(
+    "lock": CliCommand(
         run,
         usage="PREFIX COMMAND ...",
         sets="CS",

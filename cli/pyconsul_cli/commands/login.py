@@ -6,7 +6,7 @@ from pyconsul.codec.go_flags import PAIRS, STRING, Flag
 from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_text
 from pyconsul_cli.acl_flags import json_body
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 
 def login(context: Context) -> int:
@@ -49,7 +49,7 @@ def _write_secret(path: str, secret: str) -> None:
 
 
 COMMANDS = {
-    "login": Command(
+    "login": CliCommand(
         login,
         sets="CSN",
         flags=(
@@ -61,7 +61,7 @@ COMMANDS = {
         about="Logs in with an auth method, and writes the secret of the new token to a file.",
         examples=("login -method ci -bearer-token-file jwt -token-sink-file token",),
     ),
-    "logout": Command(
+    "logout": CliCommand(
         logout,
         sets="CS",
         about="Revokes the token that the command uses. It must come from a login.",

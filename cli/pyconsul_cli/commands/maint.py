@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ def _show(context: Context, client: Client) -> int:
 
 
 COMMANDS = {
-    "maint": Command(
+    "maint": CliCommand(
         run,
         sets="C",
         flags=(

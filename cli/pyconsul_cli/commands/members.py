@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul.codec.host_port import join_host_port
-from pyconsul_cli.command import FORMAT_FLAG, Command, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ HEADER = ("Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Parti
 DETAILED_HEADER = ("Node", "Address", "Status", "Tags")
 
 
-class Member:
+class MemberRow:
     """A member as the table shows it."""
 
     __slots__ = ("address", "name", "partition", "segment", "server", "status", "tags")
@@ -78,7 +78,7 @@ def run(context: Context) -> int:
     client = context.client()
     with failing("Error retrieving members"):
         found = client.get("/v1/agent/members", query).json_objects()
-    members = [(Member(fields, segment == ALL_SEGMENTS), fields) for fields in found]
+    members = [(MemberRow(fields, segment == ALL_SEGMENTS), fields) for fields in found]
     members.sort(key=lambda pair: pair[0].order())
     if matches is not None:
         members = [pair for pair in members if matches(pair[0].status)]
@@ -96,7 +96,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "members": Command(
+    "members": CliCommand(
         run,
         sets="CP",
         flags=(

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import CLIENT_FLAGS, Command, CommandError, Context, failing
+from pyconsul_cli.command import CLIENT_FLAGS, CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.settings import Settings
 
-NOTE_TIMEOUT_S = 10.0
+NOTE_TIMEOUT_SECONDS = 10.0
 REMOTE = tuple(flag for flag in CLIENT_FLAGS if flag.name != "http-addr")
 
 
@@ -79,7 +79,7 @@ def _print_history_note(context: Context, target: Settings) -> None:
     from pyconsul_cli.history_note import history_note
 
     with Client(target) as client:
-        client.timeout_s = NOTE_TIMEOUT_S
+        client.timeout_s = NOTE_TIMEOUT_SECONDS
         try:
             agents = [client.get("/v1/agent/self").json_object()]
         except ClientError:
@@ -98,7 +98,7 @@ def _remote(context: Context, address: str) -> Settings:
 
 
 COMMANDS = {
-    "migrate": Command(
+    "migrate": CliCommand(
         run,
         sets="C",
         flags=(

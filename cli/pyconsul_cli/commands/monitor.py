@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.client.http.errors import RequestError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.signals import on_end_signals
 
 TYPE_CHECKING = False
@@ -47,7 +47,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "monitor": Command(
+    "monitor": CliCommand(
         run,
         sets="C",
         flags=(

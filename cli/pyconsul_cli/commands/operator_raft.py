@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ HEADER = ("Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Ind
 
 VERIFY_ERROR = "Error verifying the servers"
 TOO_OLD = "this needs pyconsul 0.4.0 or later, but the agent or its servers run Consul or an older version"
-PROGRESS_EVERY_S = 1.0
+PROGRESS_EVERY_SECONDS = 1.0
 
 
 def list_peers(context: Context) -> int:
@@ -105,17 +105,17 @@ def _await_verification(context: Context) -> Answer:
     """Waits without a timeout, since hashing takes as long as the state is large. A terminal shows the seconds."""
     import threading
 
-    from pyconsul_cli.progress import Progress
+    from pyconsul_cli.progress import ProgressLine
     from pyconsul_cli.verification import PATH
 
     client, done = context.client(), threading.Event()
 
     def show_progress() -> None:
-        progress, waited_s = Progress(context.io.stderr), 0.0
-        while not done.wait(PROGRESS_EVERY_S):
-            waited_s += PROGRESS_EVERY_S
-            progress(f"Comparing the servers' state: {waited_s:.0f} s")
-        if waited_s:
+        progress, waited_seconds = ProgressLine(context.io.stderr), 0.0
+        while not done.wait(PROGRESS_EVERY_SECONDS):
+            waited_seconds += PROGRESS_EVERY_SECONDS
+            progress(f"Comparing the servers' state: {waited_seconds:.0f} s")
+        if waited_seconds:
             progress.clear()
 
     thread = threading.Thread(target=show_progress, daemon=True)
@@ -128,7 +128,7 @@ def _await_verification(context: Context) -> Answer:
 
 
 COMMANDS = {
-    "operator raft list-peers": Command(
+    "operator raft list-peers": CliCommand(
         list_peers,
         sets="CS",
         flags=(FORMAT_FLAG,),
@@ -137,7 +137,7 @@ COMMANDS = {
         about="Lists the servers that replicate the state, who leads, who votes, and how far each lags behind.",
         examples=("operator raft list-peers",),
     ),
-    "operator raft remove-peer": Command(
+    "operator raft remove-peer": CliCommand(
         remove_peer,
         sets="CS",
         flags=(
@@ -149,7 +149,7 @@ COMMANDS = {
         about="Takes a server out of the replication. For one that is gone for good; one that lives comes back.",
         examples=("operator raft remove-peer -address=192.168.10.82:8300",),
     ),
-    "operator raft transfer-leader": Command(
+    "operator raft transfer-leader": CliCommand(
         transfer_leader,
         sets="CS",
         flags=(Flag("id", STRING, "The server that shall lead; without it the leader chooses."),),
@@ -158,7 +158,7 @@ COMMANDS = {
         about="Hands the leadership to another server, for example before the leader's host is switched off.",
         examples=("operator raft transfer-leader",),
     ),
-    "operator raft verify": Command(
+    "operator raft verify": CliCommand(
         verify,
         sets="CS",
         flags=(FORMAT_FLAG,),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, Flag
-from pyconsul_cli.command import FORMAT_FLAG, Command, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context, failing
 from pyconsul_cli.commands.operator_raft import CONNECT_ERROR, REPEAT
 from pyconsul_cli.output import tabs, to_json
 
@@ -74,7 +74,7 @@ def _texts(row: Iterable[object]) -> list[str]:
 
 
 COMMANDS = {
-    "operator usage instances": Command(
+    "operator usage instances": CliCommand(
         run,
         sets="CS",
         flags=(

@@ -5,27 +5,28 @@ from __future__ import annotations
 import time
 
 from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import DURATION, Flag
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
 
-TIMEOUT_S = 2.0
+TIMEOUT_SECONDS = 2.0
 """Per request. An agent that runs answers within a second."""
-PAUSE_S = 0.1
+PAUSE_SECONDS = 0.1
 NO_ENDPOINT = "The agent has no /v1/status/ready: it is Consul, or a pyconsul before 0.3.0."
 
 
 def run(context: Context) -> int:
     context.no_arguments()
-    wait_s = context.flags.integer("wait") / 1e9
-    if wait_s < 0:
+    wait_seconds = context.flags.integer("wait") / SECOND
+    if wait_seconds < 0:
         raise CommandError("-wait must not be negative")
     client = context.client()
-    client.timeout_s = TIMEOUT_S
-    deadline = time.monotonic() + wait_s
+    client.timeout_s = TIMEOUT_SECONDS
+    deadline = time.monotonic() + wait_seconds
     told = ""
     while error := _ask(client):
         reason = _reason(error)
@@ -34,7 +35,7 @@ def run(context: Context) -> int:
         if reason != told:
             context.hint(f"Waiting: {reason}")
             told = reason
-        time.sleep(PAUSE_S)
+        time.sleep(PAUSE_SECONDS)
     context.out("Ready")
     return 0
 
@@ -54,7 +55,7 @@ def _reason(error: ClientError) -> str:
 
 
 COMMANDS = {
-    "ready": Command(
+    "ready": CliCommand(
         run,
         sets="C",
         flags=(Flag("wait", DURATION, "Keep asking for this long, also while the agent does not listen yet."),),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul_cli.command import Command, Context, failing
+from pyconsul_cli.command import CliCommand, Context, failing
 
 
 def run(context: Context) -> int:
@@ -14,7 +14,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "reload": Command(
+    "reload": CliCommand(
         run,
         sets="C",
         about="Makes the agent read its configuration files again. When they are wrong it keeps what it has.",

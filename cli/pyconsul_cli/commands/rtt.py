@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from pyconsul.codec.go_flags import BOOL, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def run(context: Context) -> int:
             raise CommandError(f'Could not find a coordinate for node "{name}"')
         found.append(coordinate)
     pool = "WAN" if wan else "LAN"
-    rtt_ms = distance_s(found[0], found[1]) * 1000
+    rtt_ms = distance_seconds(found[0], found[1]) * 1000
     context.out(f"Estimated {names[0]} <-> {names[1]} rtt: {rtt_ms:.3f} ms (using {pool} coordinates)")
     return 0
 
@@ -60,7 +60,7 @@ def _wan_coordinates(client: Client) -> dict[str, dict[str, Any]]:
     return found
 
 
-def distance_s(one: dict[str, Any], other: dict[str, Any]) -> float:
+def distance_seconds(one: dict[str, Any], other: dict[str, Any]) -> float:
     """Serf's estimate of the round-trip time in seconds: Euclidean distance, heights, then the adjustments unless they
     would make it negative."""
     pairs = zip(one.get("Vec") or [], other.get("Vec") or [], strict=False)
@@ -71,7 +71,7 @@ def distance_s(one: dict[str, Any], other: dict[str, Any]) -> float:
 
 
 COMMANDS = {
-    "rtt": Command(
+    "rtt": CliCommand(
         run,
         usage="NODE [NODE]",
         sets="C",

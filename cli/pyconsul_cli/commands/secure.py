@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Client
     from pyconsul.codec.go_flags import ParsedFlags
-    from pyconsul_cli.secured import Cluster, Datacenter, SecuredFolder
+    from pyconsul_cli.secured import ClusterFile, SecuredDatacenter, SecuredFolder
 
 NAME_MAX = 63
 REPLICATION = "replication"
@@ -74,16 +74,16 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
     return 0
 
 
-def _datacenter(context: Context, cluster: Cluster, hosts: Mapping[str, str]) -> Datacenter:
+def _datacenter(context: Context, cluster: ClusterFile, hosts: Mapping[str, str]) -> SecuredDatacenter:
     """The datacenter of the new hosts. If it is new, too, they bootstrap it. Raises CommandError."""
-    from pyconsul_cli.secured import Datacenter
+    from pyconsul_cli.secured import SecuredDatacenter
 
     wanted = context.flags.string("datacenter") if "datacenter" in context.flags.given else cluster.datacenter
     part = next((each for each in cluster.datacenters if each.datacenter == wanted), None)
     if part is None:
         if not hosts:
             raise CommandError(f"Name the hosts of the datacenter {wanted}, each as {EXAMPLE}")
-        part = Datacenter(wanted, len(hosts), {})
+        part = SecuredDatacenter(wanted, len(hosts), {})
         cluster.others.append(part)
     return part
 
@@ -207,7 +207,7 @@ def lost_hosts(members: Iterable[Mapping[str, Any]], hosts: Iterable[str]) -> li
     return list(dict.fromkeys([*failed, *(name for name in hosts if status.get(name) != ALIVE)]))
 
 
-def _agent(context: Context, folder: SecuredFolder, part: Datacenter | None = None) -> Client:
+def _agent(context: Context, folder: SecuredFolder, part: SecuredDatacenter | None = None) -> Client:
     """A client for the first reachable server, by default of the primary datacenter. Raises CommandError."""
     from pyconsul.client.http.client import Client
     from pyconsul.client.http.environment import resolve
@@ -284,7 +284,7 @@ def _copies(folder: SecuredFolder, names: Iterable[str], what: str) -> str:
 
 
 COMMANDS = {
-    "secure": Command(
+    "secure": CliCommand(
         run,
         usage="DIR",
         flags=(

@@ -7,7 +7,7 @@ import os
 from pyconsul.codec.go_flags import INT, PAIRS, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_int
 from pyconsul.errors import ConfigError
-from pyconsul_cli.command import Command, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.output import to_json
 
@@ -169,7 +169,7 @@ def _check_form(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 COMMANDS = {
-    "services register": Command(
+    "services register": CliCommand(
         register,
         usage="[FILE ...]",
         sets="CSN",
@@ -187,7 +187,7 @@ COMMANDS = {
         about="Puts services on the agent: one that flags describe, or those of agent configuration files.",
         examples=("services register -name=web -port=80 -tag=v1", "services register web.hcl"),
     ),
-    "services deregister": Command(
+    "services deregister": CliCommand(
         deregister,
         usage="[FILE ...]",
         sets="CSN",

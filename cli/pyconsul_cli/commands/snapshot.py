@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
 from pyconsul.system.oserrors import go_error
-from pyconsul_cli.command import FORMAT_FLAG, Command, CommandError, Context, failing
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
+from pyconsul_cli.progress import ProgressLine
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def _opened(path: str) -> BinaryIO:
         raise CommandError(f"Error opening snapshot file: {go_error('open', path, error)}") from error
 
 
-def download(client: Client, file: BinaryIO, progress: Progress) -> None:
+def download(client: Client, file: BinaryIO, progress: ProgressLine) -> None:
     """Raises ClientError."""
     from pyconsul.storage.large_files import SyncingWriter
     from pyconsul_cli.progress import format_size
@@ -45,7 +45,7 @@ def download(client: Client, file: BinaryIO, progress: Progress) -> None:
         progress(f"{format_size(size)} saved")
 
 
-def upload(client: Client, file: BinaryIO, progress: Progress) -> Answer:
+def upload(client: Client, file: BinaryIO, progress: ProgressLine) -> Answer:
     """Returns when all servers have the new state. Raises ClientError."""
     from pyconsul.client.http.http1 import FileBody
     from pyconsul_cli.progress import format_size
@@ -69,7 +69,7 @@ def save(context: Context) -> int:
     client = context.client()
     try:
         with atomic_file(path) as file:
-            with failing("Error saving snapshot"), Progress(context.io.stderr) as progress:
+            with failing("Error saving snapshot"), ProgressLine(context.io.stderr) as progress:
                 download(client, file, progress)
             with failing("Error verifying snapshot file"):
                 meta = verify(file)
@@ -84,7 +84,7 @@ def restore(context: Context) -> int:
     with (
         _opened(_one_file(context)) as file,
         failing("Error restoring snapshot"),
-        Progress(context.io.stderr) as progress,
+        ProgressLine(context.io.stderr) as progress,
     ):
         response = upload(context.client(), file, progress)
     context.warn(response)
@@ -111,7 +111,7 @@ def inspect(context: Context) -> int:
 
 
 COMMANDS = {
-    "snapshot save": Command(
+    "snapshot save": CliCommand(
         save,
         usage="FILE",
         sets="CS",
@@ -119,14 +119,14 @@ COMMANDS = {
         "the secrets of all tokens.",
         examples=("snapshot save backup.snap",),
     ),
-    "snapshot restore": Command(
+    "snapshot restore": CliCommand(
         restore,
         usage="FILE",
         sets="CS",
         about="Replaces the state of all servers by that of a file. What was written after it was saved is lost.",
         examples=("snapshot restore backup.snap",),
     ),
-    "snapshot inspect": Command(
+    "snapshot inspect": CliCommand(
         inspect,
         usage="FILE",
         flags=(

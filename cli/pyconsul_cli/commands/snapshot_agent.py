@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import DURATION, INT, STRING, Flag
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 
-SECOND_NS = 1_000_000_000
 STORAGE_FLAGS = (
     Flag("local-path", STRING, "Folder for the snapshots.", ".", value_name="folder"),
     Flag("aws-s3-bucket", STRING, "Keep them in this bucket instead; needs the package boto3.", value_name="name"),
@@ -21,11 +21,11 @@ def agent(context: Context) -> int:
     from pyconsul_cli.backups.snapshot_agent import SnapshotAgent
 
     context.no_arguments()
-    interval_s = context.flags.integer("interval") / SECOND_NS
-    if interval_s < 0 or context.flags.integer("retain") < 0:
+    interval_seconds = context.flags.integer("interval") / SECOND
+    if interval_seconds < 0 or context.flags.integer("retain") < 0:
         raise CommandError("-interval and -retain must not be negative")
-    snapshot_agent = SnapshotAgent(context, interval_s)
-    if interval_s:
+    snapshot_agent = SnapshotAgent(context, interval_seconds)
+    if interval_seconds:
         asyncio.run(snapshot_agent.run())
     else:
         snapshot_agent.take()
@@ -39,11 +39,11 @@ def drill(context: Context) -> int:
 
 
 COMMANDS = {
-    "snapshot agent": Command(
+    "snapshot agent": CliCommand(
         agent,
         sets="C",
         flags=(
-            Flag("interval", DURATION, "Time between two snapshots; 0: take one and end.", 3600 * SECOND_NS),
+            Flag("interval", DURATION, "Time between two snapshots; 0: take one and end.", 3600 * SECOND),
             Flag("retain", INT, "How many to keep; 0: all.", 30, value_name="count"),
             *STORAGE_FLAGS,
             Flag("lock-key", STRING, "Key whose lock decides who works.", "consul-snapshot/lock", value_name="key"),
@@ -57,7 +57,7 @@ COMMANDS = {
             "snapshot agent -interval=15m -retain=96 -aws-s3-bucket=backups",
         ),
     ),
-    "snapshot drill": Command(
+    "snapshot drill": CliCommand(
         drill,
         usage="[FILE]",
         flags=STORAGE_FLAGS,

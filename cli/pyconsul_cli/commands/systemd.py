@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from pyconsul.codec.go_flags import BOOL, Flag
-from pyconsul_cli.command import Command, Context
+from pyconsul_cli.command import CliCommand, Context
 from pyconsul_cli.own_program import own_program
 
 CONSUL_CONFIGURATION = "/etc/consul.d"
@@ -40,7 +40,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "systemd": Command(
+    "systemd": CliCommand(
         run,
         flags=(Flag("consul", BOOL, "A unit in the place of Consul's: for /etc/consul.d and the user consul."),),
         about="Prints a systemd unit that runs an agent with the configuration files in /etc/pyconsul.d.",

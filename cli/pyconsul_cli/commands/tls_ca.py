@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 
 REPEAT = "Failed to parse args: {}"
 
@@ -35,7 +35,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "tls ca create": Command(
+    "tls ca create": CliCommand(
         run,
         flags=(
             Flag("days", INT, "How long it is valid.", 1825, value_name="days"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, STRINGS, Flag
 from pyconsul.system.oserrors import go_error
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 from pyconsul_cli.commands.tls_ca import REPEAT
 
 ADDRESSES = "additional-ipaddress"
@@ -71,7 +71,7 @@ def _free_names(stem: str) -> tuple[str, str]:
 
 
 COMMANDS = {
-    "tls cert create": Command(
+    "tls cert create": CliCommand(
         run,
         flags=(
             Flag("server", BOOL, "For a server."),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul.errors import ConfigError
-from pyconsul_cli.command import Command, CommandError, Context
+from pyconsul_cli.command import CliCommand, CommandError, Context
 
 FORMATS = ("hcl", "json")
 
@@ -31,7 +31,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "validate": Command(
+    "validate": CliCommand(
         run,
         usage="FILE or DIRECTORY ...",
         flags=(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.formats import FORMAT
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION, VERSION
-from pyconsul_cli.command import FORMAT_FLAG, Command, Context
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, Context
 
 REVISION = f"pyconsul-{VERSION}"
 PROTOCOL_DEFAULT, PROTOCOL_MIN, PROTOCOL_MAX = 2, 2, 3
@@ -35,7 +35,7 @@ def run(context: Context) -> int:
 
 
 COMMANDS = {
-    "version": Command(
+    "version": CliCommand(
         run,
         flags=(FORMAT_FLAG,),
         about="Prints the Consul release whose interfaces are served, pyconsul's own version, and its data format.",

@@ -9,8 +9,8 @@ from pyconsul.client.http.watch import PARAMETERS, Watch
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_bool
 from pyconsul.system.oserrors import exit_text
-from pyconsul_cli.child_process import StartError, children, start, terminate
-from pyconsul_cli.command import Command, CommandError, Context, failing
+from pyconsul_cli.child_process import ChildStartError, children, start, terminate
+from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.output import to_json
 from pyconsul_cli.signals import on_end_signals
 
@@ -99,9 +99,9 @@ def _watch(context: Context, client: Client, watch: Watch, signals: _Signals) ->
                 return 0
             news = watch.news(response)
         except ClientError as error:
-            pause_s, fields = watch.failed(error)
+            pause_seconds, fields = watch.failed(error)
             context.log("ERROR", ERRORED.format(**fields))
-            time.sleep(pause_s)
+            time.sleep(pause_seconds)
             continue
         if news is not None:
             _run_handler(context, news, response.index, signals)
@@ -116,7 +116,7 @@ def _run_handler(context: Context, news: bytes, index: int, signals: _Signals) -
     signals.defer()
     try:
         child = start(context.args, context.flags.boolean("shell"), context.io, environ, subprocess.PIPE)
-    except StartError as error:
+    except ChildStartError as error:
         raise CommandError(f"Error starting handler: {error}") from error
     try:
         signals.release()
@@ -129,7 +129,7 @@ def _run_handler(context: Context, news: bytes, index: int, signals: _Signals) -
 
 
 COMMANDS = {
-    "watch": Command(
+    "watch": CliCommand(
         run,
         usage="[COMMAND ...]",
         sets="CS",

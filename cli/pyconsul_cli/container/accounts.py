@@ -22,7 +22,7 @@ ID, GID, HOME = 2, 3, 5
 MEMBERS = 3
 
 
-class Table:
+class AccountFile:
     """/etc/passwd or /etc/group: the columns of each line. All methods raise CommandError for invalid input."""
 
     def __init__(self, path: Path, kind: str, columns: int) -> None:
@@ -69,7 +69,7 @@ def run(command: str, words: Sequence[str], etc: Path) -> int:
     lock = os.open(etc, os.O_RDONLY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        users, groups = Table(etc / "passwd", "user", 7), Table(etc / "group", "group", 4)
+        users, groups = AccountFile(etc / "passwd", "user", 7), AccountFile(etc / "group", "group", 4)
         if options.group:
             users.find(options.name)
             _set_member(groups.find(options.group), options.name, is_member=command.startswith("add"))
@@ -107,7 +107,7 @@ def _parse(command: str, words: Sequence[str]) -> argparse.Namespace:
     return parser.parse_intermixed_args(words)
 
 
-def _choose_id(options: argparse.Namespace, *tables: Table) -> str:
+def _choose_id(options: argparse.Namespace, *tables: AccountFile) -> str:
     """The one that was asked for, else the first that none of the tables has."""
     if options.id is not None:
         if not 0 <= options.id < 2**32 - 1:
@@ -125,11 +125,11 @@ def _set_member(group: list[str], user: str, *, is_member: bool) -> None:
     group[MEMBERS] = ",".join([*others, user] if is_member else others)
 
 
-def _add_group(options: argparse.Namespace, _users: Table, groups: Table) -> None:
+def _add_group(options: argparse.Namespace, _users: AccountFile, groups: AccountFile) -> None:
     groups.add(options.name, "x", _choose_id(options, groups), "")
 
 
-def _add_user(options: argparse.Namespace, users: Table, groups: Table) -> None:
+def _add_user(options: argparse.Namespace, users: AccountFile, groups: AccountFile) -> None:
     if options.ingroup or options.system:
         group = groups.find(options.ingroup or "nogroup")
         uid, gid = _choose_id(options, users), group[ID]
@@ -156,17 +156,17 @@ def _make_home(home: Path, skeleton: Path, uid: int, gid: int) -> None:
         os.chown(home, uid, gid)
 
 
-def _primary_members(group: list[str], users: Table) -> list[str]:
+def _primary_members(group: list[str], users: AccountFile) -> list[str]:
     return [name for name, row in users.rows.items() if row[GID] == group[ID]]
 
 
-def _delete_group(options: argparse.Namespace, users: Table, groups: Table) -> None:
+def _delete_group(options: argparse.Namespace, users: AccountFile, groups: AccountFile) -> None:
     if members := _primary_members(groups.find(options.name), users):
         raise CommandError(f"{options.name!r} is the primary group of {members[0]!r}: delete that user first")
     groups.remove(options.name)
 
 
-def _delete_user(options: argparse.Namespace, users: Table, groups: Table) -> None:
+def _delete_user(options: argparse.Namespace, users: AccountFile, groups: AccountFile) -> None:
     """The group of the same name goes too, unless it is another user's primary one."""
     home = Path(users.find(options.name)[HOME])
     users.remove(options.name)

@@ -20,7 +20,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-TIMEOUT_S = 2.0
+TIMEOUT_SECONDS = 2.0
 
 PID, STARTED, NOT_CHECKED = "pid", "started", "not_checked"
 """The keys of a target, beside the variables with which a command reaches the agent."""
@@ -66,7 +66,7 @@ def _check(target: Mapping[str, str]) -> int:
     if NOT_CHECKED in target:
         return _not_checked(target[NOT_CHECKED])
     with Client(resolve(target, {})) as client:
-        client.timeout_s = TIMEOUT_S
+        client.timeout_s = TIMEOUT_SECONDS
         try:
             client.get(READY)
         except StatusError as error:

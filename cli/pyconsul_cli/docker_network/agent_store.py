@@ -13,19 +13,19 @@ from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import RequestError
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.transport import Call, Query
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker.scan import decode_entries
 from pyconsul.errors import CallerError, DecodeError, RetryError
 from pyconsul.system.clock import Clock
 from pyconsul_cli.docker_network.overlay.view import HOSTS, PREFIX, View
 
-TIMEOUT_S = 3.0
+TIMEOUT_SECONDS = 3.0
 """Per request."""
-RETRY_DEADLINE_S = 5.0
+RETRY_DEADLINE_SECONDS = 5.0
 """No retry starts later than this, because users of ``docker`` are waiting."""
-RETRY_S = 0.2
-WAIT_S = 300
-SESSION_TTL_S = 30
+RETRY_SECONDS = 0.2
+WAIT_SECONDS = 300
+SESSION_TTL_SECONDS = 30
 
 
 class AgentStore:
@@ -47,21 +47,21 @@ class AgentStore:
 
     async def read(self) -> View:
         """A consistent read. Retries for a while, to outlast an election."""
-        deadline = self._clock.monotonic() + RETRY_DEADLINE_S
+        deadline = self._clock.monotonic() + RETRY_DEADLINE_SECONDS
         while True:
             try:
-                return (await self._read([("consistent", "")], TIMEOUT_S))[0]
+                return (await self._read([("consistent", "")], TIMEOUT_SECONDS))[0]
             except RetryError:
                 if self._clock.monotonic() > deadline:
                     raise
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_SECONDS)
 
     async def wait(self, index: int) -> tuple[View, int]:
         """A blocking query: returns after a change since ``index``, or on timeout."""
-        return await self._read([("index", str(index)), ("wait", f"{WAIT_S}s")], WAIT_S * 1.1)
+        return await self._read([("index", str(index)), ("wait", f"{WAIT_SECONDS}s")], WAIT_SECONDS * 1.1)
 
-    async def _read(self, query: Query, timeout_s: float) -> tuple[View, int]:
-        response = await self._request("GET", f"/v1/kv/{PREFIX}", b"", [("recurse", ""), *query], timeout_s)
+    async def _read(self, query: Query, timeout_seconds: float) -> tuple[View, int]:
+        response = await self._request("GET", f"/v1/kv/{PREFIX}", b"", [("recurse", ""), *query], timeout_seconds)
         if response.status not in (200, 404):
             raise _error(response)
         view = View(decode_entries(response.body) if response.status == 200 else ())
@@ -69,10 +69,10 @@ class AgentStore:
             raise RetryError(f"the store does not show the host {self._host}: has the plugin's token all permissions?")
         return view, response.index
 
-    async def commit(self, transaction: Sequence[Change]) -> bool:
+    async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
         """Retries for a while. If an attempt's outcome is unknown, a conflict on the next one is checked by a read."""
         body = msgspec.json.encode([change.operation() for change in transaction])
-        deadline = self._clock.monotonic() + RETRY_DEADLINE_S
+        deadline = self._clock.monotonic() + RETRY_DEADLINE_SECONDS
         is_first = True
         while True:
             try:
@@ -86,7 +86,7 @@ class AgentStore:
                 if self._clock.monotonic() > deadline:
                     raise
             is_first = False
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_SECONDS)
 
     async def self_info(self) -> tuple[str, str]:
         """Name and address of the agent's node."""
@@ -96,7 +96,7 @@ class AgentStore:
 
     async def create_session(self) -> str:
         """The session's keys are released as soon as the host dies."""
-        wanted = {"Name": "docker-network", "TTL": f"{SESSION_TTL_S}s", "LockDelay": "0s", "Behavior": "release"}
+        wanted = {"Name": "docker-network", "TTL": f"{SESSION_TTL_SECONDS}s", "LockDelay": "0s", "Behavior": "release"}
         return str((await self._json("PUT", "/v1/session/create", msgspec.json.encode(wanted)))["ID"])
 
     async def renew_session(self, session: str) -> bool:
@@ -128,10 +128,12 @@ class AgentStore:
             raise DecodeError(f"{self._address} does not answer as an agent does: {error}") from error
 
     async def _request(
-        self, method: str, path: str, body: bytes = b"", query: Query = (), timeout_s: float | None = None
+        self, method: str, path: str, body: bytes = b"", query: Query = (), timeout_seconds: float | None = None
     ) -> Answer:
         try:
-            return await self._transport.request(Call(method, path, query, body or None, timeout_s or TIMEOUT_S))
+            return await self._transport.request(
+                Call(method, path, query, body or None, timeout_seconds or TIMEOUT_SECONDS)
+            )
         except RequestError as error:
             raise RetryError(f"the agent cannot be reached: {error}") from error
 

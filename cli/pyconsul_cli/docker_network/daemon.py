@@ -20,7 +20,7 @@ from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.descriptors import raise_limit
 from pyconsul.system.lazy_import import preload
 from pyconsul.system.log import pairs
-from pyconsul_cli.docker_network.agent_store import SESSION_TTL_S, AgentStore
+from pyconsul_cli.docker_network.agent_store import SESSION_TTL_SECONDS, AgentStore
 from pyconsul_cli.docker_network.data_plane import DataPlane
 from pyconsul_cli.docker_network.driver import ENCRYPTED, Driver
 from pyconsul_cli.docker_network.engine import DockerEngine
@@ -35,19 +35,19 @@ from pyconsul_cli.docker_network.plugin import Plugin
 from pyconsul_cli.docker_network.segments import Segments
 from pyconsul_cli.lazy_modules import OF_DAEMONS
 
-RETRY_S = 1.0
-REGISTER_S = SESSION_TTL_S / 6
-SILENT_S = 3 * REGISTER_S
+RETRY_SECONDS = 1.0
+REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
+SILENT_SECONDS = 3 * REGISTER_SECONDS
 """A host that has answered no ping for this long counts as unreachable."""
-KEY_S = 24 * 3600.0
+KEY_SECONDS = 24 * 3600.0
 """The rotation interval of this host's WireGuard key."""
-START_S = 120.0
+START_SECONDS = 120.0
 """How long the engine's start may wait for the store. Its containers need it, and the engine does not retry. After a
 power cut, the other servers may boot later than this host. The unit's ``TimeoutStartSec`` must be longer.
 """
-RECONCILE_S = 60.0
+RECONCILE_SECONDS = 60.0
 """The interval of a full reconciliation, which catches missed events."""
-UNUSED_S = 120.0
+UNUSED_SECONDS = 120.0
 """Longer than an engine takes from requesting an address until its container has it."""
 
 logger = logging.getLogger("docker-network")
@@ -98,7 +98,7 @@ class Daemon:
         await self._plugin.start()
         await self._names.start()
         logger.info("Waiting for the engine's calls", extra=pairs(socket=self._options.plugin_socket))
-        asyncio.get_running_loop().call_later(START_S, self._systemd.ready)
+        asyncio.get_running_loop().call_later(START_SECONDS, self._systemd.ready)
         work = asyncio.create_task(self._work())
         ended = asyncio.create_task(stop.wait())
         try:
@@ -142,13 +142,13 @@ class Daemon:
                 return await self._store.self_info()
             except PyconsulError as error:
                 logger.warning("Waiting for the agent", extra=pairs(error=error))
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_SECONDS)
 
     async def _wait_for_leader(self, name: str, address: str, data_plane: DataPlane) -> None:
         while True:
             if await self._register(name, address, data_plane):
                 return
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_SECONDS)
 
     def _engine_started(self) -> None:
         if self._controller is not None:
@@ -159,14 +159,16 @@ class Daemon:
         while True:
             is_known = await self._register(name, address, data_plane)
             data_plane.pinger.ping(self._view.peers(address))
-            await data_plane.new_key(REGISTER_S if is_known and data_plane.pinger.reached(SILENT_S) else RETRY_S)
+            await data_plane.new_key(
+                REGISTER_SECONDS if is_known and data_plane.pinger.reached(SILENT_SECONDS) else RETRY_SECONDS
+            )
 
     async def _register(self, name: str, address: str, data_plane: DataPlane) -> bool:
         """Publishes this host's address, liveness and reachable peers. Returns whether that succeeded.
 
         Takes over the previous process's session, so that a restart goes unnoticed.
         """
-        reached = data_plane.pinger.reached(SILENT_S)
+        reached = data_plane.pinger.reached(SILENT_SECONDS)
         reaches = sorted(other for other, host in self._view.hosts.items() if host.address in reached and other != name)
         host = msgspec.json.encode(Host(address, data_plane.key, reaches))
         try:
@@ -183,7 +185,7 @@ class Daemon:
         """Rotates the key daily, and on SIGHUP."""
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(KEY_S):
+                async with asyncio.timeout(KEY_SECONDS):
                     await self._wants_new_key.wait()
             self._wants_new_key.clear()
             try:
@@ -202,7 +204,7 @@ class Daemon:
                 self._changed.set()
             except PyconsulError as error:
                 logger.warning("Cannot follow the changes of others", extra=pairs(error=error))
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_SECONDS)
 
     async def _follow_engine(self) -> None:
         while True:
@@ -211,11 +213,11 @@ class Daemon:
                     self._changed.set()
             except PyconsulError as error:
                 logger.debug("Waiting for the engine", extra=pairs(error=error))
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_SECONDS)
 
     async def _free_unused(self, controller: Controller) -> None:
         while True:
-            await asyncio.sleep(UNUSED_S)
+            await asyncio.sleep(UNUSED_SECONDS)
             controller.age_allocations()
             self._changed.set()
 
@@ -223,7 +225,7 @@ class Daemon:
         backoff = 0.0
         while True:
             try:
-                async with asyncio.timeout(backoff or RECONCILE_S):
+                async with asyncio.timeout(backoff or RECONCILE_SECONDS):
                     await self._changed.wait()
             except TimeoutError:
                 logger.debug("Nothing has changed for a while")
@@ -235,5 +237,7 @@ class Daemon:
                 logger.debug("Nothing can be compared before the engine is back")  # _follow_engine notices its return
             except PyconsulError as error:
                 logger.warning("Not everything is as it should be", extra=pairs(error=error))
-                await asyncio.sleep(RETRY_S)
-                backoff = min(max(RETRY_S, 2 * backoff), RECONCILE_S)  # an engine may keep rejecting the same request
+                await asyncio.sleep(RETRY_SECONDS)
+                backoff = min(
+                    max(RETRY_SECONDS, 2 * backoff), RECONCILE_SECONDS
+                )  # an engine may keep rejecting the same request

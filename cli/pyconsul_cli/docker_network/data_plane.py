@@ -72,10 +72,10 @@ class DataPlane:
             self.key = key
             self._new_key.set()
 
-    async def new_key(self, within_s: float) -> None:
-        """Returns when the key has changed, or after ``within_s``."""
+    async def new_key(self, within_seconds: float) -> None:
+        """Returns when the key has changed, or after ``within_seconds``."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(within_s):
+            async with asyncio.timeout(within_seconds):
                 await self._new_key.wait()
         self._new_key.clear()
 

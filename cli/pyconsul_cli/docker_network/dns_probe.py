@@ -14,7 +14,7 @@ from pyconsul_cli.docker_network.engine_api import EngineApi
 from pyconsul_cli.docker_network.links import namespace
 from pyconsul_cli.docker_network.name_server import ADDRESS, PORT
 
-WAIT_S = 2.0
+WAIT_SECONDS = 2.0
 NO_QUESTION = bytes(wire.HEADER_BYTES)
 """An empty message, which is rejected at once."""
 OUTSIDE = {"macvlan", "ipvlan"}
@@ -84,7 +84,7 @@ def find_dns_problems(sandboxes: Sequence[Sandbox], engine: str) -> list[str]:
 def _timed_out(sandboxes: Sequence[Sandbox]) -> list[Sandbox]:
     """The sandboxes whose probe times out. A refusal or a missing route fails at once, and is no problem."""
     silent = []
-    end = SystemClock.monotonic() + WAIT_S
+    end = SystemClock.monotonic() + WAIT_SECONDS
     with ExitStack() as stack:
         probes = []
         for sandbox in sandboxes:

@@ -13,7 +13,7 @@ from pyconsul.local.docker_api import Versions, versions
 from pyconsul_cli.docker_network.overlay.controller import EngineError, EngineUnreachableError
 
 BASE = "http://docker"
-TIMEOUT_S = 30.0
+TIMEOUT_SECONDS = 30.0
 
 
 class EngineApi:
@@ -36,7 +36,7 @@ class EngineApi:
         """``missing``: return None for 404 instead of raising."""
         try:
             async with (
-                asyncio.timeout(TIMEOUT_S),
+                asyncio.timeout(TIMEOUT_SECONDS),
                 self._session.request(method, await self._url(path), json=body) as response,
             ):
                 text = await response.text()

@@ -23,9 +23,9 @@ RESOLV_CONF = Path("/etc/resolv.conf")
 PORT = 53
 SERVERS_MAX = 3
 """The C library's limit, too."""
-TIMEOUT_S = 3.6
+TIMEOUT_SECONDS = 3.6
 """For all servers together. Docker waits 4 seconds before it tries its next one."""
-OWN_S = 1.0
+OWN_SECONDS = 1.0
 """The timeout for a name server on this host, which may recurse."""
 
 
@@ -83,7 +83,7 @@ class HostResolver:
 
 def _settings(servers: list[str]) -> DnsSettings:
     recursors = tuple(join_host_port(server, PORT) for server in servers)
-    return DnsSettings(recursors=recursors, recursor_timeout=TIMEOUT_S / max(1, len(servers)))
+    return DnsSettings(recursors=recursors, recursor_timeout=TIMEOUT_SECONDS / max(1, len(servers)))
 
 
 def resolver_for_containers() -> str | None:
@@ -97,7 +97,7 @@ def resolver_for_containers() -> str | None:
         sockets = {}
         for address in addresses:
             sock = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
-            sock.settimeout(OWN_S)
+            sock.settimeout(OWN_SECONDS)
             sock.connect((address, PORT))
             sock.send(question)
             sockets[address] = sock

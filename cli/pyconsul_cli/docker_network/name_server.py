@@ -19,7 +19,7 @@ from pyconsul_cli.docker_network.host_resolver import HostResolver
 
 ADDRESS = "169.254.53.53"
 PORT = 53
-TTL_S = 5
+TTL_SECONDS = 5
 ANSWERS_MAX = 15
 """What fits into the 512 bytes that every client accepts."""
 
@@ -60,7 +60,7 @@ class NameServer:
 
     def _authoritative_answer(self, question: wire.Question, addresses: list[str]) -> bytes:
         writer = wire.MessageWriter(question, compress=True)
-        records = filter(None, (wire.address_record("", TTL_S, address) for address in addresses))
+        records = filter(None, (wire.address_record("", TTL_SECONDS, address) for address in addresses))
         wanted = [record for record in records if question.type in (record.type, wire.ANY)]
         writer.add(self._random.sample(wanted, min(len(wanted), ANSWERS_MAX)))
         return writer.end(wire.AUTHORITATIVE)

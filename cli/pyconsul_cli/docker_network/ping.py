@@ -36,7 +36,7 @@ class Pinger(asyncio.DatagramProtocol):
         elif data == PONG:
             self._last_pong[address[0]] = self._clock.monotonic()
 
-    def reached(self, within_s: float) -> set[str]:
-        """The addresses that have answered within ``within_s``."""
-        since = self._clock.monotonic() - within_s
+    def reached(self, within_seconds: float) -> set[str]:
+        """The addresses that have answered within ``within_seconds``."""
+        since = self._clock.monotonic() - within_seconds
         return {address for address, at in self._last_pong.items() if at >= since}

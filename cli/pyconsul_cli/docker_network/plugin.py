@@ -14,7 +14,7 @@ from pyconsul.errors import PyconsulError, RetryError, StorageError
 from pyconsul.system.log import pairs
 from pyconsul_cli.docker_network.driver import CONSTANT_RESPONSES, Driver
 
-TIMEOUT_S = 9.0
+TIMEOUT_SECONDS = 9.0
 """After this, the user of ``docker`` gets an error. The engine's own timeout is much longer."""
 TYPE = "application/vnd.docker.plugins.v1.1+json"
 
@@ -55,7 +55,7 @@ class Plugin:
         status, answer = 200, CONSTANT_RESPONSES.get(name)
         if answer is None:
             try:
-                async with asyncio.timeout(TIMEOUT_S):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     answer = await self._call(name, body)
             except TimeoutError:
                 status, answer = _error("pyconsul does not answer in time: try again")

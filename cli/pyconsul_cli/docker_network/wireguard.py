@@ -20,7 +20,7 @@ LINK = "pyconsul-wg"
 PORT = 51821
 OVERHEAD = 80
 """The bytes that WireGuard adds to a packet in the worst case, over IPv6."""
-KEEPALIVE_S = 25
+KEEPALIVE_SECONDS = 25
 """Makes peers handshake as soon as they are configured, instead of at the first packet, which might be lost."""
 MISSING = "this host cannot encrypt: install wireguard-tools, and wireguard-go if the kernel has no WireGuard"
 
@@ -79,7 +79,7 @@ class Wireguard:
             for address, key in keys.items():
                 if known.get(address) != key:
                     where = ("endpoint", f"{address}:{PORT}", "allowed-ips", f"{address}/32")
-                    _wg("set", LINK, "peer", key, *where, "persistent-keepalive", str(KEEPALIVE_S))
+                    _wg("set", LINK, "peer", key, *where, "persistent-keepalive", str(KEEPALIVE_SECONDS))
 
 
 def _make_device(host: IPRoute) -> None:

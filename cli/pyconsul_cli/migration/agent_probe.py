@@ -24,12 +24,12 @@ from pyconsul.net.frames import CERTIFICATE_PROTOCOL, TLS_PROTOCOL
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.server.spiffe import AGENT, SpiffeId
 from pyconsul.system.pem import blocks, load_ca_file, use_certificate, use_pem
-from pyconsul_cli.migration.cluster import Cluster, Member
+from pyconsul_cli.migration.cluster import ClusterMember, ClusterView
 from pyconsul_cli.migration.settings import AUTO_CONFIG, RPC_TLS
 from pyconsul_cli.migration.verdict import Verdict
 
-TIMEOUT_S = 10.0
-PINGS, PING_TIMEOUT_S = 5, 1.0
+TIMEOUT_SECONDS = 10.0
+PINGS, PING_TIMEOUT_SECONDS = 5, 1.0
 PINGS_AT_ONCE = 32
 REPLY_BYTES_MAX = 1 << 20
 PLAIN_RPC = b"\x00"
@@ -47,20 +47,20 @@ class AgentFiles(NamedTuple):
     key: str = ""
 
 
-def silent_members(members: dict[str, Member], key: str) -> list[str]:
+def silent_members(members: dict[str, ClusterMember], key: str) -> list[str]:
     """Those that do not answer a gossip ping, which changes nothing at them. ``key``: empty without encryption."""
     security = Security(os.urandom, Keyring([parse_key(key)]) if key else None, verify_incoming=False)
 
     def answers(name: str) -> bool:
         member = members[name]
         with socket.socket(_family(member), socket.SOCK_DGRAM) as udp:
-            udp.settimeout(PING_TIMEOUT_S)
+            udp.settimeout(PING_TIMEOUT_SECONDS)
             for number in range(1, PINGS + 1):
                 with suppress(OSError, DecodeError):  # counts as no answer
                     ping = encode_packet([Ping(name, number).encode()], security, False, False)
                     udp.sendto(ping, (member.host, member.port))
                     if any(isinstance(each, Ack) for each in decode_packet(udp.recv(RECEIVED_MAX), security).messages):
-                        socket.create_connection((member.host, member.port), TIMEOUT_S).close()  # joins use TCP
+                        socket.create_connection((member.host, member.port), TIMEOUT_SECONDS).close()  # joins use TCP
                         return True
         return False
 
@@ -71,7 +71,7 @@ def silent_members(members: dict[str, Member], key: str) -> list[str]:
 class RpcProbe:
     """Calls each new server as an agent of the old cluster would."""
 
-    def __init__(self, old: Cluster, new: Cluster, files: AgentFiles, other_ca_files: list[str]) -> None:
+    def __init__(self, old: ClusterView, new: ClusterView, files: AgentFiles, other_ca_files: list[str]) -> None:
         """``other_ca_files``: may hold the CA of the old servers."""
         self._old, self._new, self._files = old, new, files
         settings = old.settings
@@ -122,7 +122,7 @@ class RpcProbe:
             return Verdict()
         return Verdict(losses=[f"it is unknown whether the new servers accept the agents' certificates: {NAME_ONE}"])
 
-    def _try_tls(self, server: Member, token: str, has_old_state: bool) -> None:
+    def _try_tls(self, server: ClusterMember, token: str, has_old_state: bool) -> None:
         """Raises OSError, PeerError."""
         context = self._agent_context(server)
         with _connection(server, CERTIFICATE_PROTOCOL, context, self._server_name):
@@ -149,7 +149,7 @@ class RpcProbe:
             except (OSError, PeerError) as error:
                 raise PeerError(f"it does not accept the agent's certificate: compare ca_file ({error})") from error
 
-    def _agent_context(self, server: Member) -> ssl.SSLContext:
+    def _agent_context(self, server: ClusterMember) -> ssl.SSLContext:
         """Trusts what the agents trust: the named CA, or else only the issuer of the old servers' certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -177,7 +177,7 @@ class RpcProbe:
         context.load_verify_locations(cadata=b"".join(each.public_bytes(der) for each in anchors or [new]))
         return context
 
-    def _sign(self, server: Member, token: str) -> tuple[str, set[x509.Certificate]]:
+    def _sign(self, server: ClusterMember, token: str) -> tuple[str, set[x509.Certificate]]:
         """What ``auto_encrypt`` gets: a certificate with its key, in PEM, and the server's CAs. Raises PeerError."""
         key = ec.generate_private_key(ec.SECP256R1())
         uri = x509.UniformResourceIdentifier(SpiffeId(AGENT, self._datacenter, NODE).uri(ANY_TRUST_DOMAIN))
@@ -198,10 +198,10 @@ class RpcProbe:
 
 @contextmanager
 def _connection(
-    server: Member, first_byte: int = 0, context: ssl.SSLContext | None = None, name: str | None = None
+    server: ClusterMember, first_byte: int = 0, context: ssl.SSLContext | None = None, name: str | None = None
 ) -> Iterator[socket.socket]:
     """To a server's RPC port; with a ``context``, TLS after the first byte. Raises OSError."""
-    with socket.create_connection((server.host, server.rpc_port), TIMEOUT_S) as plain:
+    with socket.create_connection((server.host, server.rpc_port), TIMEOUT_SECONDS) as plain:
         if context is None:
             yield plain
             return
@@ -224,7 +224,7 @@ def _call(connection: socket.socket, method: str, argument: dict[str, Any]) -> A
     return result
 
 
-def _certificate_of(server: Member) -> x509.Certificate:
+def _certificate_of(server: ClusterMember) -> x509.Certificate:
     """Unverified. Raises OSError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -233,7 +233,7 @@ def _certificate_of(server: Member) -> x509.Certificate:
         return x509.load_der_x509_certificate(secure.getpeercert(binary_form=True) or b"")
 
 
-def _ca_files(cluster: Cluster) -> list[str]:
+def _ca_files(cluster: ClusterView) -> list[str]:
     """The paths on its servers, one of which may be this host."""
     file, folder = (cluster.settings.get(f"{RPC_TLS}{key}") for key in ("ca_file", "ca_path"))
     return [file] if file else [str(path) for path in Path(folder).glob("*")] if folder else []
@@ -278,7 +278,7 @@ def _names(certificate: x509.Certificate) -> list[str]:
     return [name for value in values for name in value.get_values_for_type(x509.DNSName)]
 
 
-def _is_here(server: Member) -> bool:
+def _is_here(server: ClusterMember) -> bool:
     """Whether it runs on this host."""
     try:
         socket.create_server((server.host, 0), family=_family(server)).close()
@@ -287,5 +287,5 @@ def _is_here(server: Member) -> bool:
     return True
 
 
-def _family(member: Member) -> socket.AddressFamily:
+def _family(member: ClusterMember) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in member.host else socket.AF_INET

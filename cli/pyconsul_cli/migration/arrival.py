@@ -16,16 +16,16 @@ from typing import Any
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
-from pyconsul_cli.migration.cluster import OTHER_HOST_TIMEOUT_S, Cluster, Member, at_host
+from pyconsul_cli.migration.cluster import OTHER_HOST_TIMEOUT_SECONDS, ClusterMember, ClusterView, at_host
 from pyconsul_cli.migration.diff import STEPS_MAX
 
 MARK = "pyconsul-migrate"
 SEGMENT = "consul-network-segment"
 """Every agent writes this into its node's metadata, and servers do not."""
 AT_ONCE = 32
-POLL_S = 0.1
-JOIN_TIMEOUT_S = 30.0
-PATIENCE_S = 45.0
+POLL_SECONDS = 0.1
+JOIN_TIMEOUT_SECONDS = 30.0
+PATIENCE_SECONDS = 45.0
 """How long to wait for one more agent. One whose sync has failed tries again within 30 s."""
 
 
@@ -46,7 +46,7 @@ def mark_nodes(target: Client, agents: Collection[str]) -> None:
         target.put("/v1/txn", body=json.dumps(steps[first : first + STEPS_MAX]).encode())
 
 
-def join_members(target: Settings, members: Mapping[str, Member]) -> tuple[list[float], dict[str, str]]:
+def join_members(target: Settings, members: Mapping[str, ClusterMember]) -> tuple[list[float], dict[str, str]]:
     """Returns the times at which members joined, and the last error for each of the others.
 
     Each is joined explicitly, since gossip may take half a minute in a small cluster. An agent is refused until it
@@ -57,7 +57,7 @@ def join_members(target: Settings, members: Mapping[str, Member]) -> tuple[list[
 
     def join(name: str) -> None:
         with Client(target) as client:
-            client.timeout_s = JOIN_TIMEOUT_S
+            client.timeout_s = JOIN_TIMEOUT_SECONDS
             try:
                 client.put(f"/v1/agent/join/{members[name].address}")
             except ClientError as error:
@@ -71,16 +71,16 @@ def join_members(target: Settings, members: Mapping[str, Member]) -> tuple[list[
     try:
         while True:
             list(pool.map(join, list(errors)))
-            if not errors or time.monotonic() - max(times, default=begun) > PATIENCE_S:
+            if not errors or time.monotonic() - max(times, default=begun) > PATIENCE_SECONDS:
                 return times, errors
-            time.sleep(POLL_S)
+            time.sleep(POLL_SECONDS)
     finally:
         pool.shutdown(cancel_futures=True)
 
 
-def await_calls(target: Client, new: Cluster, agents: Mapping[str, Member], old_api: Settings) -> set[str]:
+def await_calls(target: Client, new: ClusterView, agents: Mapping[str, ClusterMember], old_api: Settings) -> set[str]:
     """Returns the agents of which no call has arrived. ``old_api``: where the old servers served HTTP."""
-    waiting, deadline = set(agents), time.monotonic() + PATIENCE_S
+    waiting, deadline = set(agents), time.monotonic() + PATIENCE_SECONDS
     while True:
         with suppress(ClientError):  # as during an election: nobody has arrived meanwhile
             for node in target.get("/v1/catalog/nodes").json_objects():
@@ -89,19 +89,19 @@ def await_calls(target: Client, new: Cluster, agents: Mapping[str, Member], old_
                 may_write = SEGMENT in (node.get("Meta") or {})
                 if is_synced(node) if may_write else _knows_leader(at_host(old_api, agents[name].host), new):
                     waiting.remove(name)
-                    deadline = time.monotonic() + PATIENCE_S
+                    deadline = time.monotonic() + PATIENCE_SECONDS
         if not waiting or time.monotonic() > deadline:
             return waiting
-        time.sleep(POLL_S)
+        time.sleep(POLL_SECONDS)
 
 
-def _knows_leader(agent: Settings, new: Cluster) -> bool:
+def _knows_leader(agent: Settings, new: ClusterView) -> bool:
     """For an agent that may not write its node: it answers this by a call to a server."""
     if any(agent.host == server.host for server in new.servers.values()):
         return False  # the server might answer
     agent.token = ""
     with Client(agent) as client:
-        client.timeout_s = OTHER_HOST_TIMEOUT_S
+        client.timeout_s = OTHER_HOST_TIMEOUT_SECONDS
         try:
             return client.get("/v1/status/leader").json() in [server.rpc_address for server in new.servers.values()]
         except ClientError:

@@ -17,7 +17,7 @@ from pyconsul_cli.migration.diff import difference
 from pyconsul_cli.migration.settings_check import compare_key_history, compare_settings
 from pyconsul_cli.migration.state_check import check_state, is_newest
 from pyconsul_cli.migration.verdict import Verdict
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.temporary_file import temporary_file
 
 
@@ -36,7 +36,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
                 raise CommandError("Nothing was changed. -overwrite replaces the state without a question.")
         begun = time.monotonic()
         await _transfer_in_thread(context, Client(source), Client(target), verdict.notes + verdict.losses)
-        took_s = time.monotonic() - begun
+        took_seconds = time.monotonic() - begun
         # The target has the source's tokens now.
         target.token = source.token
         await new.close()
@@ -47,7 +47,7 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
         await old.close()
         await new.close()
     context.out(f"Moved {len(after.keys):,} keys, {after.locked:,} locks and {sessions[1]:,} sessions.")
-    context.out(f"This took {took_s:.1f} s. What was written to the source meanwhile is not in the target.")
+    context.out(f"This took {took_seconds:.1f} s. What was written to the source meanwhile is not in the target.")
     left = difference(before.keys, after.keys)
     if left or before.locked != after.locked or sessions[0] != sessions[1]:
         context.out(f"{len(left):,} keys differ: somebody writes to one of the sides. Stop that and run this again.")
@@ -89,7 +89,7 @@ async def _transfer_in_thread(context: Context, old: Client, new: Client, printe
 
 
 def _transfer(context: Context, old: Client, new: Client, printed: Container[str]) -> None:
-    with temporary_file() as file, Progress(context.io.stderr) as progress, old, new:
+    with temporary_file() as file, ProgressLine(context.io.stderr) as progress, old, new:
         download(old, file, progress)
         response = upload(new, file, progress)
     context.warn(response, printed)

@@ -20,11 +20,11 @@ from pyconsul_cli.migration.settings import Values, read_settings
 
 ALIVE, LEFT, FAILED = 1, 3, 4
 ACL_DISABLED = 401
-KEYRING_TRIES, KEYRING_RETRY_S = 5, 0.5
-OTHER_HOST_TIMEOUT_S = 3.0
+KEYRING_TRIES, KEYRING_RETRY_SECONDS = 5, 0.5
+OTHER_HOST_TIMEOUT_SECONDS = 3.0
 
 
-class Member(NamedTuple):
+class ClusterMember(NamedTuple):
     """``port``: of the gossip. ``rpc_port``: 0 for a client agent. ``build``: its tag of this name."""
 
     host: str
@@ -59,18 +59,18 @@ class Member(NamedTuple):
 
 
 @dataclass(slots=True)
-class Cluster:
+class ClusterView:
     """A cluster as its agent ``name`` sees it. ``servers`` and ``agents``: the live servers and client agents."""
 
     url: str
     name: str
     is_server: bool
     is_leader: bool
-    itself: Member
+    itself: ClusterMember
     debug_config: dict[str, Any]
     settings: Values
-    servers: dict[str, Member] = field(default_factory=dict)
-    agents: dict[str, Member] = field(default_factory=dict)
+    servers: dict[str, ClusterMember] = field(default_factory=dict)
+    agents: dict[str, ClusterMember] = field(default_factory=dict)
     failed: list[str] = field(default_factory=list)
 
 
@@ -82,14 +82,14 @@ class GossipKeys(NamedTuple):
     everywhere: set[str]
 
 
-def inspect_cluster(client: Client) -> Cluster:
+def inspect_cluster(client: Client) -> ClusterView:
     """Raises ClientError."""
     itself = client.get("/v1/agent/self").json_object()
     if not {"Config", "Member"} <= itself.keys():
         raise AnswerError(f"{url_of(client.settings)} does not answer as an agent does")
     config, debug_config = itself["Config"], itself.get("DebugConfig") or {}
     is_leader = itself.get("Stats", {}).get("consul", {}).get("leader") == "true"
-    found = Cluster(
+    found = ClusterView(
         url_of(client.settings),
         config["NodeName"],
         config["Server"],
@@ -107,10 +107,10 @@ def inspect_cluster(client: Client) -> Cluster:
     return found
 
 
-def _member(member: dict[str, Any]) -> Member:
+def _member(member: dict[str, Any]) -> ClusterMember:
     tags = member.get("Tags") or {}
     rpc_port = int(tags["port"]) if tags.get("role") == "consul" else 0
-    return Member(member["Addr"], member.get("Port", 0), rpc_port, tags.get("build", ""))
+    return ClusterMember(member["Addr"], member.get("Port", 0), rpc_port, tags.get("build", ""))
 
 
 def gossip_keys(client: Client) -> GossipKeys:
@@ -124,7 +124,7 @@ def gossip_keys(client: Client) -> GossipKeys:
             return GossipKeys(set(), set(), set())
         if response.status != 500 or not left:
             break
-        time.sleep(KEYRING_RETRY_S)
+        time.sleep(KEYRING_RETRY_SECONDS)
     rings = [ring for ring in response.expect_ok().json_objects() if not ring["WAN"]]
     return GossipKeys(
         {key for ring in rings for key in ring["Keys"]},

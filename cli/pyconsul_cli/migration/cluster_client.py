@@ -17,10 +17,10 @@ from pyconsul.client.requests import Requests, encode, objects
 from pyconsul_cli.migration.cluster import ACL_DISABLED
 from pyconsul_cli.migration.diff import MARKER, TRANSACTION_BYTES_MAX, Changes, Pair, keys_to_copy
 
-TIMEOUT_S = 300.0
+TIMEOUT_SECONDS = 300.0
 """The timeout for listing all keys."""
-WAIT_S = 60.0
-ELECTION_S = 60.0
+WAIT_SECONDS = 60.0
+ELECTION_SECONDS = 60.0
 """How long writes are retried while a cluster has no leader."""
 REPLACEMENT_CHARACTER = "\ufffd"
 """Replaces invalid UTF-8 in JSON."""
@@ -49,7 +49,7 @@ class ClusterClient:
         self.url = f"{settings.scheme}://{settings.socket_path or settings.authority}{settings.prefix}"
         self._prefix = prefix
         self._transport = LoopTransport(settings)
-        self._requests = Requests(self._transport, timeout_s=TIMEOUT_S)
+        self._requests = Requests(self._transport, timeout_s=TIMEOUT_SECONDS)
         self._temporary: dict[str, bool] = {}
         """By session: whether its behavior is ``delete``."""
 
@@ -96,7 +96,7 @@ class ClusterClient:
     async def read(self, after: int = 0) -> Listing:
         """A consistent read of all keys; with ``after``, a blocking query on that index."""
         query = [("recurse", "")] if after else [("recurse", ""), ("consistent", "")]
-        response = await self._requests.changed(f"/v1/kv/{self._prefix}", query, after, WAIT_S)
+        response = await self._requests.changed(f"/v1/kv/{self._prefix}", query, after, WAIT_SECONDS)
         if response.headers.get("x-consul-results-filtered-by-acls") == "true":
             raise ClientError(f"the token for {self.url} may not read all keys: it needs key:read on {self._prefix!r}")
         try:
@@ -135,9 +135,11 @@ class ClusterClient:
             # A single large value. Its key fits into a URL path: otherwise only a transaction could have written it.
             [pair] = changes.written
             flags = [("flags", str(pair.flags))]
-            await self._requests.send("PUT", f"/v1/kv/{pair.key}", flags, pair.value, retry_s=ELECTION_S, again=True)
+            await self._requests.send(
+                "PUT", f"/v1/kv/{pair.key}", flags, pair.value, retry_s=ELECTION_SECONDS, again=True
+            )
             body = msgspec.json.encode(steps[1:])
-        await self._requests.send("PUT", "/v1/txn", (), body, retry_s=ELECTION_S, again=True)
+        await self._requests.send("PUT", "/v1/txn", (), body, retry_s=ELECTION_SECONDS, again=True)
 
     async def delete_marker(self) -> None:
         await self._requests.send("DELETE", f"/v1/kv/{self._prefix}{MARKER}", again=True)

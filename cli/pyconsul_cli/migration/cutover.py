@@ -22,38 +22,45 @@ from typing import BinaryIO
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
-from pyconsul.codec.duration import parse_duration
+from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.migration.agent_probe import AgentFiles, RpcProbe
 from pyconsul_cli.migration.arrival import await_calls, join_members, mark_nodes
-from pyconsul_cli.migration.cluster import LEFT, OTHER_HOST_TIMEOUT_S, Cluster, at_host, inspect_cluster, voters
+from pyconsul_cli.migration.cluster import (
+    LEFT,
+    OTHER_HOST_TIMEOUT_SECONDS,
+    ClusterView,
+    at_host,
+    inspect_cluster,
+    voters,
+)
 from pyconsul_cli.migration.preflight import check_clusters, compare_clusters
 from pyconsul_cli.migration.servers import compare_servers
 from pyconsul_cli.migration.verdict import Verdict, names
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.signals import outlasting_the_terminal
 from pyconsul_cli.temporary_file import temporary_file
 from pyconsul_cli.terminal import one_line
 
-POLL_S = 0.05
-TRIES, RETRY_S = 3, 1.0
-LATE_S = 0.1
+POLL_SECONDS = 0.05
+TRIES, RETRY_SECONDS = 3, 1.0
+LATE_SECONDS = 0.1
 """A write that was in flight when the leader began to reject writes has reached its log by then."""
-QUIET_S = 0.3
-EARLY_S = 2.5
+QUIET_SECONDS = 0.3
+EARLY_SECONDS = 2.5
 """A state that takes longer to copy is not copied speculatively."""
 DRAIN_SHARE = 0.45
 """The fraction of the leader's drain time that one copy may take: a write in flight may force a second copy."""
-GRACE_S = 45.0
+GRACE_SECONDS = 45.0
 """A new leader keeps the nodes of absent agents for a grace period of a minute, and the agents need some time to
 join.
 """
-LEAVING_S, OURS_LEAVES_S = 4.0, 1.0
+LEAVING_SECONDS, OURS_LEAVES_SECONDS = 4.0, 1.0
 """How long a leader still accepts writes after its agents have dropped it: Consul's, and pyconsul's."""
 TRANSFER_SINCE = (1, 15)
 """Consul's API can transfer leadership since then."""
-REAPING_S = 90.0
+REAPING_SECONDS = 90.0
 """A leader of Consul has reaped the nodes of unknown agents by then."""
 STALE = (("stale", ""),)
 NO_LEADER = b"No cluster leader"
@@ -98,14 +105,14 @@ def _leader_of(source: Settings) -> Settings:
 def _api_of(settings: Settings, name: str, host: str) -> Settings:
     """The settings for another server. Raises ClientError unless it is that one which answers."""
     with Client(at_host(settings, host)) as client:
-        client.timeout_s = OTHER_HOST_TIMEOUT_S
+        client.timeout_s = OTHER_HOST_TIMEOUT_SECONDS
         if (found := client.get("/v1/agent/self").json_object()["Config"]["NodeName"]) != name:
             raise ClientError(f"{found} answers at {client.settings.authority}")
         return client.settings
 
 
 class _Cutover:
-    def __init__(self, context: Context, old: Client, new: Client, cluster: Cluster, target: Cluster) -> None:
+    def __init__(self, context: Context, old: Client, new: Client, cluster: ClusterView, target: ClusterView) -> None:
         self._context = context
         self._old = old
         self._new = new
@@ -178,8 +185,10 @@ class _Cutover:
         if not missing:
             sessions = len(self._new.get("/v1/session/list").json_objects())
             self._context.out(f"Moved {len(agents):,} client agents and {sessions:,} sessions.")
-            first_s, last_s = min(times) - begun, max(times) - begun
-            self._context.out(f"Nobody could write for {first_s:.1f} s, and the last agent for {last_s:.1f} s at most.")
+            first_seconds, last_seconds = min(times) - begun, max(times) - begun
+            self._context.out(
+                f"Nobody could write for {first_seconds:.1f} s, and the last agent for {last_seconds:.1f} s at most."
+            )
         return missing
 
     def _restart_steps(self) -> str:
@@ -207,28 +216,29 @@ class _Cutover:
 
     def _dry_run(self) -> None:
         """A dry run: copies once while the source is up, to measure how long it takes."""
-        drain_s = parse_duration(self._cluster.settings.get("performance.leave_drain_time", "5s")) / 1e9
+        drain_seconds = parse_duration(self._cluster.settings.get("performance.leave_drain_time", "5s")) / SECOND
         with temporary_file() as file:
             begun = time.monotonic()
             self._download(file)
-            read_s = time.monotonic() - begun
-            if read_s > drain_s * DRAIN_SHARE:
+            read_seconds = time.monotonic() - begun
+            if read_seconds > drain_seconds * DRAIN_SHARE:
                 raise CommandError(
-                    f"Reading the state takes {read_s:.1f} s, but {self._cluster.name} stops {drain_s:g} s after it "
-                    f'has left: start it with performance {{ leave_drain_time = "{read_s / DRAIN_SHARE + 1:.0f}s" }}'
+                    f"Reading the state takes {read_seconds:.1f} s, but {self._cluster.name} stops "
+                    f"{drain_seconds:g} s after it has left: start it with "
+                    f'performance {{ leave_drain_time = "{read_seconds / DRAIN_SHARE + 1:.0f}s" }}'
                 )
             self._upload(file)
-        self._copy_s = time.monotonic() - begun
-        pause_s = (OURS_LEAVES_S if self._cluster.itself.is_ours else LEAVING_S) + (
-            self._copy_s if self._copy_s > EARLY_S else 0
+        self._copy_seconds = time.monotonic() - begun
+        pause_seconds = (OURS_LEAVES_SECONDS if self._cluster.itself.is_ours else LEAVING_SECONDS) + (
+            self._copy_seconds if self._copy_seconds > EARLY_SECONDS else 0
         )
-        if pause_s > GRACE_S:
+        if pause_seconds > GRACE_SECONDS:
             raise CommandError(
-                f"Copying everything takes {self._copy_s:.0f} s. After {GRACE_S - LEAVING_S:.0f} s, the target would "
-                "forget the agents with their sessions"
+                f"Copying everything takes {self._copy_seconds:.0f} s. After {GRACE_SECONDS - LEAVING_SECONDS:.0f} s, "
+                "the target would forget the agents with their sessions"
             )
         self._context.out(
-            f"Copied everything in {self._copy_s:.1f} s. Later, nobody can write for about {pause_s:.0f} s."
+            f"Copied everything in {self._copy_seconds:.1f} s. Later, nobody can write for about {pause_seconds:.0f} s."
         )
 
     def _try_copy(self, probe: RpcProbe) -> None:
@@ -238,7 +248,7 @@ class _Cutover:
             blockers += probe.run(self._old.settings.token, has_old_state=True).blockers
             if not blockers:
                 return
-            time.sleep(RETRY_S)
+            time.sleep(RETRY_SECONDS)
         self._context.err("The old servers go on as before. The new ones have a copy of their state.")
         Verdict(blockers).report(self._context)
 
@@ -283,19 +293,21 @@ class _Cutover:
             while not refuses or copied != seen:
                 if not refuses and not _has_leader(old):
                     refuses = True
-                    time.sleep(LATE_S)
+                    time.sleep(LATE_SECONDS)
                 index = _wait_until_applied(old)
                 if index != seen:
                     seen, seen_at = index, time.monotonic()
-                is_quiet = time.monotonic() - seen_at > QUIET_S and self._copy_s < EARLY_S
+                is_quiet = time.monotonic() - seen_at > QUIET_SECONDS and self._copy_seconds < EARLY_SECONDS
                 if copied != seen and (refuses or is_quiet):
                     self._download(file)
                     self._upload(file)
                     copied = seen
                 else:
-                    time.sleep(POLL_S)
-        if time.monotonic() - self._grace_from > GRACE_S:
-            raise CommandError(f"The copy took more than {GRACE_S:.0f} s: the target may forget the agents meanwhile")
+                    time.sleep(POLL_SECONDS)
+        if time.monotonic() - self._grace_from > GRACE_SECONDS:
+            raise CommandError(
+                f"The copy took more than {GRACE_SECONDS:.0f} s: the target may forget the agents meanwhile"
+            )
         return begun
 
     def _transfer_leadership(self) -> None:
@@ -315,21 +327,21 @@ class _Cutover:
         with temporary_file() as file:
             self._download(file)
             self._upload(file)
-        deadline = time.monotonic() + REAPING_S
+        deadline = time.monotonic() + REAPING_SECONDS
         while self._new.get(f"/v1/catalog/node/{self._cluster.name}").json():
             if time.monotonic() > deadline:
                 raise CommandError(f"The leader of {self._target.url} does not clean up its catalog: see its log")
-            time.sleep(POLL_S)
+            time.sleep(POLL_SECONDS)
         self._grace_from = time.monotonic()
 
     def _download(self, file: BinaryIO) -> None:
         file.seek(0)
         file.truncate()
-        with Client(self._old.settings, read_query=STALE) as client, Progress(self._context.io.stderr) as progress:
+        with Client(self._old.settings, read_query=STALE) as client, ProgressLine(self._context.io.stderr) as progress:
             download(client, file, progress)
 
     def _upload(self, file: BinaryIO) -> None:
-        with Progress(self._context.io.stderr) as progress:
+        with ProgressLine(self._context.io.stderr) as progress:
             response = upload(self._new, file, progress)
         self._warnings.update(self._context.warn(response, self._warnings).warnings)
         self._new.settings.token = self._old.settings.token  # the target has the source's tokens now
@@ -377,4 +389,4 @@ def _has_leader(client: Client) -> bool:
 
 def _until(condition: Callable[[], bool]) -> None:
     while not condition():
-        time.sleep(POLL_S)
+        time.sleep(POLL_SECONDS)

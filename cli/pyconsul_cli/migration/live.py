@@ -16,9 +16,9 @@ from pyconsul_cli.migration.cluster_client import ClusterClient
 from pyconsul_cli.migration.replicator import KeyReplicator, Plan
 from pyconsul_cli.migration.settings_check import compare_key_history
 from pyconsul_cli.migration.verdict import Verdict
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 
-LOG_EVERY_S = 10.0
+LOG_EVERY_SECONDS = 10.0
 NAMED_MAX = 10
 HIDDEN_KEYS = (
     "keys that the token may not read are left out, and this source does not tell whether there are any: use a "
@@ -31,7 +31,7 @@ async def copy(context: Context, source_settings: Settings, target_settings: Set
     prefix = context.flags.string("prefix")
     source, target = ClusterClient(source_settings, prefix), ClusterClient(target_settings, prefix)
     try:
-        with Progress(context.io.stderr, LOG_EVERY_S) as progress:
+        with ProgressLine(context.io.stderr, LOG_EVERY_SECONDS) as progress:
             progress(f"Reading the keys of {source.url} and {target.url}", at_once=True)
             copying = KeyReplicator(source, target, progress)
             plan = await copying.compare()
@@ -100,8 +100,10 @@ async def _follow_and_finish(context: Context, copying: KeyReplicator, plan: Pla
         begun = time.monotonic()
         left = await copying.finish()
         if not left:
-            count, took_s = len(copying.known), time.monotonic() - begun
-            context.out(f"Both sides have the same {count:,} keys; copying the rest and comparing took {took_s:.1f} s.")
+            count, took_seconds = len(copying.known), time.monotonic() - begun
+            context.out(
+                f"Both sides have the same {count:,} keys; copying the rest and comparing took {took_seconds:.1f} s."
+            )
             context.out("Now let the programs use the target.")
             return 0
         context.out(f"{len(left):,} keys differ: somebody still writes to one of the sides:")

@@ -9,7 +9,7 @@ from pyconsul.client.http.client import Client
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.migration.agent_probe import silent_members
 from pyconsul_cli.migration.arrival import is_synced
-from pyconsul_cli.migration.cluster import Cluster, gossip_keys, require_permissions, voters
+from pyconsul_cli.migration.cluster import ClusterView, gossip_keys, require_permissions, voters
 from pyconsul_cli.migration.servers import compare_servers
 from pyconsul_cli.migration.state_check import check_state
 from pyconsul_cli.migration.verdict import Verdict, names
@@ -31,7 +31,7 @@ _ONLY_IN_CONSUL = (
 """A field of ``DebugConfig``, a value, and what becomes of it."""
 
 
-def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -> None:
+def check_clusters(source: Client, target: Client, old: ClusterView, new: ClusterView) -> None:
     """Raises CommandError unless these are two whole clusters of different kinds, or ClientError."""
     for cluster in (old, new):
         if not cluster.is_server:
@@ -60,7 +60,7 @@ def check_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -
         raise CommandError(f"both clusters have a node {taken[0]!r}: start the new server with another -node")
 
 
-def compare_clusters(source: Client, target: Client, old: Cluster, new: Cluster) -> Verdict:
+def compare_clusters(source: Client, target: Client, old: ClusterView, new: ClusterView) -> Verdict:
     """Raises ClientError."""
     verdict = compare_servers(source.settings, target.settings, old, new)
     verdict.blockers += _gossip_blockers(source, target, old, new)
@@ -80,7 +80,7 @@ def compare_clusters(source: Client, target: Client, old: Cluster, new: Cluster)
     return verdict
 
 
-def _gossip_blockers(source: Client, target: Client, old: Cluster, new: Cluster) -> Iterator[str]:
+def _gossip_blockers(source: Client, target: Client, old: ClusterView, new: ClusterView) -> Iterator[str]:
     theirs, ours = gossip_keys(source), gossip_keys(target)
     if theirs.keys != ours.keys:
         yield f"the gossip keys of {old.url} and {new.url} differ: start the new servers with those of the old"
@@ -95,7 +95,7 @@ def _gossip_blockers(source: Client, target: Client, old: Cluster, new: Cluster)
             yield f"serf_lan_allowed_cidrs of {cluster.url} excludes {names(outside)}"
 
 
-def _check_agents(old: Cluster, new: Cluster) -> Verdict:
+def _check_agents(old: ClusterView, new: ClusterView) -> Verdict:
     verdict = Verdict()
     if old.failed:
         verdict.losses.append(f"failed members do not follow, until you join them later: {names(sorted(old.failed))}")
@@ -117,7 +117,7 @@ def _check_agents(old: Cluster, new: Cluster) -> Verdict:
     return verdict
 
 
-def _ending_with_servers(source: Client, old: Cluster) -> Iterator[str]:
+def _ending_with_servers(source: Client, old: ClusterView) -> Iterator[str]:
     """The old servers are agents, too."""
     sessions = source.get("/v1/session/list").json_objects()
     for name in sorted(old.servers):
@@ -138,7 +138,7 @@ def _global_tokens_missing(source: Client) -> Iterator[str]:
         )
 
 
-def _unknown_with_acls(source: Client, old: Cluster) -> Iterator[str]:
+def _unknown_with_acls(source: Client, old: ClusterView) -> Iterator[str]:
     token = source.request("GET", "/v1/acl/token/self")
     policies = token.json_object().get("Policies") or () if token.status == 200 else ()
     if all(policy["ID"] != MANAGEMENT_POLICY for policy in policies):

@@ -9,12 +9,12 @@ from typing import Literal, NamedTuple
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul_cli.migration.cluster_client import ClusterClient, Listing, marker_value
 from pyconsul_cli.migration.diff import Changes, Pair, batches, difference, written_by_others
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 
 CONCURRENCY = 4
 """Concurrent transactions."""
-RETRY_S = 2.0
-CANCEL_AGAIN_S = 1.0
+RETRY_SECONDS = 2.0
+CANCEL_AGAIN_SECONDS = 1.0
 REST = 1.0
 """Each change costs the source a full listing. The pause afterwards is the time of the copy, times this."""
 
@@ -31,7 +31,7 @@ class Plan(NamedTuple):
 class KeyReplicator:
     """``progress`` gets frequent status updates."""
 
-    def __init__(self, source: ClusterClient, target: ClusterClient, progress: Progress) -> None:
+    def __init__(self, source: ClusterClient, target: ClusterClient, progress: ProgressLine) -> None:
         self._source, self._target, self._progress = source, target, progress
         self.known: dict[str, Pair] = {}
         """The target's keys, as last read or written."""
@@ -64,8 +64,8 @@ class KeyReplicator:
             for batch in waiting:
                 await self._target.write(batch, self._source.url)
                 done += len(batch)
-                behind_s = time.monotonic() - since
-                self._progress(f"{done:,} of {len(changes):,} changed keys copied, {behind_s:.1f} s behind")
+                behind_seconds = time.monotonic() - since
+                self._progress(f"{done:,} of {len(changes):,} changed keys copied, {behind_seconds:.1f} s behind")
 
         # Nothing is cancelled: a transaction still in flight could overwrite a later one.
         results = await asyncio.gather(*(send() for _ in range(CONCURRENCY)), return_exceptions=True)
@@ -89,13 +89,13 @@ class KeyReplicator:
                     since = time.monotonic()
                     await self.apply(content, since)
                     index = content.index if content.index >= index else 0
-                    pause_s = REST * (time.monotonic() - since)
+                    pause_seconds = REST * (time.monotonic() - since)
                 except ClientError as error:
                     if not _is_transient(error):
                         raise
                     self._progress(f"{error}; trying again", at_once=True)
-                    index, pause_s = 0, RETRY_S
-                await asyncio.wait((ending,), timeout=pause_s)
+                    index, pause_seconds = 0, RETRY_SECONDS
+                await asyncio.wait((ending,), timeout=pause_seconds)
         finally:
             ending.cancel()
         self._progress.clear()
@@ -110,7 +110,7 @@ class KeyReplicator:
             # Cancel until it ends: a request may mistake a cancellation for its own timeout, and retry.
             while not reading.done():
                 reading.cancel()
-                await asyncio.wait((reading,), timeout=CANCEL_AGAIN_S)
+                await asyncio.wait((reading,), timeout=CANCEL_AGAIN_SECONDS)
 
     async def finish(self) -> Changes:
         """Copies the last changes and compares both sides key by key. Returns the remaining difference."""

@@ -12,7 +12,7 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
-from pyconsul_cli.migration.cluster import Cluster, GossipKeys, gossip_keys, inspect_cluster
+from pyconsul_cli.migration.cluster import ClusterView, GossipKeys, gossip_keys, inspect_cluster
 from pyconsul_cli.migration.preflight import SERVERS_MIN
 from pyconsul_cli.migration.settings import AUTO_CONFIG, DEFAULTS, ONLY_IN_PYCONSUL, RPC_TLS, is_hidden, is_in_force
 from pyconsul_cli.terminal import one_line
@@ -74,7 +74,7 @@ def print_config(context: Context, source: Settings) -> int:
     return 0
 
 
-def _omissions(old: Cluster) -> str:
+def _omissions(old: ClusterView) -> str:
     unknown = [key for key in sorted(DEFAULTS.keys() - old.settings.keys()) if is_in_force(key, old.settings)]
     possible = [key for key in unknown if old.itself.is_ours or not key.startswith(ONLY_IN_PYCONSUL)]
     return (
@@ -84,7 +84,7 @@ def _omissions(old: Cluster) -> str:
     )
 
 
-def _lines(old: Cluster, keys: GossipKeys | None) -> dict[str, Line]:
+def _lines(old: ClusterView, keys: GossipKeys | None) -> dict[str, Line]:
     """By configuration key."""
     values = old.settings
     lines = {

@@ -9,13 +9,13 @@ from typing import NamedTuple
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
-from pyconsul_cli.migration.cluster import OTHER_HOST_TIMEOUT_S, Cluster, at_host, authorize, inspect_cluster
+from pyconsul_cli.migration.cluster import OTHER_HOST_TIMEOUT_SECONDS, ClusterView, at_host, authorize, inspect_cluster
 from pyconsul_cli.migration.settings import Values
 from pyconsul_cli.migration.settings_check import OLD_SERVERS, compare_settings, compared_values
 from pyconsul_cli.migration.verdict import Verdict, names
 
 
-class Server(NamedTuple):
+class MigratedServer(NamedTuple):
     """``default_token``: its secret; empty if there is none, None if the server's state does not have it."""
 
     settings: Values
@@ -23,7 +23,7 @@ class Server(NamedTuple):
     has_watches: bool
 
 
-def compare_servers(source: Settings, target: Settings, old: Cluster, new: Cluster) -> Verdict:
+def compare_servers(source: Settings, target: Settings, old: ClusterView, new: ClusterView) -> Verdict:
     """Raises ClientError."""
     found = _ask_servers(source, old), _ask_servers(target, new)
     verdict = compare(*found)
@@ -36,7 +36,7 @@ def compare_servers(source: Settings, target: Settings, old: Cluster, new: Clust
     return verdict
 
 
-def compare(old: dict[str, Server], new: dict[str, Server]) -> Verdict:
+def compare(old: dict[str, MigratedServer], new: dict[str, MigratedServer]) -> Verdict:
     verdict = Verdict()
     for theirs, old_names in _alike(old):
         for ours, new_names in _alike(new):
@@ -61,7 +61,7 @@ def compare(old: dict[str, Server], new: dict[str, Server]) -> Verdict:
     return verdict
 
 
-def _alike(servers: dict[str, Server]) -> list[tuple[Values, list[str]]]:
+def _alike(servers: dict[str, MigratedServer]) -> list[tuple[Values, list[str]]]:
     """Groups the names of servers that do not differ in a setting that is compared."""
     groups: dict[tuple[str, ...], tuple[Values, list[str]]] = {}
     for name, server in servers.items():
@@ -69,20 +69,20 @@ def _alike(servers: dict[str, Server]) -> list[tuple[Values, list[str]]]:
     return list(groups.values())
 
 
-def _ask_servers(settings: Settings, cluster: Cluster) -> dict[str, Server]:
+def _ask_servers(settings: Settings, cluster: ClusterView) -> dict[str, MigratedServer]:
     """Those whose HTTP API answers at the same port."""
     found = {cluster.name: _server(settings, cluster)}
     for name in cluster.servers.keys() - {cluster.name}:
         with suppress(ClientError), Client(at_host(settings, cluster.servers[name].host)) as client:
-            client.timeout_s = OTHER_HOST_TIMEOUT_S
+            client.timeout_s = OTHER_HOST_TIMEOUT_SECONDS
             if (other := inspect_cluster(client)).name == name:
                 found[name] = _server(client.settings, other)
     return dict(sorted(found.items()))
 
 
-def _server(settings: Settings, seen: Cluster) -> Server:
+def _server(settings: Settings, seen: ClusterView) -> MigratedServer:
     token = _default_token(settings) if seen.settings.get("acl.enabled") else ""
-    return Server(seen.settings, token, bool(seen.debug_config.get("Watches")))
+    return MigratedServer(seen.settings, token, bool(seen.debug_config.get("Watches")))
 
 
 def _default_token(settings: Settings) -> str | None:

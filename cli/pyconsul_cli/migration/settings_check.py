@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from pyconsul.codec.duration import parse_duration
-from pyconsul_cli.migration.cluster import Cluster
+from pyconsul_cli.migration.cluster import ClusterView
 from pyconsul_cli.migration.settings import AUTO_CONFIG, DEFAULTS, KEY_HISTORY, RPC_TLS, Values, is_hidden, is_in_force
 from pyconsul_cli.migration.verdict import Verdict
 
@@ -81,7 +81,7 @@ def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SE
     return _compare(_COMPARED, old, new, name, old_name)
 
 
-def compare_key_history(old: Cluster, new: Cluster) -> Verdict:
+def compare_key_history(old: ClusterView, new: ClusterView) -> Verdict:
     """Between two servers of pyconsul: where the new one protects former values of keys less."""
     if not all(each.is_server and each.itself.is_ours and each.debug_config for each in (old, new)):
         return Verdict()

@@ -15,9 +15,9 @@ from pyconsul.rpc.consul import unsupported
 from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
 from pyconsul.state.archive.state_reader import SKIPPED
 from pyconsul_cli.commands.snapshot import download
-from pyconsul_cli.migration.cluster import Member
+from pyconsul_cli.migration.cluster import ClusterMember
 from pyconsul_cli.migration.verdict import Verdict, names
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.temporary_file import temporary_file
 
 NEWEST = (1, 16)
@@ -26,7 +26,7 @@ HARMLESS = (SKIPPED, "legacy intentions converted", "legacy ACL tokens whose rul
 """The beginnings of those warnings of a restore that mean no loss."""
 
 
-def check_state(source: Client, old: Member, new: Member) -> Verdict:
+def check_state(source: Client, old: ClusterMember, new: ClusterMember) -> Verdict:
     """``old`` and ``new``: an agent of each cluster. Raises ClientError."""
     if new.is_ours:
         return Verdict() if old.is_ours else _for_pyconsul(source)
@@ -66,7 +66,7 @@ def _for_pyconsul(source: Client) -> Verdict:
     return verdict
 
 
-def _for_older_consul(source: Client, new: Member) -> Verdict:
+def _for_older_consul(source: Client, new: ClusterMember) -> Verdict:
     with _snapshot(source) as file:
         verdict = Verdict([f"{each}: delete them first" for each in problems_in_consul(file, new.version_numbers)])
     if entries := [f"{kind} {entry['Name']!r}" for kind in KINDS for entry in _entries(source, kind) or ()]:
@@ -77,7 +77,7 @@ def _for_older_consul(source: Client, new: Member) -> Verdict:
 @contextmanager
 def _snapshot(source: Client) -> Iterator[BinaryIO]:
     with temporary_file() as file:
-        download(source, file, Progress(io.BytesIO()))
+        download(source, file, ProgressLine(io.BytesIO()))
         yield file
 
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pyconsul.agent.auto_join.errors import DiscoveryError, scrubbed
 from pyconsul.agent.auto_join.retries import TEMPORARY_STATUSES, Retries
 from pyconsul.codec.url import without_password
-from pyconsul.net.outbound.fetch import FetchError, Request, download
+from pyconsul.net.outbound.fetch import FetchError, FetchRequest, download
 from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls
 from pyconsul.net.proxy import describe_route
 
@@ -35,14 +35,14 @@ def fetch(
 
     ``secrets``: those in the request. ``proxy``: instead of the environment's.
     """
-    request = Request(method, url, _headers(headers), body, tls, follows_redirects=False, proxy=proxy)
+    request = FetchRequest(method, url, _headers(headers), body, tls, follows_redirects=False, proxy=proxy)
     return _send(request, secrets, API_SECONDS, may_be_absent=False)
 
 
 def metadata(url: str, headers: Mapping[str, str] | None = None, method: str = "GET") -> str:
     """From the metadata service of this machine, which a proxy would not reach."""
     secrets = tuple(value for name, value in (headers or {}).items() if name.endswith("token"))
-    request = Request(method, url, _headers(headers), tls=HOST_TLS, follows_redirects=False, proxy="")
+    request = FetchRequest(method, url, _headers(headers), tls=HOST_TLS, follows_redirects=False, proxy="")
     return _send(request, secrets, METADATA_SECONDS, may_be_absent=True).decode()
 
 
@@ -50,7 +50,7 @@ def _headers(given: Mapping[str, str] | None) -> list[tuple[str, str]]:
     return [("User-Agent", "pyconsul"), *(given or {}).items()]
 
 
-def _send(request: Request, secrets: tuple[str, ...], timeout_seconds: float, may_be_absent: bool) -> bytes:
+def _send(request: FetchRequest, secrets: tuple[str, ...], timeout_seconds: float, may_be_absent: bool) -> bytes:
     """``may_be_absent``: a server that does not respond is not asked again."""
     retries = Retries()
     while True:

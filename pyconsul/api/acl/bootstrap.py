@@ -39,7 +39,7 @@ async def bootstrap(call: Call) -> Response:
         secret,
         "Bootstrap Token (Global Management)",
         policies=[MANAGEMENT_ID],
-        created_ns=int(call.api.clock.wall() * 1e9),
+        created_ns=int(call.api.clock.wall() * SECOND),
     )
     try:
         made = await call.api.backend.operators.bootstrap_access(token)

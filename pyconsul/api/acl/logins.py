@@ -34,6 +34,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import AUTH_METHOD, BINDING_RULE, LOGIN, AuthMethod, BindingRule, Token
@@ -72,8 +73,8 @@ async def login(call: Call) -> Response:
         nodes=bindings.nodes,
         local=method.locality != "global",
         auth_method=name,
-        created_ns=int(now * 1e9),
-        expires_ns=int(now * 1e9) + method.ttl_ns if method.ttl_ns else 0,
+        created_ns=int(now * SECOND),
+        expires_ns=int(now * SECOND) + method.ttl_ns if method.ttl_ns else 0,
     )
     saved = await save(call.api, token)
     return json_response(serialize_token(call.api.consensus.store.acl, saved))

@@ -27,7 +27,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.codec.duration import MINUTE, format_duration
+from pyconsul.codec.duration import MINUTE, SECOND, format_duration
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import TOKEN_REQUEST, Token
@@ -95,7 +95,7 @@ def existing(token: Token | None, now_ns: int) -> Token:
 
 
 def _now_ns(api: Api) -> int:
-    return int(api.clock.wall() * 1e9)
+    return int(api.clock.wall() * SECOND)
 
 
 # Writing

@@ -12,22 +12,22 @@ from typing import Any
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT
+from pyconsul.codec.duration import SECOND
 from pyconsul.net.http.response import Response, json_response
 
 KIBIBYTE = 1024
-NANOSECONDS = 1_000_000_000
 
 
 def host(call: Call) -> Response:
     """Memory and sizes in bytes, times in seconds, CollectionTime in nanoseconds since 1970."""
-    now_s = call.api.clock.wall()
+    now_seconds = call.api.clock.wall()
     return json_response(
         {
             "Memory": _memory(),
             "CPU": _processors(),
-            "Host": _host(now_s),
+            "Host": _host(now_seconds),
             "Disk": _disk("/"),
-            "CollectionTime": int(now_s * NANOSECONDS),
+            "CollectionTime": int(now_seconds * SECOND),
             "Errors": None,
         }
     )
@@ -70,7 +70,7 @@ def _processors() -> list[dict[str, Any]]:
     return found
 
 
-def _host(now_s: float) -> dict[str, Any]:
+def _host(now_seconds: float) -> dict[str, Any]:
     uname = os.uname()
     facts: dict[str, Any] = {
         "hostname": uname.nodename,
@@ -82,7 +82,7 @@ def _host(now_s: float) -> dict[str, Any]:
     uptime = next(_lines("/proc/uptime"), "").split()
     if uptime:
         facts["uptime"] = int(float(uptime[0]))
-        facts["bootTime"] = int(now_s) - facts["uptime"]
+        facts["bootTime"] = int(now_seconds) - facts["uptime"]
     return facts
 
 

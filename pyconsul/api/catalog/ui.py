@@ -122,7 +122,7 @@ def _serialize_node(health: NodeHealth) -> dict[str, Any]:
 # Services
 
 
-class Summary:
+class ServiceSummary:
     """The summary of a service's instances."""
 
     def __init__(self, name: str) -> None:
@@ -219,7 +219,7 @@ class Summaries:
     """A summary for each service, even if only its proxies are left."""
 
     def __init__(self, instances: Iterable[Health] = ()) -> None:
-        self._by_name: dict[str, Summary] = {}
+        self._by_name: dict[str, ServiceSummary] = {}
         self.add(instances)
 
     def add(self, instances: Iterable[Health]) -> None:
@@ -229,13 +229,13 @@ class Summaries:
             if service.kind == CONNECT_PROXY:
                 self._of((service.proxy or {}).get("DestinationServiceName", "")).add_proxy(instance)
 
-    def _of(self, name: str) -> Summary:
+    def _of(self, name: str) -> ServiceSummary:
         found = self._by_name.get(name)
         if found is None:
-            found = self._by_name[name] = Summary(name)
+            found = self._by_name[name] = ServiceSummary(name)
         return found
 
-    def sorted(self) -> list[Summary]:
+    def sorted(self) -> list[ServiceSummary]:
         """The summaries by name."""
         return [self._by_name[name] for name in sorted(self._by_name)]
 
@@ -247,7 +247,7 @@ def summarize(
 ) -> Chunks:
     summaries = Summaries()
     yield from scan(store, services, lambda part: summaries.add(apply_filter(with_health(store, part))))
-    yield from encode_rows(summaries.sorted(), Summary.serialize)
+    yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
 
 
 # Overview

@@ -26,7 +26,7 @@ RESULTS_MAX = 100
 WORDS_MAX = 32
 
 
-class Match(NamedTuple):
+class SearchHit(NamedTuple):
     """A matching instance. The best one sorts first."""
 
     rank: int
@@ -71,7 +71,7 @@ async def _search(call: Call) -> Response:
     wanted, unwanted = ([word.lower() for word in call.query.all(name)] for name in ("has", "lacks"))
     meta = await call.api.consensus.read(call.options.mode)
     catalog, acl_filter = call.api.consensus.store.catalog, AclFilter(call.access)
-    best: list[Match] = []
+    best: list[SearchHit] = []
     total = 0
 
     def find(some: Sequence[Service]) -> None:
@@ -86,7 +86,7 @@ async def _search(call: Call) -> Response:
             if all(map(text.__contains__, wanted)) and not any(map(text.__contains__, unwanted)):
                 total += 1
                 rank = _rank(wanted[0] if wanted else "", service.id.lower(), host.lower(), address.lower())
-                best.append(Match(rank, service.id, node.node, service.service, address, tags))
+                best.append(SearchHit(rank, service.id, node.node, service.service, address, tags))
         best.sort()
         del best[RESULTS_MAX:]
 

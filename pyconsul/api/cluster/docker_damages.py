@@ -35,7 +35,7 @@ def _prefix(call: Call) -> str:
 
 async def damages(call: Call) -> Response:
     """Responds at once if nothing seems wrong, else checks again after ``wait``. ``prefix`` ends in ``docker/``."""
-    from pyconsul.docker.rules import SCAN_INTERVAL_S, find_damages
+    from pyconsul.docker.rules import SCAN_INTERVAL_SECONDS, find_damages
     from pyconsul.docker.scan import NETWORK_KEYS
 
     options = call.options
@@ -43,7 +43,7 @@ async def damages(call: Call) -> Response:
     before, meta = await _read_networks(call.api, options.mode, root)
     found = await _scanning.run(find_damages, before, before)
     if found:
-        await asyncio.sleep(options.wait_ns / SECOND or SCAN_INTERVAL_S)
+        await asyncio.sleep(options.wait_ns / SECOND or SCAN_INTERVAL_SECONDS)
         now, meta = await _read_networks(call.api, options.mode, root)
         found = await _scanning.run(find_damages, before, now)
     return json_response(found, head=read_head(call.api.consensus.store.kv.index_of_prefix(root.encode()), meta))

@@ -45,8 +45,8 @@ from pyconsul.state.history_reader import (
     KeyVersion,
     NotRetainedError,
     PageCursor,
+    PlannedUndo,
     Revision,
-    UndoPlan,
     UndoStep,
     next_cursor,
     version_of,
@@ -263,12 +263,12 @@ async def _stream(first: list[KVEntry], others: Iterable[list[KVEntry]]) -> Asyn
 # Undo
 
 
-def _plan(call: Call, past: HistoryReader, with_values: bool = True) -> UndoPlan:
+def _plan(call: Call, past: HistoryReader, with_values: bool = True) -> PlannedUndo:
     to = call.query.get("to")
     return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change(), with_values)
 
 
-def _undo_response(call: Call, undo: UndoPlan, index: int, head: bytes = b"") -> Response:
+def _undo_response(call: Call, undo: PlannedUndo, index: int, head: bytes = b"") -> Response:
     """It empties the plan."""
     with_values = "facts" not in call.query
 
@@ -290,7 +290,7 @@ async def preview_undo(call: Call) -> Response:
     return await _search(call, _preview)
 
 
-def _checked_plan(call: Call, past: HistoryReader, meta: ReadMeta) -> tuple[UndoPlan, int]:
+def _checked_plan(call: Call, past: HistoryReader, meta: ReadMeta) -> tuple[PlannedUndo, int]:
     """The plan and its index. Raises CallerError (409) if one of its keys has changed after ``cas``."""
     seen = _number(call, "cas") if "cas" in call.query else None
     found = _plan(call, past)

@@ -24,7 +24,7 @@ from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
-from pyconsul.state.kv_pages import Page, Range, has_key_outside
+from pyconsul.state.kv_pages import KeyPage, Range, has_key_outside
 from pyconsul.state.sorted_map import SortedMap
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import SLICE_SECONDS
@@ -75,7 +75,7 @@ class PageQuery:
         if not call.access.allows("key_prefix:read", prefix):
             ranges = call.access.authorizer.readable(prefix)
             head += filtered_head(call.access, has_key_outside(rows, prefix, ranges))
-        page = Page(prefix, separator_of(query) if "keys" in query else b"", query.raw("after"), self._size, ranges)
+        page = KeyPage(prefix, separator_of(query) if "keys" in query else b"", query.raw("after"), self._size, ranges)
         now = call.api.clock.monotonic
         deadline = now() + SLICE_SECONDS
         for count in page.steps(rows):
@@ -83,7 +83,7 @@ class PageQuery:
                 return self._respond_in_slices(page, rows.copy(), head)
         return self._response(page, rows, head)
 
-    async def _respond_in_slices(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:
+    async def _respond_in_slices(self, page: KeyPage, rows: SortedMap[KVEntry], head: bytes) -> Response:
         """For a page that is large, or slow to find. It starts again on ``rows``, a copy that no write changes."""
         api, deadline = self._call.api, -math.inf
         for _ in page.steps(rows):
@@ -92,7 +92,7 @@ class PageQuery:
                 deadline = api.clock.monotonic() + SLICE_SECONDS
         return self._response(page, rows, head)
 
-    def _response(self, page: Page, rows: SortedMap[KVEntry], head: bytes) -> Response:
+    def _response(self, page: KeyPage, rows: SortedMap[KVEntry], head: bytes) -> Response:
         call, body_format = self._call, self._call.body_format
         if page.more:
             head += next_head(page.parts[-1][-1])

@@ -15,12 +15,12 @@ _DAYS = re.compile(r"(\d{1,5})d", re.ASCII)
 _DAY = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
-def index_of(text: str, past: HistoryReader, now_s: float) -> int:
+def index_of(text: str, past: HistoryReader, now_seconds: float) -> int:
     """The Raft index at that time. Raises CallerError for bad text, NotRetainedError before the history begins."""
     try:
         if text.isascii() and text.isdigit():
             return parse_uint(text)
-        return past.index_at(_time(text, int(now_s * SECOND)) // 1_000_000)
+        return past.index_at(_time(text, int(now_seconds * SECOND)) // 1_000_000)
     except DecodeError as error:
         raise CallerError(
             f"{quote(text)} is no moment: give an index (1234), a duration ago (2h, 3d) or a time "

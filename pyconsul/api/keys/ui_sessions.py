@@ -38,8 +38,8 @@ async def sessions(call: Call) -> Response:
         fields = as_dict(serialize_session(session))
         held = acl_filter.only(store.sessions.keys_of(session.id, HELD_KEYS_MAX), "key:read", bytes)
         fields["HeldKeys"] = [to_text(key) for key in held]
-        left_s = times.get(session.id)
-        fields["ExpiresInMs"] = None if left_s is None else int(left_s * 1000)
+        left_seconds = times.get(session.id)
+        fields["ExpiresInMs"] = None if left_seconds is None else int(left_seconds * 1000)
         return fields
 
     def find(some: Sequence[Session]) -> None:

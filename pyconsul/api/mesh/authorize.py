@@ -40,7 +40,7 @@ AUTHORIZE_BODY = Body(
 )
 
 
-class Connection(NamedTuple):
+class MeshConnection(NamedTuple):
     """``trust_domain``: of the source's certificate."""
 
     trust_domain: str
@@ -54,20 +54,20 @@ class Decisions(msgspec.Struct, frozen=True, rename="pascal"):
     trust_domain: str
     sources: dict[str, Decision]
 
-    def decide(self, connection: Connection) -> Decision:
+    def decide(self, connection: MeshConnection) -> Decision:
         if connection.trust_domain.lower() != self.trust_domain.lower():
             return Decision(False, f"Identity from an external trust domain: {connection.trust_domain}")
         return self.sources.get(connection.source, self.sources["*"])
 
 
-def connection_of(call: Call) -> Connection:
+def connection_of(call: Call) -> MeshConnection:
     """Raises CallerError."""
     if not call.fields.get("target"):
         raise CallerError("Target service must be specified")
     uri = _SERVICE_URI.fullmatch(call.fields.get("uri", ""))
     if uri is None:
         raise CallerError("ClientCertURI not a valid Service identifier")
-    return Connection(uri[1], unquote(uri[4]), call.fields["target"])
+    return MeshConnection(uri[1], unquote(uri[4]), call.fields["target"])
 
 
 def _decisions(api: Api, target: str) -> Decisions:

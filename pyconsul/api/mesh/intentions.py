@@ -45,7 +45,7 @@ from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
 
-Change = Callable[[list[Source]], list[Source] | None]
+SourcesEdit = Callable[[list[Source]], list[Source] | None]
 """Returns the new local sources of a destination; None: nothing to change."""
 
 NAMES_IN_ONE_STEP_MAX = 4
@@ -320,7 +320,7 @@ def _source(name: str, given: dict[str, Any], **more: str) -> Source:
         raise CallerError(f"Request decoding failed: {error}") from error
 
 
-def _without(name: str) -> Change:
+def _without(name: str) -> SourcesEdit:
     def change(sources: list[Source]) -> list[Source] | None:
         left = [each for each in sources if each["Name"] != name]
         return left if len(left) < len(sources) else None
@@ -332,7 +332,7 @@ def _now(api: Api) -> str:
     return datetime.fromtimestamp(api.clock.wall(), UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-async def _change(api: Api, destination: str, change: Change) -> None:
+async def _change(api: Api, destination: str, change: SourcesEdit) -> None:
     """Updates a destination's entry with check-and-set, retrying on conflict. An entry without sources is deleted."""
     check_enabled(api)
     written = False

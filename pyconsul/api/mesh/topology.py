@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.ui import SOURCE, Summaries, Summary, UiQuery, with_health
+from pyconsul.api.catalog.ui import SOURCE, ServiceSummary, Summaries, UiQuery, with_health
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.guards import argument
@@ -135,7 +135,7 @@ def _summaries(store: Store, decisions: dict[str, Decision]) -> list[dict[str, A
     services = [each for each in store.catalog.services() if each.service in decisions]
     return [
         {**summary, "Source": REGISTERED, "Intention": decisions[summary["Name"]]}
-        for summary in map(Summary.serialize, Summaries(with_health(store, services)).sorted())
+        for summary in map(ServiceSummary.serialize, Summaries(with_health(store, services)).sorted())
         if summary["Name"] in decisions
     ]
 

@@ -18,7 +18,7 @@ from pyconsul.api.subscriber import ResetError, Subscriber
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.streaming import in_parts
-from pyconsul.state.feed import Change, Event, Feed, Topic
+from pyconsul.state.feed import Event, Feed, FeedChange, Topic
 from pyconsul.state.recent_changes import Selection
 from pyconsul.state.store import Store
 from pyconsul.state.topics import ServiceHealth
@@ -59,7 +59,7 @@ class SelectionSubject(msgspec.Struct, frozen=True):
             return visible_instance(acl_filter, item)
         return item if acl_filter.allows("key:read", item if isinstance(item, bytes) else item.key) else None
 
-    def may_replay(self, change: Change, store: Store, access: ResolvedToken) -> bool:
+    def may_replay(self, change: FeedChange, store: Store, access: ResolvedToken) -> bool:
         """Whether a change from before the request reveals nothing that the history of keys would hide."""
         history, entry = store.history, change.new
         if isinstance(change.old, bytes):

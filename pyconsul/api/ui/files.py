@@ -32,7 +32,7 @@ class Asset:
         self.etag = f'"{hashlib.sha256(body).hexdigest()[:20]}"'
 
 
-class Files(Protocol):
+class UiFiles(Protocol):
     """``find`` takes a path below the content path, "" for ``index.html``; None: no such file."""
 
     def find(self, name: str) -> Asset | None: ...

@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from pyconsul.api.context import Api
 from pyconsul.api.limits import may_write, parse_networks
-from pyconsul.api.ui.files import INDEX, Asset, Files
+from pyconsul.api.ui.files import INDEX, Asset, UiFiles
 from pyconsul.api.ui.headers import IMMUTABLE, REVALIDATE, accepted_codings, content_type, security_head
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
@@ -25,7 +25,7 @@ NODE_PLACEHOLDER = b'data-node=""'
 class UiHandler:
     """Serves ``files`` below ``api.ui_path``. ``by_token``: ACLs are enabled."""
 
-    def __init__(self, files: Files, api: Api, by_token: bool) -> None:
+    def __init__(self, files: UiFiles, api: Api, by_token: bool) -> None:
         self._files = files
         self._api = api
         self._by_token = by_token

@@ -9,7 +9,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from pyconsul.codec.quote import quote
-from pyconsul.config.addresses import UNIX_PREFIX, Network, parse_ip
+from pyconsul.config.addresses import UNIX_PREFIX, HostNetwork, parse_ip
 from pyconsul.config.interfaces import IpAddress
 from pyconsul.config.templates import legacy, sockaddr
 from pyconsul.errors import ConfigError
@@ -25,7 +25,7 @@ class Expansion(NamedTuple):
     warning: str = ""
 
 
-def expand(key: str, template: str, network: Network, redact: Callable[[str], str] = str) -> Expansion:
+def expand(key: str, template: str, network: HostNetwork, redact: Callable[[str], str] = str) -> Expansion:
     """``key``: the setting that has the template. ``redact``: hides secrets in the warning. Raises ConfigError."""
 
     def shown(text: str) -> str:
@@ -58,7 +58,7 @@ def expand(key: str, template: str, network: Network, redact: Callable[[str], st
     )
 
 
-def _harm(key: str, before: list[str], now: list[str], network: Network) -> str:
+def _harm(key: str, before: list[str], now: list[str], network: HostNetwork) -> str:
     """Why the earlier result must stay, or ""."""
     if key.startswith(_CLIENT_KEYS):
         could_start = all(each.startswith(UNIX_PREFIX) or _bindable([each]) for each in before)

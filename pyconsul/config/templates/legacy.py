@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyconsul.codec.go_numbers import parse_int
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.interfaces import InterfaceAddress
 
 _ACTION = re.compile(r"\{\{(?:-\s)?(.*?)(?:\s-\}\}\s*|\}\})", re.DOTALL)
@@ -33,7 +33,7 @@ _ATTRIBUTES: dict[str, Callable[[InterfaceAddress], str]] = {
 Addresses = list[InterfaceAddress]
 
 
-def evaluate(text: str, network: Network) -> str | None:
+def evaluate(text: str, network: HostNetwork) -> str | None:
     """None if the template was refused."""
     if text.count("{{") != len(_ACTION.findall(text)):
         return None
@@ -45,7 +45,7 @@ def evaluate(text: str, network: Network) -> str | None:
         return None
 
 
-def _pipeline(text: str, network: Network, routed: set[str]) -> str:
+def _pipeline(text: str, network: HostNetwork, routed: set[str]) -> str:
     stages: list[list[str]] = [[]]
     for bar, quoted, raw, word, stray in _WORD.findall(text):
         if stray or word.startswith(("$", ".", "(", "/*")):

@@ -12,7 +12,7 @@ from pyconsul.codec.go_numbers import parse_uint
 from pyconsul.codec.go_template import Function, render
 from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.quote import quote
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.templates.interface import IfAddr
 from pyconsul.config.templates.rfc_blocks import BLOCKS, NOT_FORWARDABLE, SPECIAL_PURPOSE
 from pyconsul.errors import ConfigError, DecodeError
@@ -36,19 +36,19 @@ _ADDRESS_FLAGS = IfAddr("", ipaddress.IPv4Address(0), 0, frozenset()).address_fl
 _TYPES = {"ip": (4, 6), "ipv4": (4,), "ipv6": (6,), "unix": ()}
 
 
-def evaluate(text: str, network: Network) -> str:
+def evaluate(text: str, network: HostNetwork) -> str:
     """The output of a template. Raises ConfigError."""
-    host = Host(network)
+    host = HostFunctions(network)
     try:
         return render(text, host.functions(), host.all)
     except (DecodeError, ValueError) as error:
         raise ConfigError(f"template: {error}") from error
 
 
-class Host:
+class HostFunctions:
     """The functions that depend on the host."""
 
-    def __init__(self, network: Network) -> None:
+    def __init__(self, network: HostNetwork) -> None:
         self._network = network
         ordered = sorted(network.interfaces(), key=lambda each: each.index)
         self.all = tuple(map(IfAddr.of, ordered))

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from pyconsul.codec.duration import parse_duration
+from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import ConfigError, DecodeError
 from pyconsul.gossip.admission import MergeCheck
 from pyconsul.gossip.foreign import SERVER_ROLE as SERVER_ROLE
@@ -21,7 +21,6 @@ from pyconsul.gossip.timings import LAN, Timings
 
 RECONNECT_TAG = "rc_tm"
 WAN_PORT_TAG = "wan_join_port"
-NANOSECONDS = 1_000_000_000
 _NOT_WAN = "this is a LAN port; join the WAN port of a server, 8302 by default"
 _BUILD = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
@@ -32,7 +31,7 @@ def reconnect_timeout_by_tag(member: Member, default: float) -> float:
     if not text:
         return default
     try:
-        seconds = parse_duration(text) / NANOSECONDS
+        seconds = parse_duration(text) / SECOND
     except DecodeError:
         return default
     return seconds if seconds > 0 else default

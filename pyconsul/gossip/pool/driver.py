@@ -14,16 +14,16 @@ from collections.abc import Callable, Sequence
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError, DecodeError, PeerError, StorageError
 from pyconsul.gossip.context import (
+    AppendToSnapshot,
     BroadcastDone,
     Datagram,
     Effect,
     GossipEvent,
     KeyringChanged,
-    Log,
     OpenStream,
     QueryDone,
     QueryReply,
-    Record,
+    WriteLog,
 )
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.keyring import NO_KEY
@@ -212,7 +212,7 @@ class CoreDriver:
         if isinstance(effect, Datagram):
             if len(effect.address) in (4, 16):
                 self._udp.send(effect.data, address_text(effect.address), effect.port)
-        elif isinstance(effect, Log):
+        elif isinstance(effect, WriteLog):
             self._log.core(effect)
         elif isinstance(effect, GossipEvent):
             size = len(effect.payload) + EVENT_OVERHEAD if effect.kind == "user" else 0
@@ -221,7 +221,7 @@ class CoreDriver:
         elif isinstance(effect, OpenStream):
             if self.running:
                 self._tasks.start(self.exchanges.try_request(effect))
-        elif isinstance(effect, Record):
+        elif isinstance(effect, AppendToSnapshot):
             if self._records is not None:
                 self._records.add(effect)
         elif isinstance(effect, BroadcastDone):

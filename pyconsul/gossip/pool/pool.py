@@ -15,7 +15,7 @@ from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import (
     GossipEvent,
 )
-from pyconsul.gossip.coordinate import Coordinate
+from pyconsul.gossip.coordinate import VivaldiCoordinate
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.keyring import format_key
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT, Member, endpoint_text
@@ -352,10 +352,10 @@ class GossipPool:
         """How many packets were received, and how many packets and streams were rejected."""
         return {} if self._driver is None else msgspec.to_builtins(self._driver.core.counters)
 
-    def coordinate(self) -> Coordinate:
-        return Coordinate() if self._driver is None else self._driver.core.serf.coordinates.own
+    def coordinate(self) -> VivaldiCoordinate:
+        return VivaldiCoordinate() if self._driver is None else self._driver.core.serf.coordinates.own
 
-    def coordinates(self) -> dict[str, Coordinate]:
+    def coordinates(self) -> dict[str, VivaldiCoordinate]:
         """The last known network coordinates of this member and of those that acked a probe."""
         if self._driver is None:
             return {}

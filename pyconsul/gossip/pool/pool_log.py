@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from functools import partial
 
-from pyconsul.gossip.context import Log
+from pyconsul.gossip.context import WriteLog
 from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
 from pyconsul.system.clock import Clock
 
@@ -26,7 +26,7 @@ class PoolLog:
     def write(self, part: str, level: int, text: str) -> None:
         self._loggers[part].log(level, "%s", printable(text))
 
-    def core(self, line: Log) -> None:
+    def core(self, line: WriteLog) -> None:
         """Writes a line of the core. Nearly all of them are about something that a peer sent."""
         kind = (line.logger, line.level)
         if kind not in self._lines:

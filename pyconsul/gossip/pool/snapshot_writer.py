@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from pyconsul.errors import StorageError
-from pyconsul.gossip.context import Record
+from pyconsul.gossip.context import AppendToSnapshot
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.system.failures import report
 from pyconsul.system.limits import limit_reached
@@ -26,11 +26,11 @@ class RecordWriter:
         self._file = file
         self._interval = interval
         self._failed = failed
-        self._records: list[Record] = []
+        self._records: list[AppendToSnapshot] = []
         self._task: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
 
-    def add(self, record: Record) -> None:
+    def add(self, record: AppendToSnapshot) -> None:
         if record.rewrite:
             self._records.clear()  # the rewrite supersedes them
         self._records.append(record)
@@ -57,7 +57,7 @@ class RecordWriter:
                 except Exception as error:
                     report("writing the gossip snapshot", error)
 
-    def _write_now(self, records: list[Record]) -> None:
+    def _write_now(self, records: list[AppendToSnapshot]) -> None:
         lines: list[str] = []
         for record in records:
             if record.rewrite:

@@ -16,7 +16,7 @@ _size_line = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;[\t -~\x80-\xff]*)?\r\n").matc
 _trailer = re.compile(rb"%b\r\n" % FIELD_LINES).match
 
 
-class Body(Protocol):
+class BodyParser(Protocol):
     """An incremental parser. ``complete``: the body has ended. ``paused``: ``take`` stopped early; call it again."""
 
     complete: bool

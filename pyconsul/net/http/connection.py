@@ -26,7 +26,7 @@ from enum import Enum
 from typing import Protocol
 
 from pyconsul.codec.percent import PERCENT, escape_beyond_ascii, is_malformed
-from pyconsul.net.http.body import Body, ChunkedBody, SizedBody
+from pyconsul.net.http.body import BodyParser, ChunkedBody, SizedBody
 from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.head import HeaderBlock, InvalidRequest, has_request_line, read_head
 from pyconsul.net.http.request import Request
@@ -66,7 +66,7 @@ class ConnectionSettings(Protocol):
         """Whether the application reads the body of this request as a stream."""
 
 
-class Connection:
+class ServerConnection:
     """The state of one connection.
 
     ``must_close``: close after the current (or next) response. ``must_linger``: closed while the client may still be
@@ -121,7 +121,7 @@ class Connection:
         """
         self.request = NO_REQUEST
         """The request last returned by ``next_event``."""
-        self._body: Body = SizedBody(0)
+        self._body: BodyParser = SizedBody(0)
         self._collected: list[bytes] = []
         self._expects_continue = False
         self._size = 0

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 
 from pyconsul.errors import PyconsulError
 from pyconsul.net.direct_write import DirectWriter
-from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, Connection
+from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, ServerConnection
 from pyconsul.net.http.encoder import as_stream
 from pyconsul.net.http.request import READ_METHODS, without_token
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
@@ -38,10 +38,10 @@ class HttpProtocol(asyncio.Protocol):
     """
 
     __slots__ = (
-        "_app", "_began_s", "_buffers", "_deferred", "_drained", "_ended", "_eof", "_from", "_full", "_http",
-        "_is_plain", "_loop", "_out", "_outbox", "_queued", "_reads", "_received_s", "_send", "_server",
-        "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload", "_waits_since_s", "counted",
-        "stuck_bytes", "stuck_since_s",
+        "_app", "_began_seconds", "_buffers", "_deferred", "_drained", "_ended", "_eof", "_from", "_full", "_http",
+        "_is_plain", "_loop", "_out", "_outbox", "_queued", "_reads", "_received_seconds", "_send", "_server",
+        "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload", "_waits_since_seconds", "counted",
+        "stuck_bytes", "stuck_since_seconds",
     )  # fmt: skip
 
     def __init__(self, server: HttpServer) -> None:
@@ -50,7 +50,7 @@ class HttpProtocol(asyncio.Protocol):
         self._app = server.app
         self._loop = server.loop
         self._time_slices = server.app.time_slices
-        self._http = Connection(server.app)
+        self._http = ServerConnection(server.app)
         self._transport: asyncio.Transport | None = None
         self._send: Callable[[bytes], None]
         self._is_plain = False
@@ -61,15 +61,15 @@ class HttpProtocol(asyncio.Protocol):
         self._upload: Upload | None = None
         self._drained: asyncio.Future[None] | None = None
         self._out: list[bytes] = []
-        self._began_s = 0.0
+        self._began_seconds = 0.0
         """When the current request arrived; 0 between requests."""
         self._serving = self._queued = self._full = self._eof = self._ended = False
         self._buffers = False
         self._reads = True
-        self._waits_since_s = self._received_s = 0.0
+        self._waits_since_seconds = self._received_seconds = 0.0
         """Since when the rest of a request is awaited (0: it is not), and when its last bytes arrived."""
         self.counted = False
-        self.stuck_since_s = 0.0
+        self.stuck_since_seconds = 0.0
         self.stuck_bytes = 0
 
     # The transport
@@ -144,8 +144,8 @@ class HttpProtocol(asyncio.Protocol):
     def pause_writing(self) -> None:
         self._full = True
         self._server.stuck.add(self)
-        self.stuck_since_s = self._loop.time()
-        self._server.unread.update(self, 0, self.unsent_bytes, self.stuck_since_s)
+        self.stuck_since_seconds = self._loop.time()
+        self._server.unread.update(self, 0, self.unsent_bytes, self.stuck_since_seconds)
 
     def resume_writing(self) -> None:
         self._full = False
@@ -174,8 +174,8 @@ class HttpProtocol(asyncio.Protocol):
         if not self._queued:
             self._queued = True
             self._time_slices.later(self._serve_now)
-            if not self._began_s:
-                self._began_s = self._time_slices.began_s
+            if not self._began_seconds:
+                self._began_seconds = self._time_slices.began_seconds
         if self._http.unread_bytes > READ_AHEAD_BYTES and self._reads:
             self._set_reading(False)
 
@@ -199,10 +199,10 @@ class HttpProtocol(asyncio.Protocol):
                         self._wait_for_slice()
                         return
                     continue
-                if self._waits_since_s:
+                if self._waits_since_seconds:
                     self._stop_waiting()
-                if not self._began_s:
-                    self._began_s = slices.began_s
+                if not self._began_seconds:
+                    self._began_seconds = slices.began_seconds
                 if http.state is UPLOAD:
                     event.stream = self._upload = Upload(http, self._want_more)
                 result = self._app.handle(event)
@@ -268,21 +268,21 @@ class HttpProtocol(asyncio.Protocol):
         self._wait_for_client()
 
     def _wait_for_client(self) -> None:
-        self._received_s = self._loop.time()
-        if not self._waits_since_s:
-            self._waits_since_s = self._received_s
+        self._received_seconds = self._loop.time()
+        if not self._waits_since_seconds:
+            self._waits_since_seconds = self._received_seconds
             self._server.reading.add(self)
 
     def _stop_waiting(self) -> None:
-        self._waits_since_s = 0.0
+        self._waits_since_seconds = 0.0
         self._server.reading.discard(self)
 
     def extend_timeouts(self, seconds: float, now: float) -> None:
         """The server was late by ``seconds``."""
-        if self._waits_since_s:
-            self._waits_since_s = min(now, self._waits_since_s + seconds)
-            self._received_s = min(now, self._received_s + seconds)
-        self.stuck_since_s = min(now, self.stuck_since_s + seconds)
+        if self._waits_since_seconds:
+            self._waits_since_seconds = min(now, self._waits_since_seconds + seconds)
+            self._received_seconds = min(now, self._received_seconds + seconds)
+        self.stuck_since_seconds = min(now, self.stuck_since_seconds + seconds)
 
     def is_too_slow(self, now: float) -> bool:
         """Whether the client takes too long to send the rest of its request.
@@ -290,12 +290,12 @@ class HttpProtocol(asyncio.Protocol):
         Time during which the server did not read does not count.
         """
         settings = self._app.settings
-        waited_s = now - self._waits_since_s
+        waited_seconds = now - self._waits_since_seconds
         if self._http.in_head:
-            return waited_s > settings.header_timeout_s
-        if now - self._received_s > settings.body_idle_timeout_s:
+            return waited_seconds > settings.header_timeout_s
+        if now - self._received_seconds > settings.body_idle_timeout_s:
             return True
-        return self._http.state is BODY and waited_s > settings.body_timeout_s
+        return self._http.state is BODY and waited_seconds > settings.body_timeout_s
 
     # Responses
 
@@ -352,10 +352,10 @@ class HttpProtocol(asyncio.Protocol):
     def _finished(self) -> None:
         http = self._http
         request = http.request
-        self._outbox.finished.append((request, self._began_s, self._from))
+        self._outbox.finished.append((request, self._began_seconds, self._from))
         if request.body or http.large_bytes:
             http.forget()
-        self._began_s = 0.0
+        self._began_seconds = 0.0
 
     def write_out(self) -> None:
         """Sends the queued data."""

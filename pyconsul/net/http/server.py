@@ -78,7 +78,7 @@ class HttpServer:
         self._idle = asyncio.Event()
         self._idle.set()
         self._sweeper: FairTicker | None = None
-        self._swept_s = 0.0
+        self._swept_seconds = 0.0
 
     async def start(
         self,
@@ -116,7 +116,7 @@ class HttpServer:
             raise
         self._servers.extend(opened)
         if self._sweeper is None:
-            self._swept_s = self.loop.time()
+            self._swept_seconds = self.loop.time()
             self._sweeper = FairTicker(self.app.time_slices, SWEEP_SECONDS, lambda: self.tick(self.loop.time()))
         return bound
 
@@ -187,9 +187,9 @@ class HttpServer:
 
     def tick(self, now: float) -> None:
         """Sweeps. Whatever has passed beyond ``SWEEP_SECONDS`` since the last time is not held against clients."""
-        late_s, self._swept_s = max(0.0, now - self._swept_s - SWEEP_SECONDS), now
+        late_seconds, self._swept_seconds = max(0.0, now - self._swept_seconds - SWEEP_SECONDS), now
         for connection in self.reading | self.stuck:
-            connection.extend_timeouts(late_s, now)
+            connection.extend_timeouts(late_seconds, now)
         self.sweep(now)
 
     def sweep(self, now: float) -> None:
@@ -206,8 +206,8 @@ class HttpServer:
         for connection in list(self.stuck):
             unsent = connection.unsent_bytes
             if unsent != connection.stuck_bytes:
-                connection.stuck_bytes, connection.stuck_since_s = unsent, now
-            elif now - connection.stuck_since_s > settings.write_idle_timeout_s:
+                connection.stuck_bytes, connection.stuck_since_seconds = unsent, now
+            elif now - connection.stuck_since_seconds > settings.write_idle_timeout_s:
                 connection.abort()
 
 

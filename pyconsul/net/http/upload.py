@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 
 from pyconsul.errors import CallerError
-from pyconsul.net.http.connection import Connection
+from pyconsul.net.http.connection import ServerConnection
 from pyconsul.net.http.head import InvalidRequest
 
 
@@ -15,7 +15,7 @@ class Upload(AsyncIterator[bytes]):
 
     __slots__ = ("_http", "_more", "_wants_more")
 
-    def __init__(self, http: Connection, wants_more: Callable[[], None]) -> None:
+    def __init__(self, http: ServerConnection, wants_more: Callable[[], None]) -> None:
         self._http = http
         self._wants_more = wants_more
         self._more: asyncio.Future[None] | None = None

@@ -11,7 +11,7 @@ from typing import Any
 
 from pyconsul.codec.url import ascii_host
 from pyconsul.errors import DecodeError
-from pyconsul.net.outbound.stream import Stream
+from pyconsul.net.outbound.stream import OutboundStream
 from pyconsul.net.resolver import Target, look_up
 from pyconsul.system.oserrors import errno_text
 
@@ -68,7 +68,7 @@ async def resolve(address: str, network: str = "tcp") -> list[Target]:
     return [each for pair in zip_longest(first, others) for each in pair if each is not None]
 
 
-async def dial(address: str) -> Stream:
+async def dial(address: str) -> OutboundStream:
     """A connection to the first address of the host that accepts one. Raises OSError."""
     targets = await resolve(address)
     attempts: list[asyncio.Task[socket.socket | OSError]] = []
@@ -88,7 +88,7 @@ async def dial(address: str) -> Stream:
         for each in attempts:
             if not each.cancel() and isinstance(spare := each.result(), socket.socket) and spare is not chosen:
                 spare.close()
-    transport, stream = await asyncio.get_running_loop().create_connection(Stream, sock=chosen)
+    transport, stream = await asyncio.get_running_loop().create_connection(OutboundStream, sock=chosen)
     stream.transports.append(transport)
     return stream
 

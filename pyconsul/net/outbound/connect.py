@@ -15,7 +15,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.addresses import dial, split_address
 from pyconsul.net.outbound.http1 import ResponseReader, encode_head
 from pyconsul.net.outbound.message import Headers
-from pyconsul.net.outbound.stream import Stream
+from pyconsul.net.outbound.stream import OutboundStream
 from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls, secure
 from pyconsul.net.proxy import proxy_for
 from pyconsul.system.log import pairs
@@ -64,7 +64,7 @@ def basic_authorization(header: str, url: Url) -> Headers:
 
 
 @asynccontextmanager
-async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[Stream]:
+async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[OutboundStream]:
     """A connection to ``host:port``, through a tunnel if there is a proxy. Raises OSError."""
     host, port = split_address(address)
     with closing(await (dial(address) if proxy is None else dial_proxy(proxy, tls or Tls()))) as stream:
@@ -78,7 +78,7 @@ async def connected(address: str, tls: Tls | None = None, proxy: Url | None = No
         yield stream
 
 
-async def dial_proxy(proxy: Url, tls: Tls) -> Stream:
+async def dial_proxy(proxy: Url, tls: Tls) -> OutboundStream:
     """``tls`` applies if the proxy itself speaks TLS. Raises OSError."""
     try:
         with ExitStack() as on_failure:
@@ -91,7 +91,7 @@ async def dial_proxy(proxy: Url, tls: Tls) -> Stream:
     return stream
 
 
-async def _connect(stream: Stream, proxy: Url, host: str, port: int) -> None:
+async def _connect(stream: OutboundStream, proxy: Url, host: str, port: int) -> None:
     """Asks an HTTP proxy for a tunnel."""
     address = join_host_port(host, port)
     stream.write(
@@ -103,7 +103,7 @@ async def _connect(stream: Stream, proxy: Url, host: str, port: int) -> None:
         raise ConnectionError(head.status)
 
 
-async def _socks(stream: Stream, proxy: Url, host: str, port: int) -> None:
+async def _socks(stream: OutboundStream, proxy: Url, host: str, port: int) -> None:
     """Asks a SOCKS5 proxy for a tunnel (RFC 1928, 1929)."""
     credentials = proxy.credentials
     stream.write(b"\x05" + _counted(bytes([SOCKS_NO_LOGIN, SOCKS_PASSWORD] if credentials else [SOCKS_NO_LOGIN])))
@@ -135,7 +135,7 @@ def _counted(data: bytes) -> bytes:
     return bytes([len(data)]) + data
 
 
-async def _exactly(stream: Stream, count: int) -> bytes:
+async def _exactly(stream: OutboundStream, count: int) -> bytes:
     data = b""
     while len(data) < count:
         piece = await stream.read(count - len(data))

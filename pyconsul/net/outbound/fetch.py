@@ -38,7 +38,7 @@ _is_token = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII).fullmatch
 _control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
-class Request(NamedTuple):
+class FetchRequest(NamedTuple):
     """``proxy``: its URL, or empty for none. By default, the environment says."""
 
     method: str
@@ -50,7 +50,7 @@ class Request(NamedTuple):
     proxy: str | None = None
 
 
-class Response(NamedTuple):
+class FetchResponse(NamedTuple):
     """``status``: the code with its reason. ``tail``: the end of the body, as far as it came in time."""
 
     code: int
@@ -80,11 +80,11 @@ class _Hop(NamedTuple):
     referer: str = ""
 
 
-async def fetch(request: Request, timeout_s: float, tail_bytes: int) -> Response:
+async def fetch(request: FetchRequest, timeout_seconds: float, tail_bytes: int) -> FetchResponse:
     """Once the head of the response is there, nothing that happens to its body is an error. Raises FetchError."""
     head, tail, bytes_left = None, bytearray(), BODY_BYTES_MAX
     try:
-        async with _response(request, timeout_s) as (head, body):
+        async with _response(request, timeout_seconds) as (head, body):
             if request.method != "HEAD":
                 async for piece in body:
                     tail += piece[-tail_bytes:]
@@ -95,13 +95,13 @@ async def fetch(request: Request, timeout_s: float, tail_bytes: int) -> Response
     except FetchError:
         if head is None:
             raise
-    return Response(head.code, head.status, bytes(tail))
+    return FetchResponse(head.code, head.status, bytes(tail))
 
 
-async def download(request: Request, timeout_s: float, bytes_max: int) -> tuple[Head, bytes]:
+async def download(request: FetchRequest, timeout_seconds: float, bytes_max: int) -> tuple[Head, bytes]:
     """The response with its whole body. Raises FetchError."""
     content = bytearray()
-    async with _response(request, timeout_s) as (head, body):
+    async with _response(request, timeout_seconds) as (head, body):
         async for piece in body:
             content += piece
             if len(content) > bytes_max:
@@ -110,11 +110,11 @@ async def download(request: Request, timeout_s: float, bytes_max: int) -> tuple[
 
 
 @asynccontextmanager
-async def _response(request: Request, timeout_s: float) -> AsyncIterator[tuple[Head, Body]]:
+async def _response(request: FetchRequest, timeout_seconds: float) -> AsyncIterator[tuple[Head, Body]]:
     """The response after all redirects. The timeout and FetchError also cover the block that reads its body."""
     shown, first = without_password(request.url), None
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout(timeout_seconds):
             first = hop = _first_hop(request)
             for _ in range(REQUESTS_MAX):
                 async with _exchange(hop, request) as (head, body):
@@ -131,7 +131,7 @@ async def _response(request: Request, timeout_s: float) -> AsyncIterator[tuple[H
         raise FetchError(request.method, shown, why, first is None or isinstance(error, UntrustedError)) from error
 
 
-def _first_hop(request: Request) -> _Hop:
+def _first_hop(request: FetchRequest) -> _Hop:
     if not _is_token(request.method):
         raise DecodeError(f"invalid method {quote(request.method)}")
     for name, value in request.headers:
@@ -165,7 +165,7 @@ def _redirected(hop: _Hop, head: Head, origin: Url) -> _Hop:
 
 
 @asynccontextmanager
-async def _exchange(hop: _Hop, request: Request) -> AsyncIterator[tuple[Head, Body]]:
+async def _exchange(hop: _Hop, request: FetchRequest) -> AsyncIterator[tuple[Head, Body]]:
     url, tls = hop.url, request.tls
     host = next((_ascii_authority(value) for name, value in hop.headers if name.lower() == "host"), "") or url.authority
     target, headers = (url.path or "/") + url.query, _headers(hop)

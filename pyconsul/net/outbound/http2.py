@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyconsul.codec.quote import quote
 from pyconsul.net.outbound.message import Body, Head, Headers
-from pyconsul.net.outbound.stream import Stream
+from pyconsul.net.outbound.stream import OutboundStream
 
 if TYPE_CHECKING:
     from h2.events import Event
@@ -27,7 +27,7 @@ _ONLY_HTTP1 = ("connection", "proxy-connection", "keep-alive", "transfer-encodin
 class Http2Connection:
     """Its methods raise OSError if the other side ends the connection or the request, or does not speak HTTP/2."""
 
-    def __init__(self, stream: Stream) -> None:
+    def __init__(self, stream: OutboundStream) -> None:
         from h2.config import H2Configuration
         from h2.connection import H2Connection
         from h2.settings import SettingCodes, Settings

@@ -19,7 +19,7 @@ def cause_of(error: BaseException) -> str:
     return errno_text(error) if isinstance(error, OSError) else str(error)
 
 
-class Stream(asyncio.Protocol):
+class OutboundStream(asyncio.Protocol):
     """Unlike asyncio's streams, it hands out what arrived before a reset: many servers reset right after a response."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ from typing import NamedTuple, cast
 from pyconsul.codec.quote import quote
 from pyconsul.codec.url import ascii_host
 from pyconsul.errors import DecodeError
-from pyconsul.net.outbound.stream import Stream, cause_of
+from pyconsul.net.outbound.stream import OutboundStream, cause_of
 from pyconsul.system.pem import load_system_cas
 
 ONLY_HTTP1 = ("http/1.1",)
@@ -93,7 +93,7 @@ class UntrustedError(ConnectionError):
     """The server's certificate is not accepted."""
 
 
-async def secure(stream: Stream, host: str, tls: Tls) -> None:
+async def secure(stream: OutboundStream, host: str, tls: Tls) -> None:
     """Adds a layer of TLS to the connection. Raises OSError."""
     kind = (tls.verifies, tls.protocols)
     context = tls.contexts[kind] if tls.contexts else await SYSTEM_CONTEXTS.get(*kind)

@@ -12,8 +12,8 @@ from pyconsul.api.blocking import response_of
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.auto_config import AutoConfigRequest, decode_auto_config_request, initial_configuration
-from pyconsul.rpc.consul.dispatch import Done, reply_later
-from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, error_of, has_value, whole_body
+from pyconsul.rpc.consul.dispatch import OnReply, reply_later
+from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints, error_of, has_value, whole_body
 from pyconsul.rpc.consul.methods.mesh import ROOTS
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.forwarding.agent_certificate import NOT_ALLOWED
@@ -37,11 +37,11 @@ class AutoEncrypt(msgspec.Struct):
 class InsecureHandlers:
     """Serves agents without a certificate, which may call no other methods."""
 
-    def __init__(self, endpoints: Endpoints, settings: AutoEncrypt) -> None:
+    def __init__(self, endpoints: RpcEndpoints, settings: AutoEncrypt) -> None:
         self._endpoints = endpoints
         self._settings = settings
 
-    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         work: Callable[[], Awaitable[Any]]
         try:
             if call.method == SIGN:

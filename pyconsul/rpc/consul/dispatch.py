@@ -12,7 +12,7 @@ from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
-from pyconsul.rpc.consul.endpoints import Endpoints, error_of, has_value
+from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of, has_value
 from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.large_replies import Fill, LargeReplies
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
@@ -24,7 +24,7 @@ from pyconsul.rpc.wire.router import WanRouter, timeout_for
 from pyconsul.system.time_slices import TimeSlices
 
 Reply = bytes | bytearray
-Done = Callable[[Reply], None]
+OnReply = Callable[[Reply], None]
 """Takes the encoded reply; called once, perhaps at once."""
 
 _TOKEN_METHODS = ("ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve")
@@ -32,18 +32,18 @@ _TOKEN_METHODS = ("ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve")
 
 
 class CallHandler(Protocol):
-    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         """Returns what can be cancelled; None if ``done`` has been called."""
 
 
 class RpcDispatcher:
     """Serves the calls of Consul's client agents and of remote servers."""
 
-    def __init__(self, endpoints: Endpoints, large: LargeReplies | None = None) -> None:
+    def __init__(self, endpoints: RpcEndpoints, large: LargeReplies | None = None) -> None:
         self._endpoints = endpoints
         self._large = large or LargeReplies()
 
-    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         try:
             argument = argument_of(call.argument)
             if call.method in _TOKEN_METHODS and (primary := self._endpoints.api(time_slices).primary_of_tokens):
@@ -87,17 +87,17 @@ class RpcDispatcher:
         return pending
 
     def _reply(
-        self, call: RpcCall, binding: RpcBinding, response: Response, time_slices: TimeSlices, done: Done
+        self, call: RpcCall, binding: RpcBinding, response: Response, time_slices: TimeSlices, done: OnReply
     ) -> Deferred | None:
         if has_value(response) and (isinstance(response, StreamedResponse) or len(response.body) > LARGE_BYTES):
             return self._reply_in_steps(call, partial(append_result, binding, response), time_slices, done)
         done(_small_reply(call, binding, response))
         return None
 
-    def _reply_in_steps(self, call: RpcCall, fill: Fill, time_slices: TimeSlices, done: Done) -> Deferred:
+    def _reply_in_steps(self, call: RpcCall, fill: Fill, time_slices: TimeSlices, done: OnReply) -> Deferred:
         return _reply_in_task(call, partial(self._large.build, encode_reply(call, b""), fill, time_slices), done)
 
-    def relay(self, call: RpcCall, result: Any, time_slices: TimeSlices, done: Done) -> Deferred | None:
+    def relay(self, call: RpcCall, result: Any, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         """Replies with another server's result, or its PyconsulError. Returns as ``begin`` does."""
         if isinstance(result, PyconsulError):
             done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + str(result).removeprefix(FORWARDED_PREFIX)))
@@ -105,7 +105,13 @@ class RpcDispatcher:
         return self._reply_in_steps(call, partial(append_forwarded, result), time_slices, done)
 
     def _forward(
-        self, router: WanRouter, datacenter: str, call: RpcCall, argument: Argument, time_slices: TimeSlices, done: Done
+        self,
+        router: WanRouter,
+        datacenter: str,
+        call: RpcCall,
+        argument: Argument,
+        time_slices: TimeSlices,
+        done: OnReply,
     ) -> Deferred:
         """Forwards the call unchanged, but for its token. Raises CallerError if no server there is reachable."""
 
@@ -122,7 +128,7 @@ class RpcDispatcher:
         return pending
 
 
-def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: TimeSlices, done: Done) -> Deferred:
+def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: TimeSlices, done: OnReply) -> Deferred:
     """Replies with the result of ``work``."""
     time_slices.end()  # it begins in the next iteration of the event loop
 
@@ -132,7 +138,7 @@ def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: 
     return _reply_in_task(call, reply, done)
 
 
-def _reply_in_task(call: RpcCall, reply: Callable[[], Awaitable[Reply]], done: Done) -> Deferred:
+def _reply_in_task(call: RpcCall, reply: Callable[[], Awaitable[Reply]], done: OnReply) -> Deferred:
     async def run() -> None:
         try:
             data = await reply()

@@ -73,7 +73,7 @@ class EndpointRequest(NamedTuple):
     client: str = ""
 
 
-class Endpoints:
+class RpcEndpoints:
     """The endpoints of a server."""
 
     def __init__(self, http: ForwardedHttp, datacenter: str, router: WanRouter | None = None) -> None:

@@ -9,7 +9,7 @@ from pyconsul.codec.protobuf import PREFIX_BYTES, framed
 from pyconsul.net.admission import RefusalLog
 from pyconsul.net.buffer_budget import OUR_TURN
 from pyconsul.net.connection import configure_socket
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.grpc_stream import send_in_task
 from pyconsul.rpc.consul.grpc_unary import META, UnaryRequest, unary_reply
 from pyconsul.rpc.consul.subscription import subscribe
@@ -34,7 +34,7 @@ class GrpcConnection(asyncio.Protocol):
     """
 
     def __init__(
-        self, endpoints: Endpoints, time_slices: TimeSlices, shared: SharedBytes, refusals: RefusalLog
+        self, endpoints: RpcEndpoints, time_slices: TimeSlices, shared: SharedBytes, refusals: RefusalLog
     ) -> None:
         self.answers = True
         self.from_server = True

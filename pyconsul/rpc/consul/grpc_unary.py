@@ -11,7 +11,7 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.protobuf import integer, read
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
-from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, error_of
+from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints, error_of
 from pyconsul.rpc.consul.mesh_reads import FROM_PEERS, NO_PEERINGS
 from pyconsul.rpc.wire.grpc_status import INVALID, UNIMPLEMENTED, UNKNOWN, GrpcStatusError
 from pyconsul.server.backend import ReadMode
@@ -38,7 +38,7 @@ class UnaryRequest(NamedTuple):
     message: bytes
 
 
-async def unary_reply(request: UnaryRequest, endpoints: Endpoints, time_slices: TimeSlices) -> bytes:
+async def unary_reply(request: UnaryRequest, endpoints: RpcEndpoints, time_slices: TimeSlices) -> bytes:
     """Raises GrpcStatusError."""
     if request.path in _EMPTY_REPLIES:
         asked = EndpointRequest(
@@ -71,7 +71,7 @@ def _options(request: UnaryRequest) -> ReadOptions:
 
 
 async def _call_endpoint(
-    asked: EndpointRequest, request: UnaryRequest, endpoints: Endpoints, time_slices: TimeSlices
+    asked: EndpointRequest, request: UnaryRequest, endpoints: RpcEndpoints, time_slices: TimeSlices
 ) -> None:
     response = await response_of(
         endpoints.request(time_slices, asked, request.headers.get(b"x-consul-token", b""), b"")

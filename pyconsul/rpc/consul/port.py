@@ -11,12 +11,12 @@ from pyconsul.net.listener import Acceptor
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.connection import CallConnection, Multiplexer, SingleStream
 from pyconsul.rpc.consul.dispatch import CallHandler
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.grpc import GrpcConnection
 from pyconsul.rpc.consul.snapshots import SnapshotConnection
 from pyconsul.rpc.wire.grpc_status import GRPC
 from pyconsul.rpc.wire.shared_bytes import SharedBytes
-from pyconsul.rpc.wire.yamux import Session
+from pyconsul.rpc.wire.yamux import YamuxSession
 from pyconsul.system.time_slices import TimeSlices
 
 CALLS, MULTIPLEXED_CALLS, SNAPSHOT = 0, 4, 5
@@ -28,7 +28,7 @@ ANONYMOUS_BYTES_MAX = 256 * 1024
 
 
 def protocols(
-    endpoints: Endpoints, time_slices: TimeSlices, auto_encrypt: AutoEncrypt, answers: CallHandler
+    endpoints: RpcEndpoints, time_slices: TimeSlices, auto_encrypt: AutoEncrypt, answers: CallHandler
 ) -> dict[int, Acceptor]:
     """The acceptor of each protocol, by its first byte. The connections take turns in ``time_slices``."""
     refusals = RefusalLog(logging.getLogger("agent.server"), "RPC connection or stream closed")
@@ -40,7 +40,7 @@ def protocols(
 
     return {
         CALLS: calls(SingleStream, answers),
-        MULTIPLEXED_CALLS: calls(Session, answers),
+        MULTIPLEXED_CALLS: calls(YamuxSession, answers),
         CERTIFICATE_PROTOCOL: calls(SingleStream, InsecureHandlers(endpoints, auto_encrypt), ANONYMOUS_BYTES_MAX),
         SNAPSHOT: lambda: SnapshotConnection(endpoints, time_slices.child()),
         GRPC: lambda: GrpcConnection(endpoints, time_slices.child(), shared, refusals),

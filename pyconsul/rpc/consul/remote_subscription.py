@@ -16,7 +16,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.consul.endpoints import (
     EndpointRequest,
-    Endpoints,
+    RpcEndpoints,
     chunks_of,
     error_of,
     has_value,
@@ -66,7 +66,7 @@ _identity = msgspec.json.Decoder(_Identity).decode
 
 
 async def remote_events(
-    endpoints: Endpoints, time_slices: TimeSlices, request: SubscribeRequest
+    endpoints: RpcEndpoints, time_slices: TimeSlices, request: SubscribeRequest
 ) -> AsyncGenerator[bytes, None]:
     """The framed events. It ends with GrpcStatusError."""
     wan_router = endpoints.router
@@ -96,7 +96,7 @@ async def remote_events(
 class _Poller:
     """Makes events from the differences between the results of blocking queries."""
 
-    def __init__(self, endpoints: Endpoints, time_slices: TimeSlices, request: SubscribeRequest) -> None:
+    def __init__(self, endpoints: RpcEndpoints, time_slices: TimeSlices, request: SubscribeRequest) -> None:
         self._endpoints = endpoints
         self._time_slices = time_slices
         self._request = request

@@ -17,6 +17,7 @@ from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.codec import json
+from pyconsul.codec.duration import SECOND
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.acl import Token
 from pyconsul.model.config_entry import ConfigEntry
@@ -64,7 +65,7 @@ def _tokens(call: Call) -> AclListQuery:
 
 
 def _tokens_of_one_kind(call: Call) -> AclListQuery:
-    local, now_ns = "local" in call.query, int(call.api.clock.wall() * 1e9)
+    local, now_ns = "local" in call.query, int(call.api.clock.wall() * SECOND)
     return AclListQuery(
         TOKENS,
         lambda acl: [each for each in acl.tokens.values() if each.local is local and not each.is_expired(now_ns)],

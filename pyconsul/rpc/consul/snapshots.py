@@ -18,7 +18,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.connection import USER_TIMEOUT_SECONDS
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.keepalive import keep_alive
-from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints, error_of, has_value, query_meta
+from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints, error_of, has_value, query_meta
 from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
@@ -38,7 +38,7 @@ SAVE, RESTORE = 0, 1
 class SnapshotConnection(asyncio.Protocol):
     """Serves one save or restore."""
 
-    def __init__(self, endpoints: Endpoints, time_slices: TimeSlices) -> None:
+    def __init__(self, endpoints: RpcEndpoints, time_slices: TimeSlices) -> None:
         self.answers = True
         self.from_server = True
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None

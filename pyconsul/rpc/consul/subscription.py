@@ -8,7 +8,7 @@ from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.errors import error_response
 from pyconsul.api.subscriber import ResetError, SentAwayError, Subscriber
 from pyconsul.codec.utf8 import to_text
-from pyconsul.rpc.consul.endpoints import Endpoints, error_of
+from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of
 from pyconsul.rpc.consul.grpc_stream import GrpcStream, send_in_task
 from pyconsul.rpc.consul.remote_subscription import remote_events
 from pyconsul.rpc.consul.subscription_messages import HEALTH_EVENTS, SERVICE_HEALTH_CONNECT, decode_request
@@ -17,7 +17,7 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import TimeSlices
 
 
-def subscribe(endpoints: Endpoints, time_slices: TimeSlices, request: bytes, stream: GrpcStream) -> None:
+def subscribe(endpoints: RpcEndpoints, time_slices: TimeSlices, request: bytes, stream: GrpcStream) -> None:
     """Raises GrpcStatusError."""
     asked = decode_request(request)
     if not endpoints.is_local(asked.datacenter):

@@ -13,7 +13,7 @@ from pyconsul.errors import DecodeError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.config_entries import argument_of
-from pyconsul.rpc.consul.dispatch import Done, Reply, RpcDispatcher
+from pyconsul.rpc.consul.dispatch import OnReply, Reply, RpcDispatcher
 from pyconsul.rpc.consul.handlers import REQUEST
 from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
@@ -48,7 +48,7 @@ class SickServerRouter:
         self._leader: ConsulRpcClient | None = None
         forwarder.on_leader_changed = self._leader_changed
 
-    def begin(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+    def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         if (self.forwarder.health.reads is not None or self.forwarder.is_shedding) and self.is_misplaced(call):
             return self.send_away(call, time_slices, done)
         waiting = _WaitingCall(self, call, time_slices, done)
@@ -72,7 +72,7 @@ class SickServerRouter:
         refusable = _is_blocking(call) or not call.method.startswith(NOT_REFUSED)
         return self.forwarder.is_active or (self.forwarder.health.is_cut_off and refusable)
 
-    def send_away(self, call: RpcCall, time_slices: TimeSlices, done: Done) -> Deferred | None:
+    def send_away(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         forwarder = self.forwarder
         if forwarder.is_shedding or not forwarder.is_active:
             self._refuse(call, done)
@@ -96,7 +96,7 @@ class SickServerRouter:
         if self._leader is not None:
             self._leader.close()
 
-    def _refuse(self, call: RpcCall, done: Done) -> None:
+    def _refuse(self, call: RpcCall, done: OnReply) -> None:
         done(encode_reply(call, EMPTY_RESULT, str(self.forwarder.health.error())))
 
     def _leader_changed(self) -> None:
@@ -110,10 +110,10 @@ class _WaitingCall(Deferred):
 
     __slots__ = ("_began", "_call", "_on_reply", "_router", "_time_slices")
 
-    def __init__(self, router: SickServerRouter, call: RpcCall, time_slices: TimeSlices, done: Done) -> None:
+    def __init__(self, router: SickServerRouter, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> None:
         Deferred.__init__(self)
         self._router, self._call, self._time_slices = router, call, time_slices
-        self._on_reply: Done | None = done
+        self._on_reply: OnReply | None = done
         self._began = 0.0
 
     def track(self, serving: Deferred | None) -> Deferred | None:

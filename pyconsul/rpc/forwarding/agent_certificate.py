@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.local.leaf_certificates import until_due
 from pyconsul.model.ca import Certificate
 from pyconsul.net.connection import FrameConnection
@@ -29,7 +29,7 @@ from pyconsul.server.tokens import resolve_token
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 
-CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", SECOND)
+CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", FORMAT_2)
 """Argument: token secret, node name, CSR."""
 
 NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"

@@ -12,7 +12,7 @@ from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.catalog.permissions import may_deregister, may_register
 from pyconsul.codec.go_json import DEPTH_MAX
 from pyconsul.errors import CallerError
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
@@ -32,10 +32,10 @@ class CatalogSlice(msgspec.Struct, array_like=True):
     checks: list[Check]
 
 
-CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", SECOND)
+CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", FORMAT_2)
 """Argument: token secret, command. Any server forwards the command to the leader. Result: the command's result."""
 
-CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", SECOND)
+CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", FORMAT_2)
 """Argument: token secret, node, consistency mode. The result is ACL-filtered."""
 
 

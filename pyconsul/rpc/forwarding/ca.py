@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.model.ca import Certificate
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
@@ -19,10 +19,10 @@ from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import SERVICE, Host
 from pyconsul.server.tokens import resolve_token
 
-CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", SECOND)
+CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2)
 """Argument: token secret, service name, CSR."""
 
-CLIENT_ROOT = Method[str, bool]("client.another-root", SECOND)
+CLIENT_ROOT = Method[str, bool]("client.another-root", FORMAT_2)
 """Argument: a root's ID. Result: whether another root is active. Blocks for at most ROOT_WAIT_SECONDS."""
 
 ROOT_WAIT_SECONDS = 300.0

@@ -29,7 +29,7 @@ from pyconsul.net.http.request import READ_METHODS
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
-from pyconsul.net.rpc_client import Done, RpcClient
+from pyconsul.net.rpc_client import OnRpcResult, RpcClient
 from pyconsul.rpc.forwarding.first_release import OLDER
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HTTP_BODY, HTTP_CALL, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
@@ -217,7 +217,7 @@ class _RetriedRequest:
         """Sends the request to ``address`` with ``call``."""
         raise NotImplementedError
 
-    def call(self, method: Method[A, Any], argument: A, done: Done) -> None:
+    def call(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> None:
         self.rpc.sent.total += 1
         self.client = self.rpc.pool.client(self.address)
         self._number = self.client.call(method, argument, done)

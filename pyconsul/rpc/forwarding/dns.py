@@ -7,17 +7,17 @@ from functools import partial
 
 import msgspec
 
-from pyconsul.dns.backend import DnsBackend, DnsRequest, Done
+from pyconsul.dns.backend import DnsBackend, DnsRequest, OnLookup
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply as RpcReply
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
 from pyconsul.server.rpc_replies import send_reply
 
-CLIENT_DNS = Method[DnsRequest, Reply]("client.dns", SECOND)
+CLIENT_DNS = Method[DnsRequest, Reply]("client.dns", FORMAT_2)
 
 
 class RemoteDirectory:
@@ -31,7 +31,7 @@ class RemoteDirectory:
     def version_of_nodes(self, settings: DnsSettings) -> None:
         return None
 
-    def ask(self, asked: DnsRequest, done: Done) -> None:
+    def ask(self, asked: DnsRequest, done: OnLookup) -> None:
         asked = msgspec.structs.replace(asked, secret=self._secret(), node=self._node)
         call_server(self._rpc, CLIENT_DNS, asked, done)
 

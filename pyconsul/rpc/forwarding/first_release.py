@@ -11,7 +11,7 @@ from functools import partial
 import msgspec
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcFailure, RpcServer
@@ -49,11 +49,11 @@ class FirstAnswer(msgspec.Struct, array_like=True):
     body: bytes
 
 
-CALL = Method[FirstCall, FirstAnswer](HTTP, FIRST)
-PART = Method[tuple[int, int], bytes]("http.part", FIRST)
+CALL = Method[FirstCall, FirstAnswer](HTTP, FORMAT_1)
+PART = Method[tuple[int, int], bytes]("http.part", FORMAT_1)
 """Argument: id, offset. Result: the part of the body that begins there."""
-APPLY = Method[bytes, bytes](CLIENT_APPLY.name, FIRST)
-CATALOG = Method[tuple[str, ReadMode], CatalogSlice](CLIENT_CATALOG.name, FIRST)
+APPLY = Method[bytes, bytes](CLIENT_APPLY.name, FORMAT_1)
+CATALOG = Method[tuple[str, ReadMode], CatalogSlice](CLIENT_CATALOG.name, FORMAT_1)
 
 
 class FirstReleaseHandlers:
@@ -205,5 +205,5 @@ class FirstReleaseAdapter:
         collect(None, answer.body)
 
 
-OLDER = {FIRST: FirstReleaseAdapter}
+OLDER = {FORMAT_1: FirstReleaseAdapter}
 """For ``RpcClient``."""

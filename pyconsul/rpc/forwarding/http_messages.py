@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.formats import FIRST, SECOND
+from pyconsul.formats import FORMAT_1, FORMAT_2
 from pyconsul.net.method import Method
 
 HTTP = "http"
@@ -56,9 +56,9 @@ class HttpAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False):
     size: int | None = None
 
 
-HTTP_CALL = Method[HttpCall, HttpAnswer](HTTP, SECOND)
-HTTP_BODY = Method[tuple[int, bytes, bool], bytes]("http.body", SECOND)
-HTTP_PIECE = Method[int, bytes]("http.piece", SECOND)
-HTTP_END = Method[tuple[int, bool], bytes]("http.end", FIRST)
+HTTP_CALL = Method[HttpCall, HttpAnswer](HTTP, FORMAT_2)
+HTTP_BODY = Method[tuple[int, bytes, bool], bytes]("http.body", FORMAT_2)
+HTTP_PIECE = Method[int, bytes]("http.piece", FORMAT_2)
+HTTP_END = Method[tuple[int, bool], bytes]("http.end", FORMAT_1)
 
 encode = msgspec.msgpack.Encoder().encode

@@ -43,10 +43,10 @@ class RequestHandle(Protocol):
         """Ends a blocking query now, as if it had timed out."""
 
 
-Done = Callable[[HttpAnswer, Chunks | None], None]
+OnHttpAnswer = Callable[[HttpAnswer, Chunks | None], None]
 """Takes the response, and its body if that is streamed. Called at most once, possibly before ``serve`` returns."""
 
-Serve = Callable[[HttpCall, TimeSlices, AsyncIterator[bytes] | None, Done], RequestHandle]
+Serve = Callable[[HttpCall, TimeSlices, AsyncIterator[bytes] | None, OnHttpAnswer], RequestHandle]
 """Gets the request, the time slices of the client agent's connection, and the request body if that is streamed."""
 
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from pyconsul.errors import PyconsulError
-from pyconsul.formats import FIRST, FOURTH
+from pyconsul.formats import FORMAT_1, FORMAT_4
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
@@ -22,7 +22,7 @@ NO_SERVERS = "This agent knows no server."
 NO_REPLY = "The server that this agent uses does not answer."
 SERVER_NOT_READY = "The server that this agent uses reports: "
 
-CLIENT_READY = Method[str, str]("client.ready", FOURTH)
+CLIENT_READY = Method[str, str]("client.ready", FORMAT_4)
 """Argument and result: as of ``why_not_ready``."""
 
 
@@ -42,7 +42,7 @@ async def ask_server(rpc: ClientRpc, node: str) -> str:
         return NO_SERVERS
     try:
         async with asyncio.timeout(REPLY_SECONDS_MAX):
-            if (server.format or FIRST) >= CLIENT_READY.since:
+            if (server.format or FORMAT_1) >= CLIENT_READY.since:
                 reason = await await_server_call(rpc, CLIENT_READY, node)
             else:
                 response = await rpc.request(node, b"GET", b"/v1/status/leader")

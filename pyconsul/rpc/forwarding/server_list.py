@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 
@@ -39,7 +39,7 @@ class ServerList:
 
     def newer_than(self, older: ServerInfo) -> ServerInfo | None:
         """The first server that has a newer format."""
-        return next((each for each in self._servers if (each.format or FIRST) > (older.format or FIRST)), None)
+        return next((each for each in self._servers if (each.format or FORMAT_1) > (older.format or FORMAT_1)), None)
 
     def addresses(self) -> set[str]:
         return {server.rpc_address for server in self._servers}

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.model.server_health import NO_LEADER
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import HTTP_CALL, HttpCall
@@ -137,7 +137,7 @@ class ServerMonitor:
         """None if it is healthy. A server of an older release only tells whether it knows a leader."""
         client, began = self._rpc.pool.client(server.rpc_address), self._rpc.clock.monotonic()
         try:
-            if (server.format or FIRST) < SERVER_HEALTH.since:
+            if (server.format or FORMAT_1) < SERVER_HEALTH.since:
                 call = HttpCall(self._rpc.next_id(), self._node, b"GET", b"/v1/status/leader", {}, b"", 0, False)
                 answer = await client.invoke(HTTP_CALL, call, seconds_max)
                 return LEADERLESS if answer.body.strip() == b'""' else None

@@ -26,7 +26,7 @@ from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
-from pyconsul.rpc.forwarding.http_service import Done
+from pyconsul.rpc.forwarding.http_service import OnHttpAnswer
 from pyconsul.rpc.forwarding.request_settings import ALREADY_APPLIED, SETTINGS_HEADER, RequestSettings
 from pyconsul.server.backend import AgentApi, ConsensusApi, OperatorApi, RaftPeer, ReadMeta, ReadMode
 from pyconsul.server.ca import CaApi
@@ -213,7 +213,7 @@ class ForwardedHttp:
         self._config_for = config_for
 
     def serve(
-        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done
+        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer
     ) -> ForwardedRequest:
         given = b"" if call.method in READ_METHODS else call.body  # a blocking query would retain it
         peer = call.headers.get(CLIENT_HEADER, b"").decode("latin-1")
@@ -250,7 +250,7 @@ class ForwardedRequest:
 
     __slots__ = ("_deferred", "_done", "_request", "_stream")
 
-    def __init__(self, app: App, request: Request, done: Done) -> None:
+    def __init__(self, app: App, request: Request, done: OnHttpAnswer) -> None:
         self._request = request
         self._done = done
         self._deferred: Deferred | None = None

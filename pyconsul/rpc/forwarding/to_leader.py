@@ -20,10 +20,10 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.keys.kv import DeferredRead
 from pyconsul.api.query import Query, with_less_wait
 from pyconsul.codec.duration import SECOND, parse_duration
-from pyconsul.dns.backend import DnsBackend, DnsRequest, Done
+from pyconsul.dns.backend import DnsBackend, DnsRequest, OnLookup
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import DecodeError
-from pyconsul.formats import FIRST, FOURTH
+from pyconsul.formats import FORMAT_1, FORMAT_4
 from pyconsul.model.server_health import NO_LEADER, STARVED
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Answer, Deferred, Response
@@ -36,7 +36,7 @@ from pyconsul.server.health import ServerHealth
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.time_slices import TimeSlices
 
-LEADER_FORMAT_MIN = FOURTH
+LEADER_FORMAT_MIN = FORMAT_4
 """An older leader lacks routes, and would ignore the settings of this server."""
 
 
@@ -76,7 +76,7 @@ class LeaderForwarder:
     def _health_changed(self) -> None:
         leader, reads, storage, was_active = self._leader(), self.health.reads, self.health.storage, self.is_active
         follows = leader is not None and leader.id != self._own_id
-        takes_requests = leader is not None and (leader.format or FIRST) >= LEADER_FORMAT_MIN
+        takes_requests = leader is not None and (leader.format or FORMAT_1) >= LEADER_FORMAT_MIN
         self.is_active = follows and takes_requests and reads is not None and reads.kind != NO_LEADER
         self.is_shedding = follows and storage is not None and storage.kind == STARVED
         if leader is not None:
@@ -212,7 +212,7 @@ class ForwardingDnsBackend:
     def version_of_nodes(self, settings: DnsSettings) -> Hashable | None:
         return None if self._forwards(settings) else self._local.version_of_nodes(settings)
 
-    def ask(self, request: DnsRequest, done: Done) -> None:
+    def ask(self, request: DnsRequest, done: OnLookup) -> None:
         if not self._forwards(request.settings):
             self._local.ask(request, done)
             return

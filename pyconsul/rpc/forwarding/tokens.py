@@ -11,7 +11,7 @@ import msgspec
 from pyconsul.acl.authorizer import ALLOW_ALL, DENY_ALL, MANAGE_ALL, Authorizer
 from pyconsul.acl.resolver import ResolvedToken, Resolver, UnknownTokenError
 from pyconsul.errors import CallerError, PyconsulError
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.model.acl import Rule
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
@@ -35,7 +35,7 @@ GRACE_SECONDS = 30.0
 UNRESOLVED = "unknown"
 """The accessor ID of tokens that no server has resolved."""
 
-Done = Callable[[PyconsulError | None], None]
+OnTokenFetched = Callable[[PyconsulError | None], None]
 
 
 class TokenRules(msgspec.Struct, array_like=True):
@@ -49,7 +49,7 @@ class TokenRules(msgspec.Struct, array_like=True):
     expires: float = 0.0
 
 
-CLIENT_TOKEN = Method[str, TokenRules]("client.token", SECOND)
+CLIENT_TOKEN = Method[str, TokenRules]("client.token", FORMAT_2)
 """Argument: a token secret."""
 
 
@@ -129,7 +129,7 @@ class RemoteResolver:
         self._down_policy = down_policy
         self._default = default
         self._cache: dict[str, _CacheEntry] = {}
-        self._pending: dict[str, list[Done]] = {}
+        self._pending: dict[str, list[OnTokenFetched]] = {}
         self._tasks = Tasks(reported_as("resolving a token"))
         self.stop = self._tasks.stop
 
@@ -142,7 +142,7 @@ class RemoteResolver:
             raise UnknownTokenError
         return resolved
 
-    def prefetch(self, secret: str) -> Callable[[Done], None] | None:
+    def prefetch(self, secret: str) -> Callable[[OnTokenFetched], None] | None:
         """None if the cache suffices. Otherwise a function that fetches the token and calls back when ``resolve`` is
         ready.
         """
@@ -158,7 +158,7 @@ class RemoteResolver:
             return None
         return partial(self._refresh, secret)
 
-    def _refresh(self, secret: str, done: Done) -> None:
+    def _refresh(self, secret: str, done: OnTokenFetched) -> None:
         waiting = self._pending.setdefault(secret, [])
         waiting.append(done)
         if len(waiting) == 1:

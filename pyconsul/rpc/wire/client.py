@@ -27,7 +27,7 @@ KEEPALIVE_SECONDS = 1.0
 SILENT_INTERVALS, SILENT_INTERVALS_MAX = 3, 30
 """After so many it counts as silent, and loses the connection. Only that ends the writes in flight."""
 
-Done = Callable[[Any], None]
+OnCallResult = Callable[[Any], None]
 """Takes the result, or a PyconsulError. Called once, never before ``call`` returns."""
 
 _DENIED = ("Permission denied", "ACL not found")
@@ -120,19 +120,19 @@ class ConsulRpcClient:
         self._exhausted: list[ClientConnection] = []
         """Earlier connections, until their calls are complete."""
         self._dialling: asyncio.Task[None] | None = None
-        self._queued: dict[int, tuple[bytes, Done]] = {}
+        self._queued: dict[int, tuple[bytes, OnCallResult]] = {}
         """Calls to send once connected."""
         self._number = 0
         self._finishing = False
 
-    def call(self, method: str, argument: dict[str, Any] | str, done: Done) -> int:
+    def call(self, method: str, argument: dict[str, Any] | str, done: OnCallResult) -> int:
         """Returns the number of the call, for ``forget``."""
         self._number += 1
         data = pack({"ServiceMethod": method, "Seq": self._number}) + pack(argument)
         self._send(self._number, data, done)
         return self._number
 
-    def _send(self, number: int, data: bytes, done: Done) -> None:
+    def _send(self, number: int, data: bytes, done: OnCallResult) -> None:
         connection = self._connection
         if connection is not None and (connection.calls_left <= 0 or len(connection.waiting) >= STREAMS_MAX):
             self._exhausted.append(connection)
@@ -201,7 +201,7 @@ class ClientConnection(OutboundProtocol):
 
     def __init__(self, on_idle: Callable[[], None], on_silence: Callable[[], None] = lambda: None) -> None:
         self._closed = False
-        self.waiting: dict[int, Done] = {}
+        self.waiting: dict[int, OnCallResult] = {}
         self.calls_left = STREAM_IDS
         self._on_idle = on_idle
         self._on_silence = on_silence
@@ -241,7 +241,7 @@ class ClientConnection(OutboundProtocol):
     def closed(self) -> bool:
         return self._closed
 
-    def call(self, number: int, data: bytes, done: Done) -> None:
+    def call(self, number: int, data: bytes, done: OnCallResult) -> None:
         if self.closed or self._unsent_bytes > UNSENT_BYTES_MAX:
             why = "the connection is closed" if self.closed else "the server does not keep up"
             self._loop.call_soon(done, RpcError(why, sent=False))

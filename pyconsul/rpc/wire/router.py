@@ -20,7 +20,7 @@ from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
 from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
-from pyconsul.rpc.wire.client import ConsulRpcClient, Done
+from pyconsul.rpc.wire.client import ConsulRpcClient, OnCallResult
 from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
@@ -174,7 +174,7 @@ class WanRouter:
         datacenter: str,
         method: str,
         argument: Any,
-        done: Done,
+        done: OnCallResult,
         repeatable: bool = True,
         seconds_max: float | None = None,
     ) -> RemoteCall:
@@ -297,14 +297,14 @@ class RemoteCall:
     )  # fmt: skip
 
     def __init__(
-        self, router: WanRouter, datacenter: str, method: str, argument: Any, done: Done, repeatable: bool
+        self, router: WanRouter, datacenter: str, method: str, argument: Any, done: OnCallResult, repeatable: bool
     ) -> None:
         self._router = router
         self._servers = router.servers(datacenter)
         self._datacenter = datacenter
         self._method = method
         self._argument = argument
-        self._done: Done | None = done
+        self._done: OnCallResult | None = done
         self._repeatable = repeatable
         self._caller: ConsulRpcClient | None = None
         self._number = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 
-class Holder(Protocol):
+class BufferHolder(Protocol):
     def charge(self, size: int) -> None:
         """Adds to the bytes that count as the holder's; negative: takes away."""
 
@@ -16,13 +16,13 @@ class SharedBytes:
     __slots__ = ("_holders",)
 
     def __init__(self) -> None:
-        self._holders: dict[int, dict[Holder, int]] = {}
+        self._holders: dict[int, dict[BufferHolder, int]] = {}
         """By the buffer's identity: who holds it how many times, the oldest first."""
 
     def __len__(self) -> int:
         return len(self._holders)
 
-    def hold(self, data: bytes, holder: Holder) -> None:
+    def hold(self, data: bytes, holder: BufferHolder) -> None:
         """The holder must keep a reference to ``data`` until it calls ``release``."""
         holders = self._holders.get(id(data))
         if holders is None:
@@ -31,7 +31,7 @@ class SharedBytes:
         else:
             holders[holder] = holders.get(holder, 0) + 1
 
-    def release(self, data: bytes, holder: Holder) -> None:
+    def release(self, data: bytes, holder: BufferHolder) -> None:
         holders = self._holders[id(data)]
         holders[holder] -= 1
         if holders[holder]:

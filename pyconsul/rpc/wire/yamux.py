@@ -36,7 +36,7 @@ def header(kind: int, flags: int, stream: int, length: int) -> bytes:
     return HEADER.pack(0, kind, flags, stream, length)
 
 
-class Stream:
+class YamuxStream:
     """``window``: the send window. ``recv_window``: what the peer may still send. ``unsent``: data that waits for the
     send window.
     """
@@ -50,7 +50,7 @@ class Stream:
         self.unsent: deque[memoryview] = deque()
 
 
-class Session:
+class YamuxSession:
     """The server side of a connection.
 
     ``feed`` takes received bytes and returns each stream's data; None means that the peer has closed the stream and
@@ -62,7 +62,7 @@ class Session:
         """The bytes that wait for a send window, of all streams."""
         self.moves = 0
         """Counts the window updates that let such bytes proceed."""
-        self._streams: dict[int, Stream] = {}
+        self._streams: dict[int, YamuxStream] = {}
         self._out: list[bytes | memoryview] = []
         self._head = b""
         self._stream = self._left = 0
@@ -137,7 +137,7 @@ class Session:
             limit_reached("rpc.streams", STREAMS_MAX, "further calls on the connection are refused")
             self._out.append(header(WINDOW, RST, number, 0))
             return
-        self._streams[number] = Stream()
+        self._streams[number] = YamuxStream()
         self._out.append(header(WINDOW, ACK, number, 0))
 
     def _on_fin(self, number: int, events: list[tuple[int, bytes | None]]) -> None:
@@ -176,7 +176,7 @@ class Session:
             self._drop(number)
             self._out.append(header(WINDOW, RST, number, 0))
 
-    def _flush(self, number: int, stream: Stream) -> None:
+    def _flush(self, number: int, stream: YamuxStream) -> None:
         while stream.unsent and stream.window:
             chunk = stream.unsent.popleft()
             size = min(len(chunk), stream.window, FRAME_BYTES)
@@ -193,7 +193,7 @@ class Session:
         return data
 
 
-class ClientSession(Session):
+class ClientSession(YamuxSession):
     """The client side, which opens a stream for each call."""
 
     UNCONFIRMED_MAX = 128
@@ -212,7 +212,7 @@ class ClientSession(Session):
 
     def open(self) -> int:
         self._newest += 2
-        self._streams[self._newest] = Stream()
+        self._streams[self._newest] = YamuxStream()
         self._unconfirmed.add(self._newest)
         self._out.append(header(WINDOW, SYN, self._newest, 0))
         return self._newest

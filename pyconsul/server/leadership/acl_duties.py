@@ -10,6 +10,7 @@ import msgspec
 from pyconsul.acl.builtin import BUILT_IN, MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.acl.rules import has_capital_levels
+from pyconsul.codec.duration import SECOND
 from pyconsul.model.acl import Token
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.retry import Retry
@@ -95,7 +96,7 @@ class AclDuties:
 
     async def delete_expired(self) -> None:
         """Deletes expired tokens in batches, so that other requests are not delayed."""
-        over = self._acl.expired(int(self._clock.wall() * 1e9))
+        over = self._acl.expired(int(self._clock.wall() * SECOND))
         expired = self._deletion.overdue(token.secret for token in over if token.local or not self._is_secondary)
         for at in range(0, len(expired), DELETE_BATCH):
             await self._consensus.write(AclDelete(TOKENS, expired[at : at + DELETE_BATCH]))
@@ -116,4 +117,4 @@ class AclDuties:
         self._logger.info("Created ACL initial management token from configuration")
 
     def _token(self, accessor: str, secret: str, description: str) -> Token:
-        return Token(accessor, secret, description, created_ns=int(self._clock.wall() * 1e9))
+        return Token(accessor, secret, description, created_ns=int(self._clock.wall() * SECOND))

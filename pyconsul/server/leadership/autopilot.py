@@ -26,7 +26,7 @@ def status_name(status: int) -> str:
     return _STATUS_NAMES.get(status, NONE)
 
 
-class Policy(msgspec.Struct, frozen=True):
+class AutopilotPolicy(msgspec.Struct, frozen=True):
     """The settings of autopilot that have an effect."""
 
     cleanup_dead_servers: bool = True
@@ -36,10 +36,10 @@ class Policy(msgspec.Struct, frozen=True):
     stabilization_ns: int = 10 * SECOND
 
 
-def policy_of(config: Mapping[str, bool | int | str] | None) -> Policy:
+def policy_of(config: Mapping[str, bool | int | str] | None) -> AutopilotPolicy:
     """The policy of a stored configuration. Missing or invalid values get their defaults."""
     fields = {**DEFAULTS, **(config or {})}
-    return Policy(
+    return AutopilotPolicy(
         bool(fields["CleanupDeadServers"]),
         _duration(fields["LastContactThreshold"], DEFAULTS["LastContactThreshold"]),
         int(fields["MaxTrailingLogs"]),
@@ -65,7 +65,7 @@ class Autopilot:
         self._dead: set[str] = set()
 
     def update(
-        self, now_ns: int, wall_ns: int, samples: Sequence[AutopilotServer], policy: Policy,
+        self, now_ns: int, wall_ns: int, samples: Sequence[AutopilotServer], policy: AutopilotPolicy,
         problems: dict[str, list[Problem]] | None = None,
     ) -> AutopilotState:  # fmt: skip
         """Computes the health of all servers from the leader's current view of them, and their ``problems`` by ID."""
@@ -85,7 +85,7 @@ class Autopilot:
         self.state = AutopilotState(all(server.healthy for server in servers), max(0, tolerance), servers, problems)
         return self.state
 
-    def promotions(self, now_ns: int, policy: Policy) -> list[str]:
+    def promotions(self, now_ns: int, policy: AutopilotPolicy) -> list[str]:
         """IDs of the non-voters to promote now."""
         if self.state is None:
             return []
@@ -100,7 +100,7 @@ class Autopilot:
             return ready[:1]
         return waited
 
-    def removals(self, policy: Policy, unknown_are_gone: bool, at_once: bool) -> list[AutopilotServer]:
+    def removals(self, policy: AutopilotPolicy, unknown_are_gone: bool, at_once: bool) -> list[AutopilotServer]:
         """The dead servers to remove now: failed ones, and with ``unknown_are_gone`` those that gossip does not know.
 
         Call this at intervals. A server must be dead in two calls in a row, so that a restart does not remove it. With
@@ -120,7 +120,7 @@ class Autopilot:
         )
 
 
-def _is_healthy(sample: AutopilotServer, leader: AutopilotServer, policy: Policy) -> bool:
+def _is_healthy(sample: AutopilotServer, leader: AutopilotServer, policy: AutopilotPolicy) -> bool:
     return (
         sample.node_status == ALIVE
         and sample.last_contact_ns <= policy.last_contact_threshold_ns

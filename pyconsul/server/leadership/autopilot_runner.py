@@ -11,7 +11,7 @@ from pyconsul.model.autopilot import AutopilotServer, AutopilotState
 from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddVoter, RemoveServer
 from pyconsul.server.config import HEARTBEAT_TICKS
-from pyconsul.server.leadership.autopilot import NONE, Autopilot, Policy, policy_of, status_name
+from pyconsul.server.leadership.autopilot import NONE, Autopilot, AutopilotPolicy, policy_of, status_name
 from pyconsul.server.membership import Membership, by_id
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
@@ -59,7 +59,7 @@ class AutopilotRunner:
     def state(self) -> AutopilotState | None:
         return self._autopilot.state
 
-    def policy(self) -> Policy:
+    def policy(self) -> AutopilotPolicy:
         """The current replicated configuration."""
         stored = self._raft.machine.store.autopilot.config
         return policy_of(None if stored is None else stored.config)
@@ -136,7 +136,7 @@ class AutopilotRunner:
                     ),
                 )
 
-    def _promote(self, now_ns: int, policy: Policy) -> None:
+    def _promote(self, now_ns: int, policy: AutopilotPolicy) -> None:
         core = self._raft.core
         for id_ in self._autopilot.promotions(now_ns, policy):
             server = next((each for each in core.configuration.servers if each.id == id_), None)

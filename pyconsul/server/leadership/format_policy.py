@@ -79,11 +79,11 @@ class FormatPolicy:
             return False
         if self.was_founded_with(number):
             return True
-        now, delay_s = self._clock.monotonic(), self._settings.upgrade_delay_seconds
+        now, delay_seconds = self._clock.monotonic(), self._settings.upgrade_delay_seconds
         current = self._consensus.store.format
-        if delay_s > 0 and not any(each > current for each in self._upgraded_at):
+        if delay_seconds > 0 and not any(each > current for each in self._upgraded_at):
             self._logger.info(
                 "the new data format waits for key_history.upgrade_delay: so long an older version can be put back",
-                extra=pairs(seconds=round(delay_s), format=oldest, current_format=current),
+                extra=pairs(seconds=round(delay_seconds), format=oldest, current_format=current),
             )
-        return now - self._upgraded_at.setdefault(number, now) >= delay_s
+        return now - self._upgraded_at.setdefault(number, now) >= delay_seconds

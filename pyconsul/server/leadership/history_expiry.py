@@ -26,9 +26,9 @@ class HistoryExpiry:
     def __init__(self, clock: Clock, logger: logging.Logger, max_age_seconds: float) -> None:
         self._clock = clock
         self._logger = logger
-        self._max_age_s = max_age_seconds
-        self._grace_s = min(GRACE_SECONDS, max_age_seconds)
-        self._step_s = max(1.0, min(STEP_SECONDS_MAX, max_age_seconds / 10))
+        self._max_age_seconds = max_age_seconds
+        self._grace_seconds = min(GRACE_SECONDS, max_age_seconds)
+        self._step_seconds = max(1.0, min(STEP_SECONDS_MAX, max_age_seconds / 10))
         self._offsets: deque[tuple[float, float]] = deque()
         """Monotonic times, and how far the wall clock was ahead of them. They reach back over the grace period."""
         self._indexes: deque[tuple[float, int]] = deque()
@@ -40,15 +40,15 @@ class HistoryExpiry:
         now, wall, offsets = self._clock.monotonic(), self._clock.wall(), self._offsets
         self._record(now, wall - now, store.state_index)
         earliest = now + min(offset for _, offset in offsets)
-        is_observed = now - offsets[0][0] >= self._grace_s
+        is_observed = now - offsets[0][0] >= self._grace_seconds
         if is_observed and wall - earliest <= JUMP_SECONDS:
             self._has_warned = False
-        elif not self._has_warned and self._expired(store, wall - 2 * self._step_s, wall):
+        elif not self._has_warned and self._expired(store, wall - 2 * self._step_seconds, wall):
             self._has_warned = True
             self._logger.warning(
                 "by this server's clock, changes in the history of keys are past key_history.max_age. They are dropped "
                 "after a grace period: correct the clock if it is wrong",
-                extra=pairs(grace=f"{self._grace_s:g}s"),
+                extra=pairs(grace=f"{self._grace_seconds:g}s"),
             )
         return self._expired(store, earliest, wall) if is_observed else None
 
@@ -59,13 +59,13 @@ class HistoryExpiry:
                 "the clock has jumped: times in the history of keys may be wrong", extra=pairs(seconds=round(jump))
             )
         offsets.append((now, offset))
-        if not indexes or now - indexes[-1][0] >= self._step_s:
+        if not indexes or now - indexes[-1][0] >= self._step_seconds:
             indexes.append((now, index))
-        for readings, seconds in ((offsets, self._grace_s), (indexes, self._max_age_s)):
+        for readings, seconds in ((offsets, self._grace_seconds), (indexes, self._max_age_seconds)):
             while len(readings) > 1 and now - readings[1][0] >= seconds:
                 readings.popleft()
 
-    def _expired(self, store: Store, at_s: float, wall: float) -> Gap | None:
+    def _expired(self, store: Store, at_seconds: float, wall: float) -> Gap | None:
         """What has expired at this time. Changes that this leader saw arrive count by their monotonic age, too."""
-        oldest_s = (at_s - self._max_age_s) // self._step_s * self._step_s
-        return expired(store.history, int(oldest_s * 1000), int(wall * 1000), self._indexes[0][1])
+        oldest_seconds = (at_seconds - self._max_age_seconds) // self._step_seconds * self._step_seconds
+        return expired(store.history, int(oldest_seconds * 1000), int(wall * 1000), self._indexes[0][1])

@@ -6,7 +6,7 @@ import logging
 
 from pyconsul.config.sections import KeyHistory
 from pyconsul.errors import NotYetError
-from pyconsul.formats import FOURTH, THIRD
+from pyconsul.formats import FORMAT_3, FORMAT_4
 from pyconsul.model.history import Gap
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
@@ -51,7 +51,7 @@ class HistoryRetention:
         elif not store.history.on:
             await self._begin()
         else:
-            is_upgraded = store.format < FOURTH and await self._formats.may_use(FOURTH)
+            is_upgraded = store.format < FORMAT_4 and await self._formats.may_use(FORMAT_4)
             if is_upgraded or store.history.excluded != self._excluded:
                 await self._exclude()
             await self._enforce_limits()
@@ -60,8 +60,8 @@ class HistoryRetention:
         return int(self._clock.wall() * 1000)
 
     async def _begin(self) -> None:
-        may_use_fourth = await self._formats.may_use(FOURTH)
-        if may_use_fourth or await self._formats.may_use(THIRD):
+        may_use_fourth = await self._formats.may_use(FORMAT_4)
+        if may_use_fourth or await self._formats.may_use(FORMAT_3):
             if may_use_fourth or self._excluded:
                 await self._consensus.write(HistoryExclude(list(self._excluded), self._now_ms()))
             else:
@@ -95,7 +95,7 @@ class HistoryRetention:
         if consensus.store.history.size > settings.max_bytes:
             for _ in range(TRIMS_MAX):
                 store = consensus.store
-                found = excess(store.history, settings.max_bytes * 9 // 10, by_prefix=store.format >= FOURTH)
+                found = excess(store.history, settings.max_bytes * 9 // 10, by_prefix=store.format >= FORMAT_4)
                 if found is None:
                     break
                 await self._drop(found)

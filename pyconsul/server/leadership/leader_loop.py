@@ -11,15 +11,14 @@ from pyconsul.errors import InvariantError, PyconsulError, RetryError
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.autopilot import DEFAULTS
 from pyconsul.model.server_health import Problem
-from pyconsul.raft.config import AddNonVoter, AddVoter
-from pyconsul.raft.config import RemoveServer as RemovePeer
+from pyconsul.raft.config import AddNonVoter, AddVoter, RemoveServer
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.leadership.autopilot_runner import FIRST_UPDATE_SECONDS, NEWCOMER_UPDATE_SECONDS, AutopilotRunner
 from pyconsul.server.leadership.reconcile import (
     Action,
     AddServer,
+    DropServer,
     MemberView,
-    RemoveServer,
     gone_actions,
     holder_of,
     member_actions,
@@ -183,7 +182,7 @@ class LeaderLoop:
             is_new = any(isinstance(action, AddServer) and action.server.id not in known for action in actions)
             if is_new and member.server is not None and not await self._may_join(member.server):
                 # Nor does it replace a former server.
-                actions = [action for action in actions if not isinstance(action, AddServer | RemoveServer)]
+                actions = [action for action in actions if not isinstance(action, AddServer | DropServer)]
             for action in actions:
                 await self._act(action, member.name)
         return names
@@ -197,9 +196,9 @@ class LeaderLoop:
                 change = AddVoter(server.id, server.address) if server.voter else AddNonVoter(server.id, server.address)
                 core.propose_configuration(change)
                 self._raft.wake()
-            elif isinstance(action, RemoveServer):
+            elif isinstance(action, DropServer):
                 self._logger.info("removing server from raft", extra=pairs(id=action.id))
-                core.propose_configuration(RemovePeer(action.id))
+                core.propose_configuration(RemoveServer(action.id))
                 self._raft.wake()
             else:
                 if member:

@@ -24,32 +24,32 @@ class LockDelays:
     def __len__(self) -> int:
         return len(self._ends)
 
-    def start(self, keys: Iterable[bytes], lock_delay_ns: int, now_s: float) -> None:
-        """A session that held ``keys`` ended at ``now_s`` (monotonic). A delay of 0 or less has no effect."""
+    def start(self, keys: Iterable[bytes], lock_delay_ns: int, now_seconds: float) -> None:
+        """A session that held ``keys`` ended at ``now_seconds`` (monotonic). A delay of 0 or less has no effect."""
         if lock_delay_ns <= 0:
             return
-        end = now_s + min(lock_delay_ns, LOCK_DELAY_MAX_NS) / SECOND
+        end = now_seconds + min(lock_delay_ns, LOCK_DELAY_MAX_NS) / SECOND
         ends = self._ends
         later = [key for key in keys if ends.get(key, 0.0) < end]
         if later:
             ends.update(dict.fromkeys(later, end))
             heapq.heappush(self._heap, (end, later))
-        self._expire(now_s)
+        self._expire(now_seconds)
 
-    def delayed(self, key: bytes, now_s: float) -> bool:
+    def delayed(self, key: bytes, now_seconds: float) -> bool:
         """Whether the key cannot be locked now."""
         if not self._ends:
             return False
-        self._expire(now_s)
+        self._expire(now_seconds)
         return key in self._ends
 
     def clear(self) -> None:
         self._heap.clear()
         self._ends.clear()
 
-    def _expire(self, now_s: float) -> None:
+    def _expire(self, now_seconds: float) -> None:
         heap, ends = self._heap, self._ends
-        while heap and heap[0][0] <= now_s:
+        while heap and heap[0][0] <= now_seconds:
             end, keys = heapq.heappop(heap)
             for key in keys:
                 if ends.get(key) == end:

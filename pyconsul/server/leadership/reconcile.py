@@ -47,11 +47,11 @@ class AddServer(msgspec.Struct, frozen=True):
     server: Server
 
 
-class RemoveServer(msgspec.Struct, frozen=True):
+class DropServer(msgspec.Struct, frozen=True):
     id: str
 
 
-Action = Register | Deregister | AddServer | RemoveServer
+Action = Register | Deregister | AddServer | DropServer
 
 
 def member_actions(
@@ -90,7 +90,7 @@ def raft_only_actions(
     """The changes for a member that has left while ``holder`` owns its catalog node: only Raft's."""
     if member.id == holder.id:
         return []
-    return [each for each in reaped_actions(member, store, configuration, own_id) if isinstance(each, RemoveServer)]
+    return [each for each in reaped_actions(member, store, configuration, own_id) if isinstance(each, DropServer)]
 
 
 def gone_actions(members: Collection[str], store: Store, configuration: Configuration, own_id: str) -> list[Action]:
@@ -102,7 +102,7 @@ def gone_actions(members: Collection[str], store: Store, configuration: Configur
             continue
         if store.catalog.check(node.node, SERF_CHECK_ID) is not None:
             actions.append(Deregister(node.node))
-            actions += [RemoveServer(each.id) for each in configuration.servers if each.id == node.id]
+            actions += [DropServer(each.id) for each in configuration.servers if each.id == node.id]
     return actions
 
 
@@ -131,7 +131,7 @@ def _join_raft(server: ServerInfo, configuration: Configuration) -> list[Action]
             return [AddServer(Server(each.id, wanted, each.voter))]
         if each.address == wanted:
             # The host was reinstalled: its old ID will never come back.
-            actions.append(RemoveServer(each.id))
+            actions.append(DropServer(each.id))
     actions.append(AddServer(Server(server.id, wanted, False)))
     return actions
 
@@ -220,7 +220,7 @@ def reaped_actions(member: MemberView, store: Store, configuration: Configuratio
     holder = store.catalog.node_by_id(member.id) if member.id else None
     renamed = holder is not None and holder.node.lower() != member.name.lower()
     if member.server is not None and not renamed:
-        actions += [RemoveServer(each.id) for each in configuration.servers if each.id == member.id]
+        actions += [DropServer(each.id) for each in configuration.servers if each.id == member.id]
     if store.catalog.node(member.name) is not None:
         actions.append(Deregister(member.name))
     return actions

@@ -40,21 +40,21 @@ class SessionTimers:
     def __len__(self) -> int:
         return len(self._deadlines)
 
-    def start(self, session: Session, now_s: float) -> None:
-        """A session was created or renewed at ``now_s`` (monotonic)."""
-        ttl_s = ttl_seconds(session.ttl)
-        if ttl_s <= 0:
+    def start(self, session: Session, now_seconds: float) -> None:
+        """A session was created or renewed at ``now_seconds`` (monotonic)."""
+        ttl = ttl_seconds(session.ttl)
+        if ttl <= 0:
             return
-        deadline = now_s + ttl_s * TTL_MULTIPLIER
+        deadline = now_seconds + ttl * TTL_MULTIPLIER
         self._deadlines[session.id] = deadline
         heapq.heappush(self._heap, (deadline, session.id))
         if len(self._heap) > 64 and len(self._heap) > 4 * len(self._deadlines):
             self._rebuild()
 
-    def restart(self, sessions: Iterable[Session], now_s: float) -> None:
+    def restart(self, sessions: Iterable[Session], now_seconds: float) -> None:
         """This server became the leader: every session gets its full time."""
         times = ((session.id, ttl_seconds(session.ttl)) for session in sessions)
-        self._deadlines = {session_id: now_s + ttl_s * TTL_MULTIPLIER for session_id, ttl_s in times if ttl_s > 0}
+        self._deadlines = {session_id: now_seconds + ttl * TTL_MULTIPLIER for session_id, ttl in times if ttl > 0}
         self._rebuild()
 
     def stop(self, session_id: str) -> None:
@@ -66,21 +66,21 @@ class SessionTimers:
         self._heap.clear()
         self._deadlines.clear()
 
-    def remaining(self, now_s: float) -> dict[str, float]:
+    def remaining(self, now_seconds: float) -> dict[str, float]:
         """The seconds until each session expires."""
-        return {session_id: max(0.0, deadline - now_s) for session_id, deadline in self._deadlines.items()}
+        return {session_id: max(0.0, deadline - now_seconds) for session_id, deadline in self._deadlines.items()}
 
     def next_deadline(self) -> float | None:
         """When to call ``expired`` next; None if no session has a TTL."""
         self._drop_stale()
         return self._heap[0][0] if self._heap else None
 
-    def expired(self, now_s: float) -> list[str]:
+    def expired(self, now_seconds: float) -> list[str]:
         """The expired sessions, in the order of their deadlines. Each is returned once; of many, the first ones."""
         ended: list[str] = []
         while len(ended) < EXPIRED_AT_ONCE:
             self._drop_stale()
-            if not self._heap or self._heap[0][0] > now_s:
+            if not self._heap or self._heap[0][0] > now_seconds:
                 break
             _, session_id = heapq.heappop(self._heap)
             del self._deadlines[session_id]

@@ -6,7 +6,7 @@ import asyncio
 import logging
 
 from pyconsul.errors import PyconsulError
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.retry import Retry
@@ -20,8 +20,8 @@ WAITS = "the timeline of the cluster waits"
 
 async def begin_timeline(consensus: ConsensusApi, formats: FormatPolicy) -> None:
     """Sets a timeline if there is none, and the data format allows it. This takes a cluster to format 5."""
-    if not consensus.store.timeline.is_set and await formats.may_use(FIFTH):
-        await consensus.write(TimelineSet(random_uuid(), inherits=not formats.was_founded_with(FIFTH)))
+    if not consensus.store.timeline.is_set and await formats.may_use(FORMAT_5):
+        await consensus.write(TimelineSet(random_uuid(), inherits=not formats.was_founded_with(FORMAT_5)))
 
 
 async def lead_timeline(consensus: ConsensusApi, formats: FormatPolicy, logger: logging.Logger) -> None:

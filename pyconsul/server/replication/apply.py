@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import Any
 
 from pyconsul.errors import ApplyError, InvariantError, StorageError
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Entry
 from pyconsul.server.replication.failures import locate
 from pyconsul.state.fsm import commands
@@ -78,7 +78,7 @@ class EntryApplier:
         That holds for a replay only. In a running server the cause may be local, and a restart may cure it.
         """
         is_replayed = entry.index <= self._replayed_to
-        return is_replayed and machine.store.format < FIFTH and not isinstance(error, OF_THIS_HOST)
+        return is_replayed and machine.store.format < FORMAT_5 and not isinstance(error, OF_THIS_HOST)
 
     def _drop(self, machine: StateMachine, entry: Entry) -> None:
         self.dropped_to = entry.index

@@ -18,7 +18,7 @@ from pyconsul.storage.files import TOO_MANY_OPEN
 from pyconsul.storage.raft_storage import RaftStorage
 
 
-class Batch:
+class PendingSave:
     """What one Ready must persist, and the callback to run afterwards on the event loop."""
 
     __slots__ = ("done", "entries", "hard_state")
@@ -29,7 +29,7 @@ class Batch:
         self.done = done
 
 
-def merge(batches: Sequence[Batch]) -> tuple[HardState | None, list[Entry]]:
+def merge(batches: Sequence[PendingSave]) -> tuple[HardState | None, list[Entry]]:
     """Combines batches into one save: the last hard state, and all entries that were not overwritten."""
     hard_state: HardState | None = None
     entries: list[Entry] = []
@@ -53,7 +53,7 @@ class CleanupJob(partial[None]):
     """A job that frees disk space."""
 
 
-Item = Batch | Callable[[], None] | None
+Item = PendingSave | Callable[[], None] | None
 """None stops the thread."""
 
 
@@ -94,7 +94,7 @@ class DiskWriter:
     def start(self) -> None:
         self._thread.start()
 
-    def save(self, batch: Batch) -> None:
+    def save(self, batch: PendingSave) -> None:
         self._queue.put(batch)
 
     def run(self, job: Callable[[], None]) -> None:
@@ -141,9 +141,9 @@ class DiskWriter:
         or whatever a job raises; after that, the state of the disk is unknown.
         """
         while queued and not self._ended:
-            batches: list[Batch] = []
+            batches: list[PendingSave] = []
             for item in queued:
-                if not isinstance(item, Batch):
+                if not isinstance(item, PendingSave):
                     break
                 batches.append(item)
             if batches:
@@ -182,7 +182,7 @@ class DiskWriter:
             while True:
                 queued.append(self._queue.get_nowait())
 
-    def _save(self, batches: list[Batch]) -> bool:
+    def _save(self, batches: list[PendingSave]) -> bool:
         """Returns False if the disk is full; then nothing has changed."""
         hard_state, entries = merge(batches)
         large: list[Entry] = []

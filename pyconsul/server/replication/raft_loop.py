@@ -41,7 +41,7 @@ from pyconsul.server.callbacks import call_back
 from pyconsul.server.read_rounds import ReadDone, ReadRounds
 from pyconsul.server.replication import cascading_deletes
 from pyconsul.server.replication.apply import EntryApplier
-from pyconsul.server.replication.disk_writer import Batch, DiskWriter
+from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave
 from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.raft_metrics import RaftMetrics
 from pyconsul.server.replication.snapshotter import Snapshotter
@@ -467,7 +467,7 @@ class RaftLoop:
                 # Now, not at the end of the iteration: the writes that this commits complete at once.
                 self._pump()
 
-        self.writer.save(Batch(ready.hard_state, ready.entries, saved))
+        self.writer.save(PendingSave(ready.hard_state, ready.entries, saved))
 
     def _lost(self, address: str) -> None:
         """The connection to a peer broke: the core probes the peer's log before it sends more."""

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pyconsul.raft.role import LEADER, Role
+from pyconsul.raft.role import LEADER, RaftRole
 from pyconsul.state.fsm import commands as c
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics, Sample
@@ -51,7 +51,7 @@ class RaftMetrics:
         self._proposed: deque[tuple[int, float]] = deque()
         """For each uncommitted batch of this leader: its last index, and when it was proposed."""
         self._commit_ms = 0.0
-        self._role = Role.FOLLOWER
+        self._role = RaftRole.FOLLOWER
         self._entries = metrics.count(names.RAFT_APPLY)
         self._commit = metrics.sample(names.RAFT_COMMIT_TIME)
         self._disk = metrics.sample(names.RAFT_DISPATCH)
@@ -112,7 +112,7 @@ class RaftMetrics:
         """The leader's last contact with a quorum was ``seconds`` ago."""
         self._contact.add(seconds * 1000)
 
-    def role_changed(self, role: Role) -> None:
+    def role_changed(self, role: RaftRole) -> None:
         before, self._role = self._role, role
         if role is before:
             return
@@ -120,9 +120,9 @@ class RaftMetrics:
         metrics = self._metrics
         if role is LEADER:
             metrics.count(names.RAFT_LEADER).total += 1
-        elif role is Role.FOLLOWER:
+        elif role is RaftRole.FOLLOWER:
             self._followed.total += 1
-        elif role is Role.CANDIDATE:
+        elif role is RaftRole.CANDIDATE:
             metrics.count(names.RAFT_CANDIDATE).total += 1
-        if before is Role.FOLLOWER and role is not LEADER:
+        if before is RaftRole.FOLLOWER and role is not LEADER:
             metrics.count(names.RAFT_TIMEOUT).total += 1

@@ -37,7 +37,7 @@ _OF_SECONDARY = "secondary"
 """The variant of policies for legacy rules. It keeps them apart from those that a restore made in the primary."""
 
 
-class Kind(NamedTuple):
+class AclRecordKind(NamedTuple):
     """How one kind of ACL record is replicated.
 
     ``list_method`` lists stubs of all records, ``batch_method`` reads full ones; empty: the list has full records.
@@ -71,16 +71,16 @@ def _legacy_policies(tokens: Iterable[Any]) -> list[Policy]:
     return [policy_with(text, _OF_SECONDARY) for text in rules if text]
 
 
-POLICY = Kind(
+POLICY = AclRecordKind(
     "policy", POLICIES, "ACL.PolicyList", {}, "ACL.PolicyBatchRead", "PolicyIDs", "Policies", "ID",
     lambda acl: [policy for policy in acl.policies.values() if not _is_for_legacy_rules(policy)],
     lambda policy: policy.id, policy_from_msgpack,
 )  # fmt: skip
-ROLE = Kind(
+ROLE = AclRecordKind(
     "role", ROLES, "ACL.RoleList", {}, "", "", "Roles", "ID",
     lambda acl: acl.roles.values(), lambda role: role.id, model.ROLE.from_msgpack,
 )  # fmt: skip
-TOKEN = Kind(
+TOKEN = AclRecordKind(
     "token", TOKENS, "ACL.TokenList", {"IncludeGlobal": True, "IncludeLocal": False},
     "ACL.TokenBatchRead", "AccessorIDs", "Tokens", "AccessorID",
     lambda acl: [token for token in acl.tokens.values() if not token.local],
@@ -91,7 +91,7 @@ TOKEN = Kind(
 class AclRound:
     """A ``Round`` of one kind of ACL record."""
 
-    def __init__(self, kind: Kind, primary: Primary, consensus: ConsensusApi, logger: logging.Logger) -> None:
+    def __init__(self, kind: AclRecordKind, primary: Primary, consensus: ConsensusApi, logger: logging.Logger) -> None:
         self._kind = kind
         self._primary = primary
         self._consensus = consensus

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from pyconsul.formats import THIRD
+from pyconsul.formats import FORMAT_3
 from pyconsul.state.store import Store
 
 
-class Datacenter(Protocol):
+class DatacenterSettings(Protocol):
     """The relevant settings, of an agent or of its consensus server."""
 
     @property
@@ -26,12 +26,12 @@ class Datacenter(Protocol):
     def primary_datacenter_confirmed(self) -> bool: ...
 
 
-def is_unconfirmed(config: Datacenter) -> bool:
+def is_unconfirmed(config: DatacenterSettings) -> bool:
     """Whether another datacenter is configured as the primary, and the state decides whether that applies."""
     return config.primary_datacenter not in ("", config.datacenter) and not config.primary_datacenter_confirmed
 
 
-def keeps_own_data(config: Datacenter, store: Store) -> bool:
+def keeps_own_data(config: DatacenterSettings, store: Store) -> bool:
     """Whether the datacenter is its own primary although another one is configured."""
     if not is_unconfirmed(config):
         return False
@@ -42,10 +42,10 @@ def keeps_own_data(config: Datacenter, store: Store) -> bool:
         # The key history restarts with an upgrade and with a restore: an older root came with the data.
         if not history.on or ca.create_index <= history.since:
             return True
-    return store.format < THIRD and not is_blank(store) and not _has_replicated_acls(store)
+    return store.format < FORMAT_3 and not is_blank(store) and not _has_replicated_acls(store)
 
 
-def primary_of(config: Datacenter, store: Store) -> str:
+def primary_of(config: DatacenterSettings, store: Store) -> str:
     """The datacenter that this one replicates from; empty if it is its own primary."""
     name = config.primary_datacenter
     return "" if name == config.datacenter or keeps_own_data(config, store) else name
@@ -54,7 +54,7 @@ def primary_of(config: Datacenter, store: Store) -> str:
 def is_blank(store: Store) -> bool:
     """Whether the cluster is new, or this server has not applied its log yet."""
     return (
-        store.format < THIRD
+        store.format < FORMAT_3
         and store.catalog.nodes_index <= 1
         and not store.config_entries.table
         and not store.acl.tokens
@@ -67,7 +67,7 @@ def _has_replicated_acls(store: Store) -> bool:
     return not acl.bootstrap_index and len(acl.policies) > 0 and len(acl.tokens) != 1
 
 
-def what_is_at_stake(config: Datacenter) -> str:
+def what_is_at_stake(config: DatacenterSettings) -> str:
     """For the operator: what the setting would do, and the two options."""
     primary = config.primary_datacenter
     return (
@@ -77,7 +77,7 @@ def what_is_at_stake(config: Datacenter) -> str:
     )
 
 
-def not_in_force(config: Datacenter) -> str:
+def not_in_force(config: DatacenterSettings) -> str:
     """The warning while ``keeps_own_data``."""
     return (
         f'primary_datacenter = "{config.primary_datacenter}" is not in force, because {config.datacenter} has data of '

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 
 from pyconsul.errors import PyconsulError
-from pyconsul.formats import RELEASES, THIRD
+from pyconsul.formats import FORMAT_3, RELEASES
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import NORMAL
 from pyconsul.server.backend import ConsensusApi
@@ -16,7 +16,7 @@ from pyconsul.server.secondary.replicator import BACKOFF_SECONDS_MAX
 from pyconsul.state.fsm.commands import FormatSet
 from pyconsul.system.log import pairs
 
-SECONDARY = FormatSet(THIRD, RELEASES[THIRD])
+SECONDARY = FormatSet(FORMAT_3, RELEASES[FORMAT_3])
 """The data of a secondary datacenter has at least the format of the first release with replication."""
 
 
@@ -29,7 +29,7 @@ def is_founding(core: Raft) -> bool:
 async def record_secondary(consensus: ConsensusApi, logger: logging.Logger) -> None:
     """Returns when the state is marked as a secondary datacenter's. Nothing may be replicated before."""
     retry = Retry(logger, "replication from the primary datacenter waits")
-    while consensus.store.format < THIRD:
+    while consensus.store.format < FORMAT_3:
         try:
             await consensus.write(SECONDARY)
         except PyconsulError as error:
@@ -45,7 +45,7 @@ async def examine_own_data(
     too.
     """
     wait_seconds = 1.0
-    while consensus.store.ca.current is None and consensus.store.format < THIRD:
+    while consensus.store.ca.current is None and consensus.store.format < FORMAT_3:
         try:
             if await work.is_copy():
                 await consensus.write(SECONDARY)

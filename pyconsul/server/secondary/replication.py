@@ -11,7 +11,7 @@ from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRound
 from pyconsul.server.secondary.config_entry_replication import ConfigEntryRound
 from pyconsul.server.secondary.primary import Primary
-from pyconsul.server.secondary.replicator import Progress, Replicator
+from pyconsul.server.secondary.replicator import ReplicationProgress, Replicator
 from pyconsul.system.clock import Clock
 
 KINDS = (POLICY, ROLE, TOKEN)
@@ -63,7 +63,7 @@ class SecondaryReplication:
         yield "config entries", self._entries.run
         yield from ((noun, each.run) for noun, each in self._acl_replicators.items())
 
-    def progress(self) -> dict[str, Progress]:
+    def progress(self) -> dict[str, ReplicationProgress]:
         """The progress of each replicator, by Consul's names for them."""
         found = {
             kind.table: self._acl_replicators[kind.noun].progress
@@ -75,7 +75,7 @@ class SecondaryReplication:
     def status(self) -> ReplicationStatus:
         """The status of ACL replication."""
         all_ = [each.progress for each in self._acl_replicators.values()]
-        last_failed = max(all_, key=lambda progress: progress.failed, default=Progress())
+        last_failed = max(all_, key=lambda progress: progress.failed, default=ReplicationProgress())
 
         def index(noun: str) -> int:
             return self._acl_replicators[noun].progress.index if noun in self._acl_replicators else 0

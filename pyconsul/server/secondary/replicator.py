@@ -25,7 +25,7 @@ Raises PyconsulError; the next round then does a full sync.
 """
 
 
-class Progress(msgspec.Struct):
+class ReplicationProgress(msgspec.Struct):
     """``index``: the primary's index up to which everything is replicated. Times are in seconds since 1970."""
 
     index: int = 0
@@ -49,7 +49,7 @@ class Replicator:
         pause: Callable[[float], Awaitable[None]],
         ready: Callable[[], bool] = lambda: True,
     ) -> None:
-        self.progress = Progress()
+        self.progress = ReplicationProgress()
         self._what = what
         self._do_round = do_round
         self._clock = clock

@@ -8,7 +8,7 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.model.verification import Verification
 from pyconsul.net.method import Method
 from pyconsul.raft.messages import Number, SnapshotMeta
@@ -75,20 +75,20 @@ class SnapshotPart(msgspec.Struct, array_like=True, frozen=True):
     total: Number
 
 
-PREPARE = Method[int, ReplicaStatus]("verification.prepare", FIFTH)
+PREPARE = Method[int, ReplicaStatus]("verification.prepare", FORMAT_5)
 """Argument: an index. The server hashes its state at the first no-op entry after it."""
 
-CHECKPOINT = Method[None, Checkpoint]("verification.checkpoint", FIFTH)
+CHECKPOINT = Method[None, Checkpoint]("verification.checkpoint", FORMAT_5)
 
-CONCLUDE = Method[Outcome, None]("verification.conclude", FIFTH)
+CONCLUDE = Method[Outcome, None]("verification.conclude", FORMAT_5)
 
-START = Method[None, None]("verification.start", FIFTH)
+START = Method[None, None]("verification.start", FORMAT_5)
 """The leader starts a verification, unless one is in progress. The reply comes at once."""
 
-VERIFY = Method[None, Verification]("verification.verify", FIFTH)
+VERIFY = Method[None, Verification]("verification.verify", FORMAT_5)
 """The reply comes when a new verification has ended."""
 
-READ_SNAPSHOT = Method[SnapshotRequest, SnapshotPart | None]("verification.read-snapshot", FIFTH)
+READ_SNAPSHOT = Method[SnapshotRequest, SnapshotPart | None]("verification.read-snapshot", FORMAT_5)
 """Result: None while the server is taking that snapshot."""
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.config.sections import RaftVerification
 from pyconsul.errors import NotLeaderError, NotYetError, OverloadedError, PyconsulError, RetryError, RpcError
 from pyconsul.formats import FORMAT
@@ -147,7 +148,7 @@ class Verifier:
                 names = [each.node for each in first.replicas if each.id in first.differing]
                 self._logger.warning("servers differ, comparing again", extra=pairs(index=first.index, servers=names))
                 second = await self._compare()
-            outcome = conclude(first, second, self.last, int(self._clock.wall() * 1e9))
+            outcome = conclude(first, second, self.last, int(self._clock.wall() * SECOND))
             others = [each for each in second.replicas if each.status is not None and each.id != self._raft.core.id]
             await asyncio.gather(*(self._send_outcome(each, outcome) for each in others))
             self._concluded(outcome)

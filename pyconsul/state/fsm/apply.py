@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from pyconsul.errors import ApplyError, DecodeError, StorageError
-from pyconsul.formats import FIRST, SECOND
+from pyconsul.formats import FORMAT_1, FORMAT_2
 from pyconsul.state.effects import Effect
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import NO_HEADER, parse_header, without_header
@@ -50,10 +50,10 @@ class StateMachine:
         the command has data that this version cannot read.
         """
         store = self.store
-        if command.tells_release and data and store.format <= SECOND:
+        if command.tells_release and data and store.format <= FORMAT_2:
             is_first = is_of_first_release(command, data)
-            if is_first is not None and is_first != (store.format == FIRST):
-                store.use_format(FIRST if is_first else SECOND)
+            if is_first is not None and is_first != (store.format == FORMAT_1):
+                store.use_format(FORMAT_1 if is_first else FORMAT_2)
         if index <= store.applied_index:
             invariant(False, "an entry is applied twice", index=index, applied=store.applied_index)
         store.applied_index = index

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeVar, get_args
 
 import msgspec
 
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.model.txn import KVOp
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.since import COMMANDS, DISPENSABLE, FIELDS, PARTS, VERBS
@@ -26,7 +26,7 @@ class Requirement(NamedTuple):
     what: str
 
 
-class Field(NamedTuple):
+class AddedField(NamedTuple):
     """A field that was added to a record later. ``needed`` False: it is dispensable."""
 
     name: str
@@ -36,10 +36,10 @@ class Field(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """Where a type may hold data newer than ``FIRST``: in its ``later`` fields, or nested in the ``inside`` fields."""
+    """Where a type may hold data newer than format 1: in its ``later`` fields, or nested in the ``inside`` fields."""
 
     format: int
-    later: Sequence[Field]
+    later: Sequence[AddedField]
     inside: Sequence[str]
 
 
@@ -49,7 +49,7 @@ def newest_format(kind: Any, dispensable: bool = False) -> int:
     if kind is c.RestorePiece:
         return max(*PARTS.values(), *(newest_format(record, dispensable) for record in FIELDS))
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct):
-        return max((newest_format(part, dispensable) for part in get_args(kind)), default=FIRST)
+        return max((newest_format(part, dispensable) for part in get_args(kind)), default=FORMAT_1)
     if issubclass(kind, c.Command):
         own = [COMMANDS[kind]]
     else:
@@ -78,7 +78,7 @@ def _requirements(value: object) -> Iterator[Requirement]:
     for name in layout.inside:
         yield from _requirements(getattr(value, name))
     if isinstance(value, KVOp):
-        yield Requirement(VERBS.get(value.verb, FIRST), value.verb)
+        yield Requirement(VERBS.get(value.verb, FORMAT_1), value.verb)
     elif isinstance(value, c.RestorePiece):
         yield Requirement(PARTS[value.kind], "")
         yield from _requirements(_rows(value))
@@ -102,16 +102,16 @@ def without_dispensable(value: V, number: int) -> V:
 
 @cache
 def _layout(kind: type[msgspec.Struct]) -> Layout:
-    inside = [field.name for field in msgspec.structs.fields(kind) if newest_format(field.type, True) > FIRST]
+    inside = [field.name for field in msgspec.structs.fields(kind) if newest_format(field.type, True) > FORMAT_1]
     if issubclass(kind, c.Command):
         return Layout(COMMANDS[kind], (), inside)
     return Layout(min(FIELDS[kind]), _later_fields(kind), inside)
 
 
-def _later_fields(record: type[msgspec.Struct]) -> list[Field]:
+def _later_fields(record: type[msgspec.Struct]) -> list[AddedField]:
     counts, dispensable = FIELDS[record], DISPENSABLE.get(record, ())
     return [
-        Field(
+        AddedField(
             field.name, next(n for n in sorted(counts) if at < counts[n]), field.default, field.name not in dispensable
         )
         for at, field in enumerate(msgspec.structs.fields(record))

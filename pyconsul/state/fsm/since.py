@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.formats import FIFTH, FIRST, FOURTH, SECOND, THIRD
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5
 from pyconsul.model import acl, autopilot, ca, catalog, config_entry, history, kv, session, txn
 from pyconsul.model import prepared_query as query
 from pyconsul.state import store
@@ -21,25 +21,25 @@ COMMANDS: Mapping[type[c.Command[Any]], int] = {
     **dict.fromkeys(
         (c.KVSet, c.KVCas, c.KVLock, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree, c.SessionCreate,
          c.SessionDestroy, c.Register, c.Deregister, c.Txn, c.TombstoneReap, c.AutopilotConfigSet, c.CoordinateBatch),
-        FIRST,
+        FORMAT_1,
     ),
     **dict.fromkeys(
         (c.AuthoritySet, c.ConfigEntrySet, c.ConfigEntryDelete, c.AclSet, c.AclDelete, c.AclBootstrap,
          c.PreparedQuerySet, c.PreparedQueryDelete, c.RestorePiece, c.RestoreEnd),
-        SECOND,
+        FORMAT_2,
     ),
-    **dict.fromkeys((c.FormatSet, c.HistoryKeep, c.HistoryForget), THIRD),
-    **dict.fromkeys((c.HistoryExclude, c.HistoryTrim), FOURTH),
-    c.TimelineSet: FIFTH,
+    **dict.fromkeys((c.FormatSet, c.HistoryKeep, c.HistoryForget), FORMAT_3),
+    **dict.fromkeys((c.HistoryExclude, c.HistoryTrim), FORMAT_4),
+    c.TimelineSet: FORMAT_5,
 }  # fmt: skip
 
 VERBS: Mapping[str, int] = {
     **dict.fromkeys(
         ("get", "get-tree", "check-index", "check-session", "check-not-exists", "set", "cas", "lock", "unlock",
          "delete", "delete-tree", "delete-cas"),
-        FIRST,
+        FORMAT_1,
     ),
-    "get-or-empty": SECOND,
+    "get-or-empty": FORMAT_2,
 }  # fmt: skip
 """Operations on keys in transactions."""
 
@@ -47,49 +47,49 @@ PARTS: Mapping[int, int] = {
     **dict.fromkeys(
         (store.KEYS, store.TOMBSTONES, store.SESSIONS, store.NODES, store.SERVICES, store.CHECKS, store.COORDINATES,
          store.INDEX_TABLE, store.AUTOPILOT),
-        FIRST,
+        FORMAT_1,
     ),
     **dict.fromkeys(
         (store.CA, store.CONFIG_ENTRIES, store.POLICIES, store.ROLES, store.TOKENS, store.AUTH_METHODS,
          store.BINDING_RULES, store.FOREIGN, store.PREPARED_QUERIES),
-        SECOND,
+        FORMAT_2,
     ),
-    store.HISTORY: THIRD,
-    store.TIMELINE: FIFTH,
+    store.HISTORY: FORMAT_3,
+    store.TIMELINE: FORMAT_5,
 }  # fmt: skip
 """Rows of snapshots, by their number."""
 
 FIELDS: Mapping[type[msgspec.Struct], Mapping[int, int]] = {
-    kv.KVEntry: {FIRST: 7},
-    session.Session: {FIRST: 11},
-    session.ServiceCheckRef: {FIRST: 2},
-    catalog.Node: {FIRST: 8, SECOND: 9},
-    catalog.Service: {FIRST: 17, SECOND: 19},
-    catalog.Check: {FIRST: 15},
-    catalog.Coordinate: {FIRST: 5},
-    autopilot.AutopilotConfig: {FIRST: 3},
-    txn.KVOp: {FIRST: 6},
-    txn.NodeOp: {FIRST: 2},
-    txn.ServiceOp: {FIRST: 2},
-    txn.CheckOp: {FIRST: 2},
-    ca.CaState: {SECOND: 5},
-    ca.Root: {SECOND: 13, THIRD: 14},
-    config_entry.ConfigEntry: {SECOND: 5},
-    acl.Policy: {SECOND: 8},
-    acl.Rule: {SECOND: 4, THIRD: 5},
-    acl.Role: {SECOND: 8},
-    acl.ServiceIdentity: {SECOND: 2},
-    acl.NodeIdentity: {SECOND: 2},
-    acl.Token: {SECOND: 14},
-    acl.AuthMethod: {SECOND: 9},
-    acl.BindingRule: {SECOND: 8},
-    query.PreparedQuery: {SECOND: 9},
-    query.Template: {SECOND: 3},
-    query.ServiceQuery: {SECOND: 11},
-    query.Failover: {SECOND: 3},
-    query.Target: {SECOND: 2},
-    query.DnsOptions: {SECOND: 1},
-    history.HistoryRow: {THIRD: 4},
+    kv.KVEntry: {FORMAT_1: 7},
+    session.Session: {FORMAT_1: 11},
+    session.ServiceCheckRef: {FORMAT_1: 2},
+    catalog.Node: {FORMAT_1: 8, FORMAT_2: 9},
+    catalog.Service: {FORMAT_1: 17, FORMAT_2: 19},
+    catalog.Check: {FORMAT_1: 15},
+    catalog.Coordinate: {FORMAT_1: 5},
+    autopilot.AutopilotConfig: {FORMAT_1: 3},
+    txn.KVOp: {FORMAT_1: 6},
+    txn.NodeOp: {FORMAT_1: 2},
+    txn.ServiceOp: {FORMAT_1: 2},
+    txn.CheckOp: {FORMAT_1: 2},
+    ca.CaState: {FORMAT_2: 5},
+    ca.Root: {FORMAT_2: 13, FORMAT_3: 14},
+    config_entry.ConfigEntry: {FORMAT_2: 5},
+    acl.Policy: {FORMAT_2: 8},
+    acl.Rule: {FORMAT_2: 4, FORMAT_3: 5},
+    acl.Role: {FORMAT_2: 8},
+    acl.ServiceIdentity: {FORMAT_2: 2},
+    acl.NodeIdentity: {FORMAT_2: 2},
+    acl.Token: {FORMAT_2: 14},
+    acl.AuthMethod: {FORMAT_2: 9},
+    acl.BindingRule: {FORMAT_2: 8},
+    query.PreparedQuery: {FORMAT_2: 9},
+    query.Template: {FORMAT_2: 3},
+    query.ServiceQuery: {FORMAT_2: 11},
+    query.Failover: {FORMAT_2: 3},
+    query.Target: {FORMAT_2: 2},
+    query.DnsOptions: {FORMAT_2: 1},
+    history.HistoryRow: {FORMAT_3: 4},
 }
 """The records, and how many fields each has had since when. New ones are at the end."""
 

@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.errors import DecodeError
-from pyconsul.formats import FIRST, FORMAT, SECOND
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2
 from pyconsul.state.store import CA, HISTORY, Contents
 from pyconsul.state.table import Part
 
@@ -55,9 +55,9 @@ _head_decoder = msgspec.msgpack.Decoder(_Head)
 
 def write_snapshot(contents: Contents) -> Iterator[bytes]:
     """Chunks of at most CHUNK_BYTES_MAX. Each step does a bounded amount of work: one frame, or an empty chunk."""
-    is_first = contents.format == FIRST
+    is_first = contents.format == FORMAT_1
     counts = {kind: len(rows) for kind, rows in contents.rows.items() if len(rows) or (not is_first and kind < HISTORY)}
-    version = FIRST_VERSION if contents.format <= SECOND else contents.format
+    version = FIRST_VERSION if contents.format <= FORMAT_2 else contents.format
     yield MAGIC + _frame(_HEAD, _encode(_Head(version, contents.index, contents.kv_index, counts)))
     for kind, rows in contents.rows.items():
         for payload in row_batches(rows):
@@ -131,7 +131,7 @@ def read_snapshot(chunks: Iterable[bytes], parts: Mapping[int, Part]) -> Content
 def _format_of(head: _Head) -> int:
     if head.version > FIRST_VERSION:
         return head.version
-    return SECOND if any(kind >= CA for kind in head.rows) else FIRST
+    return FORMAT_2 if any(kind >= CA for kind in head.rows) else FORMAT_1
 
 
 def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:

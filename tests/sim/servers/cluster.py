@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from tests.sim.runtime import IO, Crash, Process, Runtime
 from tests.sim.servers.convergence import calm_down, check_agreement
 from tests.sim.servers.defects import Defects
@@ -66,7 +66,7 @@ class Cluster:
 
     def leading(self) -> list[Node]:
         """The servers that think they lead."""
-        return [each for each in self.nodes.values() if each.running and each.raft.core.role is Role.LEADER]
+        return [each for each in self.nodes.values() if each.running and each.raft.core.role is RaftRole.LEADER]
 
     def leader(self) -> Node | None:
         """One of them."""

@@ -10,7 +10,7 @@ from unittest import mock
 
 import msgspec
 
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.model.kv import KVEntry
 from pyconsul.raft.core import Raft
 from pyconsul.server.verification.repair import Repair
@@ -84,7 +84,7 @@ class Defects:
             cluster.checker.count(f"exception in {place}")
             cluster.log(process.owner, f"meets an exception in {place}")
             # In the replay of an older format, only a lack of memory is not taken for an entry that releases dropped.
-            is_old = isinstance(arguments[0], StateMachine) and arguments[0].store.format < FIFTH
+            is_old = isinstance(arguments[0], StateMachine) and arguments[0].store.format < FORMAT_5
             raise InjectedMemoryError if is_old or self._chance.random() < 0.5 else Injected
 
         return faulty

@@ -25,7 +25,7 @@ from pyconsul.raft.config import RaftConfig
 from pyconsul.server import connections, consensus_server, rpc_methods
 from pyconsul.server.leadership import autopilot_runner, leader_loop
 from pyconsul.server.replication import raft_loop, snapshotter, startup
-from pyconsul.server.replication.disk_writer import Batch, CleanupJob, DiskWriter, Item
+from pyconsul.server.replication.disk_writer import CleanupJob, DiskWriter, Item, PendingSave
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage import stored_data
@@ -176,7 +176,7 @@ class SimDiskWriter(DiskWriter):
     def start(self) -> None:
         """Begins with the first job."""
 
-    def save(self, batch: Batch) -> None:
+    def save(self, batch: PendingSave) -> None:
         self._waiting.append(batch)
         self._kick()
 

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 
 from pyconsul.gossip.context import Effect, GossipEvent
 from pyconsul.gossip.core import GossipCore
-from pyconsul.gossip.member import ALIVE, FAILED, LEFT
-from pyconsul.gossip.member import Node as Record
+from pyconsul.gossip.member import ALIVE, FAILED, LEFT, SwimNode
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_SUSPECT
 from pyconsul.gossip.pool.pool import GossipPool
 from tests.sim.runtime import Violation
@@ -41,7 +40,7 @@ class GossipChecker:
     def watch(self, node: Node, pool: GossipPool) -> None:
         """A new life of this member: looks at what it believes after everything it hears."""
         self.told[node.name] = {}
-        claims: dict[Record, tuple[int, int]] = {}
+        claims: dict[SwimNode, tuple[int, int]] = {}
         make_core = pool._make_core
 
         def watched(lines: list[str] | None) -> GossipCore:
@@ -61,7 +60,7 @@ class GossipChecker:
 
         pool._make_core = watched  # type: ignore[method-assign]
 
-    def _look(self, observer: str, record: Record, claims: dict[Record, tuple[int, int]]) -> None:
+    def _look(self, observer: str, record: SwimNode, claims: dict[SwimNode, tuple[int, int]]) -> None:
         """Claims about a member get newer, and worse until the member itself refutes them."""
         state = record.state
         claim = (record.incarnation, 0 if state == STATE_ALIVE else 1 if state == STATE_SUSPECT else 2)

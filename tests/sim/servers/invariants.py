@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import NORMAL, AnyMessage, Entry, Ready
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
@@ -88,7 +88,7 @@ class Checker:
             for entry in ready.committed:
                 self._committed(node, entry)
             return
-        if core.role is Role.LEADER:
+        if core.role is RaftRole.LEADER:
             leader = self.leaders.setdefault(core.term, node.name)
             if leader != node.name:
                 raise Violation(f"election safety: {leader} and {node.name} lead in term {core.term}")
@@ -124,10 +124,10 @@ class Checker:
         core = server.raft.core
         commit = core.commit_index
         if commit > self.commit_max:
-            if core.role is Role.LEADER:
+            if core.role is RaftRole.LEADER:
                 self._durable(node, commit)
             self.commit_max = commit
-        if core.role is Role.LEADER and server.raft.lease_is_valid:
+        if core.role is RaftRole.LEADER and server.raft.lease_is_valid:
             self.leases_checked += 1
             applied = server.raft.machine.store.applied_index
             if applied < self.floor:

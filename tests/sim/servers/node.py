@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from pyconsul.config.sections import RaftTiming, RaftVerification
 from pyconsul.config.setting import default
 from pyconsul.errors import CorruptionError, PyconsulError, StorageError
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AnyMessage
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
@@ -140,7 +140,7 @@ class Node:
 
         def watched_observe(effects: Any) -> None:
             effects = list(effects)
-            checker.effects(self, effects, raft.core.role is Role.LEADER)
+            checker.effects(self, effects, raft.core.role is RaftRole.LEADER)
             observe(effects)
 
         def watched_restored(machine: Any) -> None:

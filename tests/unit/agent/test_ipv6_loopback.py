@@ -14,7 +14,7 @@ import pytest
 from pyconsul.agent.dns import AgentDns
 from pyconsul.agent.http_listeners import HttpListeners
 from pyconsul.agent.ipv6_loopback import NOT_SERVED
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import read
 from pyconsul.config.interfaces import InterfaceAddress
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -27,7 +27,7 @@ LOGGER = logging.getLogger("test")
 
 def configured(hcl: str, *ips: str) -> RuntimeConfig:
     interfaces = [InterfaceAddress("eth0", ipaddress.ip_address(ip), 8) for ip in ips]
-    network = Network(lambda: interfaces, list, lambda: True)
+    network = HostNetwork(lambda: interfaces, list, lambda: True)
     return read(["-data-dir=x", "-bind=127.0.0.1", "-node=a", f"-hcl={hcl}"], network=network)
 
 
@@ -112,5 +112,5 @@ def test_a_host_without_ipv4_is_told_what_it_needs(hcl: str, ips: str, warns: bo
 
 
 def test_hidden_interfaces_do_not_stop_the_start() -> None:
-    network = Network(Mock(side_effect=StorageError("cannot list the network interfaces")), list, lambda: True)
+    network = HostNetwork(Mock(side_effect=StorageError("cannot list the network interfaces")), list, lambda: True)
     assert read(["-data-dir=x", "-bind=127.0.0.1", "-client=0.0.0.0"], network=network).addresses.http

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from pyconsul.api.state_query import RunningQuery
-from pyconsul.local.check_runner import CheckRunner, Threshold
+from pyconsul.local.check_runner import CheckRunner, StatusThreshold
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import PASSING
 from pyconsul.testing.local_api import LocalApi
@@ -37,8 +37,8 @@ async def test_a_check_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
     runner = CheckRunner(
         AsyncMock(side_effect=lambda *_: reported.set()), Mock(uniform=min), logging.getLogger("test"), {"tcp": probe}
     )
-    monkeypatch.setattr(Threshold, "__init__", lambda *_: None)
-    monkeypatch.setattr(Threshold, "update", Mock(side_effect=[MemoryError, PASSING]))
+    monkeypatch.setattr(StatusThreshold, "__init__", lambda *_: None)
+    monkeypatch.setattr(StatusThreshold, "update", Mock(side_effect=[MemoryError, PASSING]))
     runner.follow("web", Mock(kind="tcp", aliases_here=False, interval_ns=0, timeout_ns=1))
     await asyncio.wait_for(reported.wait(), 30)
     await runner.close()

@@ -16,7 +16,7 @@ from pyconsul.config.build import load
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import outgoing_context
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL, RPC_PROTOCOL
@@ -28,7 +28,7 @@ from pyconsul.server.certificates import certify, new_csr, new_key, new_root
 from pyconsul_cli import certificates
 
 NOTHING, READS, ALL = "nothing", "reads", "all"
-READ, WRITE = (Method[bytes, bytes](name, FIRST) for name in ("read", "write"))
+READ, WRITE = (Method[bytes, bytes](name, FORMAT_1) for name in ("read", "write"))
 IN_TURN = ["", "verify_incoming = true", "verify_incoming = true verify_server_hostname = true"]
 CALLERS = {
     "": (ALL, NOTHING, NOTHING),  # without TLS

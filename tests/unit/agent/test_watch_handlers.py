@@ -22,7 +22,9 @@ async def test_an_odd_url(caplog: pytest.LogCaptureFixture) -> None:
         writer.write(b"HTTP/1.1 204 None\r\n\r\n")
 
     async with listening(serve) as port:
-        handler = HttpHandler(f"http://u:p@:{port}/a b?c=%2F", headers=(("Authorization", "Bearer x"),), timeout_s=60)
+        handler = HttpHandler(
+            f"http://u:p@:{port}/a b?c=%2F", headers=(("Authorization", "Bearer x"),), timeout_seconds=60
+        )
         await handle(handler, b"null", 7, LOGGER)
     assert requests[0].startswith(b"POST /a%20b?c=%2F HTTP/1.1\r\n")
     assert requests[0].count(b"Authorization: ") == 1 and b"Bearer x" in requests[0]

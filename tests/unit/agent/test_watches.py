@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler, WatchPlan, plans_of
-from pyconsul.agent.watches import Watches
+from pyconsul.agent.watches import AgentWatches
 from pyconsul.api.app import App
 from pyconsul.errors import ConfigError
 from pyconsul.testing.config import agent_config
@@ -42,7 +42,7 @@ class Site:
     def __init__(self, folder: Path, app: App | None = None) -> None:
         self.folder = folder
         self.local = LocalApi()
-        self.watches = Watches(app or self.local.app, logging.getLogger("agent.watch"))
+        self.watches = AgentWatches(app or self.local.app, logging.getLogger("agent.watch"))
 
     def script(self, name: str, then: str = "", of: dict[str, Any] = KEY) -> dict[str, Any]:
         """A watch, by default of the key ``a``, whose handler writes down its index and input, and then does more."""
@@ -259,7 +259,7 @@ def test_all_parameters() -> None:
         WatchPlan(
             "nodes", {"filter": "Node == a"}, (("dc", "dc1"), ("stale", "")), "", ScriptHandler(("x y",), by_shell=True)
         ),
-        WatchPlan("key", {"key": "a"}, (), "", HttpHandler(HOOK["path"], timeout_s=3.0, verifies=False)),
+        WatchPlan("key", {"key": "a"}, (), "", HttpHandler(HOOK["path"], timeout_seconds=3.0, verifies=False)),
         WatchPlan("agent_service", {"service_id": "web"}, (), "", ScriptHandler(("x",))),
         WatchPlan("key", {"key": "a"}, (), "", HttpHandler("127.0.0.1:9000/x")),
     ]

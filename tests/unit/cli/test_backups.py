@@ -18,11 +18,11 @@ from pyconsul.system.clock import GRACE_SECONDS, GracePeriod
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.memory_server import server
-from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_s
+from pyconsul_cli.backups.schedule import beyond_retention, is_overdue, name_at, taken_at, wait_seconds
 from pyconsul_cli.backups.storage import Bucket, Folder
 from pyconsul_cli.certificates import create_ca, create_certificate
 from pyconsul_cli.command import CommandError
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from tests.support.clouds import Mock, cloud
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
@@ -38,9 +38,9 @@ def test_names_tell_what_is_due_and_what_is_too_much() -> None:
     assert taken_at(names[0]) == 3 * DAY and names[0] == "consul-19700104T000000Z.snap"
     others = ["consul.snap", "consul-19700102T000000Z.snap.unverified", ""]
     assert [taken_at(name) for name in others] == [None] * 3
-    assert wait_s([*names, *others], 1.5 * DAY, 4 * DAY) == 0.5 * DAY
-    assert wait_s(names, DAY, 9 * DAY) == wait_s(others, DAY, 0) == 0
-    assert wait_s(names, DAY, 2.5 * DAY) == 0.5 * DAY, "one from the future delays nothing"
+    assert wait_seconds([*names, *others], 1.5 * DAY, 4 * DAY) == 0.5 * DAY
+    assert wait_seconds(names, DAY, 9 * DAY) == wait_seconds(others, DAY, 0) == 0
+    assert wait_seconds(names, DAY, 2.5 * DAY) == 0.5 * DAY, "one from the future delays nothing"
     assert [is_overdue(DAY, DAY, now * DAY) for now in (1, 2.5, 3.5)] == [False, False, True]
     grace = GracePeriod[str](SetClock())
     assert beyond_retention([*names, *others], 2, names[0], grace) == [names[1]]
@@ -151,7 +151,7 @@ def test_progress_is_one_line_on_a_terminal_and_nothing_elsewhere() -> None:
             return True
 
     for stream, shown in ((Terminal(), b"\r\x1b[K1 MB\r\x1b[K3 MB\r\x1b[K"), (BytesIO(), b"")):
-        with Progress(stream) as progress:
+        with ProgressLine(stream) as progress:
             progress("1 MB")
             progress("2 MB")  # too soon
             progress("3 MB", at_once=True)

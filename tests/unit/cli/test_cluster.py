@@ -51,14 +51,14 @@ def stand_in(monkeypatch: pytest.MonkeyPatch, words: list[str]) -> list[subproce
     """Each node starts ``words`` with its address instead of an agent; the processes are returned as they come."""
     started: list[subprocess.Popen[bytes]] = []
 
-    def start(node: cluster.Node, expect: int, first: cluster.Node, datacenter: str) -> None:
+    def start(node: cluster.ClusterAgent, expect: int, first: cluster.ClusterAgent, datacenter: str) -> None:
         with Path(node.log_path).open("wb", buffering=0) as log:
             log.write(b"starts\n")
             argv = [word.replace("ADDRESS", node.address) for word in words]
             node.process = subprocess.Popen(argv, stdout=log, stderr=log, start_new_session=True)
         started.append(node.process)
 
-    monkeypatch.setattr(cluster.Node, "start", start)
+    monkeypatch.setattr(cluster.ClusterAgent, "start", start)
     return started
 
 
@@ -75,7 +75,7 @@ def test_a_cluster_comes_up_and_a_signal_ends_it(
     started = stand_in(monkeypatch, words)
     told = cluster._print_summary
 
-    def then_stop(context: Context, nodes: list[cluster.Node]) -> None:
+    def then_stop(context: Context, nodes: list[cluster.ClusterAgent]) -> None:
         told(context, nodes)
         threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGINT)).start()
 
@@ -95,7 +95,7 @@ def test_no_agent_outlives_a_terminal_that_is_closed(
     started = stand_in(monkeypatch, [sys.executable, "-c", STAND_IN, "ADDRESS", str(free_port), members(2)])
     reader, writer = os.pipe()
 
-    def hang_up(context: Context, nodes: list[cluster.Node]) -> None:
+    def hang_up(context: Context, nodes: list[cluster.ClusterAgent]) -> None:
         os.close(reader)
         os.kill(os.getpid(), signal.SIGHUP)
 

@@ -289,8 +289,8 @@ def movable(two: tuple[Cluster, Cluster], monkeypatch: pytest.MonkeyPatch) -> tu
     for path in ("snapshot", "txn", "catalog/deregister", "agent/join/127.0.0.1:8301"):
         new.says(f"PUT /v1/{path}", b"")
     monkeypatch.setattr(cutover._Cutover, "_transfer_leadership", lambda _: None)
-    monkeypatch.setattr(cutover, "GRACE_S", math.inf)
-    for module, name in ((arrival, "PATIENCE_S"), (arrival, "POLL_S"), (cutover, "LATE_S")):
+    monkeypatch.setattr(cutover, "GRACE_SECONDS", math.inf)
+    for module, name in ((arrival, "PATIENCE_SECONDS"), (arrival, "POLL_SECONDS"), (cutover, "LATE_SECONDS")):
         monkeypatch.setattr(module, name, 0.0)
     return two
 
@@ -357,7 +357,7 @@ def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
     old, new = movable
     for each in movable:
         each.configure(acl__enabled=True)
-    monkeypatch.setattr(cutover, "RETRY_S", 0.0)
+    monkeypatch.setattr(cutover, "RETRY_SECONDS", 0.0)
     monkeypatch.setattr(Context, "confirm", lambda *_: not new.says("GET /v1/acl/token/self", {"SecretID": "secret"}))
     code, out, err = run("migrate", f"-from=http://{old.address}", "-agents", environ=new.environ)
     assert code == 1 and "acl.tokens.default of new1 is not" in err and "secret" not in out + err
@@ -365,8 +365,8 @@ def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
 
 
 def test_each_old_server_is_compared_with_each_new_one() -> None:
-    def one(token: str | None = "", watches: int = 0, **given: Any) -> servers.Server:
-        return servers.Server(read_settings(debug_config(**given)), token, bool(watches))
+    def one(token: str | None = "", watches: int = 0, **given: Any) -> servers.MigratedServer:
+        return servers.MigratedServer(read_settings(debug_config(**given)), token, bool(watches))
 
     old = {"old1": one("dns"), "old2": one(auto_encrypt__allow_tls=True, watches=1)}
     new = {"new1": one("dns"), "new2": one(None), "new3": one(auto_encrypt__allow_tls=True)}
@@ -434,7 +434,7 @@ def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
         assert code == 1
         return err
 
-    monkeypatch.setattr(cutover, "GRACE_S", 0.0)
+    monkeypatch.setattr(cutover, "GRACE_SECONDS", 0.0)
     assert "the target would forget the agents" in refusal()
     old.configure(performance__leave_drain_time="0s")
     assert 'start it with performance { leave_drain_time = "1s" }' in refusal()

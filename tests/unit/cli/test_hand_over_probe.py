@@ -23,7 +23,7 @@ from pyconsul.rpc.wire.calls import pack
 from pyconsul_cli.certificates import create_ca, create_certificate
 from pyconsul_cli.migration import agent_probe
 from pyconsul_cli.migration.agent_probe import AgentFiles, RpcProbe, silent_members
-from pyconsul_cli.migration.cluster import Cluster, Member
+from pyconsul_cli.migration.cluster import ClusterMember, ClusterView
 from pyconsul_cli.migration.settings import RPC_TLS
 
 SERVER = "server.dc1.consul"
@@ -63,7 +63,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def cluster(serve: Serve, certificate: Path, trusted: Path, shown: str) -> Cluster:
+def cluster(serve: Serve, certificate: Path, trusted: Path, shown: str) -> ClusterView:
     """One server with ``verify_incoming``. ``shown``: the path that it reports as its ``ca_file``."""
 
     def handle(plain: socket.socket, _: Any) -> None:
@@ -77,9 +77,9 @@ def cluster(serve: Serve, certificate: Path, trusted: Path, shown: str) -> Clust
             if secure.recv(1) and secure.recv(4096):
                 secure.sendall(pack({"Seq": 1, "Error": ""}) + pack("127.0.0.1:8300"))
 
-    member = Member("127.0.0.1", 0, serve(TCPServer, handle, 0), "1.16.1")
+    member = ClusterMember("127.0.0.1", 0, serve(TCPServer, handle, 0), "1.16.1")
     settings = {"datacenter": "dc1", f"{RPC_TLS}verify_incoming": True, f"{RPC_TLS}ca_file": shown}
-    return Cluster("", "one", True, True, member, {}, settings, {"one": member})
+    return ClusterView("", "one", True, True, member, {}, settings, {"one": member})
 
 
 @pytest.mark.parametrize(
@@ -114,8 +114,8 @@ def test_tls_is_tried_in_both_directions(
 
 
 def test_a_port_that_does_not_answer_calls_is_refused(serve: Serve) -> None:
-    member = Member("127.0.0.1", 0, serve(TCPServer, lambda *_: None, 0), "1.16.1")
-    both = Cluster("", "one", True, True, member, {}, {}, {"one": member})
+    member = ClusterMember("127.0.0.1", 0, serve(TCPServer, lambda *_: None, 0), "1.16.1")
+    both = ClusterView("", "one", True, True, member, {}, {}, {"one": member})
     [line] = RpcProbe(both, both, AgentFiles(), []).run("").blockers
     assert line.startswith(f"agents could not call one at {member.rpc_address}: ")
 
@@ -129,7 +129,7 @@ def test_gossip_is_tried_with_the_key(serve: Serve, monkeypatch: pytest.MonkeyPa
         request[1].sendto(encode_packet([Ack(ping.seq).encode()], security, False, False), sender)
 
     port = serve(TCPServer, lambda *_: None, 0)
-    members = {"web": Member("127.0.0.1", serve(UDPServer, answer, port), 0, "")}
+    members = {"web": ClusterMember("127.0.0.1", serve(UDPServer, answer, port), 0, "")}
     assert silent_members(members, format_key(bytes(16))) == []
-    monkeypatch.setattr(agent_probe, "PING_TIMEOUT_S", 0.001)
+    monkeypatch.setattr(agent_probe, "PING_TIMEOUT_SECONDS", 0.001)
     assert silent_members(members, format_key(b"k" * 16)) == silent_members(members, "") == ["web"]

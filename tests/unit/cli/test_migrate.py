@@ -36,7 +36,7 @@ from pyconsul_cli.migration.diff import (  # fmt: skip
     written_by_others,
 )
 from pyconsul_cli.migration.replicator import KeyReplicator
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
 
@@ -266,7 +266,7 @@ async def test_an_interrupted_read_ends_although_it_misses_a_cancellation() -> N
         raise AssertionError("nothing ends this")
 
     side: Any = SimpleNamespace(read=read)
-    following = asyncio.ensure_future(KeyReplicator(side, side, Progress(io.BytesIO())).follow(1, asyncio.Event()))
+    following = asyncio.ensure_future(KeyReplicator(side, side, ProgressLine(io.BytesIO())).follow(1, asyncio.Event()))
     await waiting.wait()
     following.cancel()
     await asyncio.wait((following,), timeout=60)

@@ -11,7 +11,7 @@ import pytest
 from pyconsul.config.build import load
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul_cli.commands.secure import lost_hosts
-from pyconsul_cli.secured import Datacenter, SecuredFolder
+from pyconsul_cli.secured import SecuredDatacenter, SecuredFolder
 from tests.unit.cli.canned_agent import Run
 
 THREE = ("-host", "docker1=192.0.2.1", "-host", "docker2=192.0.2.2", "-host", "docker3=192.0.2.3")
@@ -177,7 +177,7 @@ def test_another_datacenter_follows_the_first(run: Run, tmp_path: Path) -> None:
     secured(run, folder, *THREE)
     cluster = SecuredFolder.open(folder)
     assert cluster is not None
-    cluster.cluster.others.append(Datacenter("dc2", 2, {"paris1": "192.0.2.11", "paris2": "192.0.2.12"}))
+    cluster.cluster.others.append(SecuredDatacenter("dc2", 2, {"paris1": "192.0.2.11", "paris2": "192.0.2.12"}))
     cluster.write({"paris1": "first", "paris2": "second"})
     config = load([f"-config-dir={folder}/paris2/etc/pyconsul.d"])
     assert (config.datacenter, config.primary_datacenter, config.bootstrap_expect) == ("dc2", "dc1", 2)

@@ -11,7 +11,7 @@ import pytest
 from pyconsul.server.verification.repair import DIVERGED
 from pyconsul_cli.agent_client import AgentClient
 from pyconsul_cli.commands import operator_raft
-from pyconsul_cli.progress import Progress
+from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.verification import PATH, REMEDY
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
@@ -88,9 +88,9 @@ def test_verify_explains_an_error(run: Run, agent: CannedAgent, status: int, bod
 def test_a_long_verification_shows_progress_on_a_terminal(
     at_terminal: AtTerminal, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    shown, show, request = threading.Event(), Progress.__call__, AgentClient.request
+    shown, show, request = threading.Event(), ProgressLine.__call__, AgentClient.request
 
-    def show_and_tell(self: Progress, text: str) -> None:
+    def show_and_tell(self: ProgressLine, text: str) -> None:
         show(self, text)
         shown.set()
 
@@ -98,8 +98,8 @@ def test_a_long_verification_shows_progress_on_a_terminal(
         assert self.timeout_s is None and shown.wait(30)
         return request(self, *arguments)
 
-    monkeypatch.setattr(operator_raft, "PROGRESS_EVERY_S", 0.001)
-    monkeypatch.setattr(Progress, "__call__", show_and_tell)
+    monkeypatch.setattr(operator_raft, "PROGRESS_EVERY_SECONDS", 0.001)
+    monkeypatch.setattr(ProgressLine, "__call__", show_and_tell)
     monkeypatch.setattr(AgentClient, "request", slow_request)
     agent.says(f"POST {PATH}", result())
     code, screen = at_terminal(*VERIFY, environ=agent.environ)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.codec.hcl import DEPTH_MAX, parse_hcl
-from pyconsul.codec.hcl_values import Blocks
+from pyconsul.codec.hcl_values import HclBlocks
 from pyconsul.errors import ConfigError
 
 
@@ -42,7 +42,7 @@ def test_values(text: str, value: dict[str, object]) -> None:
 def test_blocks_with_and_without_equals(text: str) -> None:
     parsed = parse_hcl(text)
     assert parsed == {"p": [{"http": 1}]}
-    assert isinstance(parsed["p"], Blocks)
+    assert isinstance(parsed["p"], HclBlocks)
 
 
 def test_a_repeated_block_and_labels() -> None:
@@ -58,7 +58,7 @@ def test_repeated_objects_are_blocks_in_json_too() -> None:
 def test_objects_in_a_list_are_no_blocks_and_need_no_commas() -> None:
     parsed = parse_hcl('watches = [{ type = "key" key = "a" args = ["/bin/true"] }, {type="x"}]')
     assert parsed == {"watches": [{"type": "key", "key": "a", "args": ["/bin/true"]}, {"type": "x"}]}
-    assert not isinstance(parsed["watches"], Blocks)
+    assert not isinstance(parsed["watches"], HclBlocks)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from pyconsul.codec.go_json import DEPTH_MAX
 from pyconsul.codec.hcl_json import parse_hcl_json
-from pyconsul.codec.hcl_values import Blocks
+from pyconsul.codec.hcl_values import HclBlocks
 from pyconsul.errors import ConfigError
 
 
@@ -44,7 +44,7 @@ def test_objects_are_blocks() -> None:
     for text in ('{"a": {"b": 1}, "a": {"b": 2}}', '{"a": [{"b": 1}, {"b": 2}]}'):
         parsed = parse_hcl_json(text)
         assert parsed == {"a": [{"b": 1}, {"b": 2}]}
-        assert isinstance(parsed["a"], Blocks)
+        assert isinstance(parsed["a"], HclBlocks)
 
 
 NO_COMMA = "invalid character '\"' after object key:value pair\n\tat "

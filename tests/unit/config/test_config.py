@@ -16,7 +16,7 @@ import pytest
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.codec.json_text import parse_json_object
-from pyconsul.config.addresses import ListenAddress, Network
+from pyconsul.config.addresses import HostNetwork, ListenAddress
 from pyconsul.config.build import load, read, validate_files
 from pyconsul.config.checks import CHANGE_BYTES_MAX, check_protection, check_start
 from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
@@ -29,7 +29,7 @@ from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
 
 DATA = Path(__file__).parent / "data"
-HOST = Network(
+HOST = HostNetwork(
     lambda: [InterfaceAddress("eth0", ipaddress.ip_address("10.1.2.3"), 24)],
     lambda: [DefaultRoute("eth0")],
     lambda: True,
@@ -52,11 +52,11 @@ def write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Write:
     return put
 
 
-def agent(*argv: str, host: Network = HOST) -> RuntimeConfig:
+def agent(*argv: str, host: HostNetwork = HOST) -> RuntimeConfig:
     return load(["-data-dir=nowhere", *argv], network=host, hostname=lambda: "host1")
 
 
-def refused(*argv: str, host: Network = HOST) -> str:
+def refused(*argv: str, host: HostNetwork = HOST) -> str:
     with pytest.raises(ConfigError) as caught:
         agent(*argv, host=host)
     return str(caught.value)
@@ -64,7 +64,7 @@ def refused(*argv: str, host: Network = HOST) -> str:
 
 def test_a_host_with_several_addresses_is_told_which() -> None:
     docker = InterfaceAddress("docker0", ipaddress.ip_address("172.17.0.1"), 16)
-    host = Network(lambda: [docker, *HOST.interfaces()], HOST.default_routes, HOST.has_ipv6)
+    host = HostNetwork(lambda: [docker, *HOST.interfaces()], HOST.default_routes, HOST.has_ipv6)
     assert refused(host=host).splitlines() == [
         "Multiple private IPv4 addresses found. Please configure one with 'bind' and/or 'advertise'.",
         "\t172.17.0.1 (docker0), 10.1.2.3 (eth0): choose one, for example -bind=10.1.2.3 (in a file: bind_addr)",
@@ -537,7 +537,7 @@ def test_others_that_come_by_ipv6_are_let_in() -> None:
 
 
 def test_hosts_without_ipv6_start_with_any_address() -> None:
-    network = Network(HOST.interfaces, HOST.default_routes, lambda: False)
+    network = HostNetwork(HOST.interfaces, HOST.default_routes, lambda: False)
     found = agent("-bind=::", "-client=0.0.0.0 ::", host=network).addresses
     assert (found.bind, found.advertise) == ("0.0.0.0", "10.1.2.3")
     assert [each.host for each in found.http] == ["0.0.0.0"]

@@ -15,7 +15,7 @@ from pyconsul.agent.banner import LOG_FOLLOWS, banner
 from pyconsul.agent.definition_validation import validate_definitions
 from pyconsul.agent.node_id import setup_node_id
 from pyconsul.codec.go_flags import FlagError
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import load, validate_files
 from pyconsul.config.checks import check_start
 from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
@@ -98,7 +98,7 @@ def case_id(case: dict[str, Any]) -> str:
     return str(case["name"])
 
 
-def network_of(case: dict[str, Any]) -> Network:
+def network_of(case: dict[str, Any]) -> HostNetwork:
     """The host that the recording's setup describes."""
     setup = case["setup"]
     if "two private IPv4" in setup:
@@ -109,7 +109,7 @@ def network_of(case: dict[str, Any]) -> Network:
         interfaces = [LO]
     else:
         interfaces = [LO, V0]
-    return Network(lambda: interfaces, lambda: [DefaultRoute("v0")])
+    return HostNetwork(lambda: interfaces, lambda: [DefaultRoute("v0")])
 
 
 @pytest.fixture

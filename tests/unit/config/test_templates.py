@@ -6,7 +6,7 @@ from ipaddress import ip_interface
 
 import pytest
 
-from pyconsul.config.addresses import Network
+from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import read
 from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -37,7 +37,7 @@ ADDRESSES = [
     address("eth2", "2a00::7/64"),
 ]
 """In the order of getifaddrs. eth3 is down."""
-HOST = Network(lambda: ADDRESSES, lambda: [DefaultRoute("eth2", False), DefaultRoute("eth0")], lambda: True)
+HOST = HostNetwork(lambda: ADDRESSES, lambda: [DefaultRoute("eth2", False), DefaultRoute("eth0")], lambda: True)
 ALL, V4 = "GetAllInterfaces | ", 'GetAllInterfaces | include "type" "IPv4" | '
 V6, FIRST, EACH = 'GetAllInterfaces | include "type" "IPv6" | ', ' | attr "address"', ' | join "address" " "'
 GLOBAL = 'include "flags" "global unicast"'

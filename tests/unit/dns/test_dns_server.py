@@ -14,7 +14,7 @@ import pytest
 from pyconsul.config.interfaces import has_ipv6
 from pyconsul.dns import responder, wire
 from pyconsul.dns import server as module
-from pyconsul.dns.backend import DnsRequest, Done, LocalDnsBackend
+from pyconsul.dns.backend import DnsRequest, LocalDnsBackend, OnLookup
 from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, ResponseRateLimit
 from pyconsul.dns.settings import DnsSettings
@@ -38,12 +38,12 @@ class SlowDirectory:
         backend = LocalBackend()
         self.inner = LocalDnsBackend(backend.consensus, "dc1", SystemClock(), seeded_random(1))
         self.is_slow = False
-        self.waiting: list[tuple[DnsRequest, Done]] = []
+        self.waiting: list[tuple[DnsRequest, OnLookup]] = []
 
     def version_of_nodes(self, settings: DnsSettings) -> None:
         return None
 
-    def ask(self, asked: DnsRequest, done: Done) -> None:
+    def ask(self, asked: DnsRequest, done: OnLookup) -> None:
         if self.is_slow:
             self.waiting.append((asked, done))
         else:
@@ -159,12 +159,12 @@ async def test_many_questions_at_once_leave_time_for_others(server: DnsServer, p
     count, answered, rounds = 5000, 0, 0
     writer.write(framed(QUESTION) * count)
     writer.write_eof()
-    taken = server.time_slices.began_s
+    taken = server.time_slices.began_seconds
     while answered < count:
         await reader.readexactly(int.from_bytes(await asyncio.wait_for(reader.readexactly(2), 30), "big"))
         answered += 1
-        rounds += server.time_slices.began_s != taken
-        taken = server.time_slices.began_s
+        rounds += server.time_slices.began_seconds != taken
+        taken = server.time_slices.began_seconds
     assert rounds > 5
     writer.close()
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, TypeVar
 
-from pyconsul.gossip.context import Datagram, Effect, GossipEvent, OpenStream, Record
+from pyconsul.gossip.context import AppendToSnapshot, Datagram, Effect, GossipEvent, OpenStream
 from pyconsul.gossip.core import GossipCore
-from pyconsul.gossip.member import VERSIONS, Member, Node
-from pyconsul.gossip.messages import Alive, PushPull, SimpleMessage, User
+from pyconsul.gossip.member import VERSIONS, Member, SwimNode
+from pyconsul.gossip.messages import Alive, PushPull, SimpleMessage, UserMessage
 from pyconsul.gossip.packet import Security, decode_packet, encode_packet
 from pyconsul.gossip.serf import SerfConfig
 from pyconsul.gossip.serf_messages import AnySerfMessage, decode_serf, encode_tags
@@ -44,7 +44,7 @@ class Bench:
         self.streams: list[OpenStream] = []
         self.records: list[str] = []
         self.other: list[Effect] = []
-        self._sent: list[tuple[bytes, SimpleMessage | User]] = []
+        self._sent: list[tuple[bytes, SimpleMessage | UserMessage]] = []
         self.core.start(self.now)
         self.take()
 
@@ -57,7 +57,7 @@ class Bench:
                 self.events.append(effect)
             elif isinstance(effect, OpenStream):
                 self.streams.append(effect)
-            elif isinstance(effect, Record):
+            elif isinstance(effect, AppendToSnapshot):
                 self.records.extend(effect.lines)
             else:
                 self.other.append(effect)
@@ -73,13 +73,13 @@ class Bench:
         self.core.tick(self.now)
         self.take()
 
-    def hear(self, *messages: SimpleMessage | User, source: int = 1) -> None:
+    def hear(self, *messages: SimpleMessage | UserMessage, source: int = 1) -> None:
         data = encode_packet([message.encode() for message in messages], self.security, crc=True, compression=True)
         self.core.receive(self.now, data, (address_of(source), 8301))
         self.take()
 
     def hear_serf(self, message: AnySerfMessage, source: int = 1) -> None:
-        self.hear(User(message.encode()), source=source)
+        self.hear(UserMessage(message.encode()), source=source)
 
     def meet(self, *numbers: int, incarnation: int = 1) -> None:
         for number in numbers:
@@ -92,7 +92,7 @@ class Bench:
         return [(address, message) for address, message in self._sent if isinstance(message, kind)]
 
     def sent_serf(self, kind: type[T]) -> list[T]:
-        decoded = [decode_serf(message.payload) for _, message in self.sent(User)]
+        decoded = [decode_serf(message.payload) for _, message in self.sent(UserMessage)]
         return [message for message in decoded if isinstance(message, kind)]
 
     def forget(self) -> None:
@@ -109,7 +109,7 @@ class Bench:
         assert isinstance(message, PushPull)
         return message
 
-    def node(self, name: str) -> Node:
+    def node(self, name: str) -> SwimNode:
         return self.core.swim.nodes[name]
 
     def member(self, name: str) -> Member:

@@ -11,8 +11,8 @@ import pytest
 from pyconsul.errors import DecodeError, OverBudgetError
 from pyconsul.gossip import serf, user_events
 from pyconsul.gossip.member import VERSIONS
-from pyconsul.gossip.messages import Alive, Dead, IndirectPing, SimpleMessage, User
-from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent, Query, QueryResponse, UserEvent
+from pyconsul.gossip.messages import Alive, Dead, IndirectPing, SimpleMessage, UserMessage
+from pyconsul.gossip.serf_messages import JoinIntent, LeaveIntent, QueryResponse, SerfQuery, UserEventMessage
 from tests.unit.gossip.harness import Bench, address_of
 
 MEGABYTE = 1024 * 1024
@@ -23,18 +23,18 @@ def text(number: int, size: int) -> str:
     return f"{number:08}" * (size // 8)
 
 
-def query(number: int) -> Query:
+def query(number: int) -> SerfQuery:
     payload = text(number, 8000).encode()
-    return Query(5 + number, number, address_of(1), 8301, "p1", (), 1, 0, 3600 * 10**9, "q", payload)
+    return SerfQuery(5 + number, number, address_of(1), 8301, "p1", (), 1, 0, 3600 * 10**9, "q", payload)
 
 
-SERF: dict[str, Callable[[int], User]] = {
-    "events": lambda number: User(UserEvent(5 + number, "e", text(number, 8000).encode()).encode()),
-    "events of one time": lambda number: User(UserEvent(5, "e", text(number, 8000).encode()).encode()),
-    "queries": lambda number: User(query(number).encode()),
-    "leaves": lambda number: User(LeaveIntent(5 + number, text(number, 8000)).encode()),
-    "joins": lambda number: User(JoinIntent(5 + number, text(number, 200)).encode()),
-    "answers": lambda number: User(QueryResponse(5, number, text(number, 80), 0, bytes(8000)).encode()),
+SERF: dict[str, Callable[[int], UserMessage]] = {
+    "events": lambda number: UserMessage(UserEventMessage(5 + number, "e", text(number, 8000).encode()).encode()),
+    "events of one time": lambda number: UserMessage(UserEventMessage(5, "e", text(number, 8000).encode()).encode()),
+    "queries": lambda number: UserMessage(query(number).encode()),
+    "leaves": lambda number: UserMessage(LeaveIntent(5 + number, text(number, 8000)).encode()),
+    "joins": lambda number: UserMessage(JoinIntent(5 + number, text(number, 200)).encode()),
+    "answers": lambda number: UserMessage(QueryResponse(5, number, text(number, 80), 0, bytes(8000)).encode()),
 }
 SWIM: dict[str, Callable[[int], SimpleMessage]] = {
     "members": lambda number: Alive(1, text(number, 3000), address_of(3), 8301, b"", VERSIONS),
@@ -44,7 +44,7 @@ SWIM: dict[str, Callable[[int], SimpleMessage]] = {
 
 
 @pytest.mark.parametrize("message", [*SERF.values(), *SWIM.values()], ids=[*SERF, *SWIM])
-def test_a_flood_is_not_kept(bench: Bench, message: Callable[[int], User | SimpleMessage]) -> None:
+def test_a_flood_is_not_kept(bench: Bench, message: Callable[[int], UserMessage | SimpleMessage]) -> None:
     bench.meet(1)
     bench.forget()
     tracemalloc.start()
@@ -61,7 +61,7 @@ def test_a_flood_is_not_kept(bench: Bench, message: Callable[[int], User | Simpl
 
 def test_longer_messages_than_serf_allows_are_refused(bench: Bench) -> None:
     with pytest.raises(OverBudgetError):
-        bench.hear_serf(UserEvent(5, "e", bytes(serf.MESSAGE_SIZE_MAX)))
+        bench.hear_serf(UserEventMessage(5, "e", bytes(serf.MESSAGE_SIZE_MAX)))
     assert len(bench.core.serf.queues.events) == 0
 
 
@@ -69,7 +69,7 @@ def test_events_that_were_forgotten_for_want_of_room_are_not_delivered_again(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(user_events, "SIZE_MAX", 10_000)
-    events = [UserEvent(ltime, "e", bytes(3000)) for ltime in range(5, 10)]
+    events = [UserEventMessage(ltime, "e", bytes(3000)) for ltime in range(5, 10)]
     for event in [*events, *events]:
         bench.hear_serf(event)
     assert bench.kinds().count("user") == 5

@@ -15,7 +15,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip import packet as p
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.lzw import CLEAR, END, compress, decompress
-from pyconsul.gossip.messages import COMPRESS, Alive, Ping, User
+from pyconsul.gossip.messages import COMPRESS, Alive, Ping, UserMessage
 from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.serf_messages import decode_serf, decode_tags, encode_tags
 from pyconsul.gossip.stream_codec import COMPRESSED_MAX, StreamDecoder, StreamError, encode_stream, encode_user_stream
@@ -49,7 +49,7 @@ def test_datagrams_are_total(data: bytes) -> None:
     for security in (plain(), sealed()):
         with contextlib.suppress(DecodeError):
             for message in p.decode_packet(data, security).messages:
-                if isinstance(message, User):
+                if isinstance(message, UserMessage):
                     with contextlib.suppress(DecodeError):
                         decode_serf(message.payload)
 
@@ -104,8 +104,8 @@ def test_other_encoders_may_clear_the_table_at_any_time_or_never(literals: int) 
 @given(st.binary(max_size=300), st.sampled_from([0, 1]), st.sampled_from([b"", b"blue"]), st.booleans())
 def test_sealed_packets_round_trip(payload: bytes, version: int, label: bytes, crc: bool) -> None:
     security = sealed(version, label)
-    data = p.encode_packet([User(payload).encode()], security, crc, compression=True)
-    assert p.decode_packet(data, security).messages == [User(payload)]
+    data = p.encode_packet([UserMessage(payload).encode()], security, crc, compression=True)
+    assert p.decode_packet(data, security).messages == [UserMessage(payload)]
     with pytest.raises(DecodeError):
         p.decode_packet(data, sealed(version, b"green"))
 
@@ -229,7 +229,7 @@ def test_a_stream_may_not_unfold_to_much_more_than_it_has() -> None:
     """Four times as much is usual for a large state."""
     state = b"".join(index.to_bytes(2, "big") * 2 + bytes(12) for index in range(20_000))
     fair = p.add_compression(encode_user_stream(state))
-    assert StreamDecoder(plain(), initiator=True).feed(fair) == User(state)
+    assert StreamDecoder(plain(), initiator=True).feed(fair) == UserMessage(state)
     unfair = p.add_compression(encode_user_stream(bytes(1_000_000)))
     with pytest.raises(StreamError, match="bytes of compressed data"):
         StreamDecoder(plain(), initiator=True).feed(unfair)
@@ -246,7 +246,7 @@ def test_long_work_rests() -> None:
     data = encode_stream(encode_user_stream(state), plain(), True, compression=True, pause=lambda: rests.append(1))
     assert len(rests) >= len(state) // 2048
     rests.clear()
-    assert StreamDecoder(plain(), True).feed(data, pause=lambda: rests.append(1)) == User(state)
+    assert StreamDecoder(plain(), True).feed(data, pause=lambda: rests.append(1)) == UserMessage(state)
     assert len(rests) >= len(data) // 2048
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.errors import ConfigError, PeerError
-from pyconsul.gossip.context import Record
+from pyconsul.gossip.context import AppendToSnapshot
 from pyconsul.gossip.foreign import server_refusal
 from pyconsul.gossip.member import FAILED, LEFT, NONE, Member
 from pyconsul.gossip.pool.config import address_filter, lan_merge_check, wan_merge_check
@@ -64,13 +64,13 @@ async def test_records_are_written_in_order_and_at_the_end(tmp_path: Path) -> No
     file, _ = MemberSnapshotFile.open(path)
     errors: list[str] = []
     writer = RecordWriter(file, 60.0, errors.append)
-    writer.add(Record(("one",)))
-    writer.add(Record(("two",)))
+    writer.add(AppendToSnapshot(("one",)))
+    writer.add(AppendToSnapshot(("two",)))
     await writer.flush()
     assert path.read_text() == "one\ntwo\n"
-    writer.add(Record(("lost in the rewrite",)))
-    writer.add(Record(("all",), rewrite=True))
-    writer.add(Record(("leave",), sync=True))
+    writer.add(AppendToSnapshot(("lost in the rewrite",)))
+    writer.add(AppendToSnapshot(("all",), rewrite=True))
+    writer.add(AppendToSnapshot(("leave",), sync=True))
     await writer.close()
     assert path.read_text() == "all\nleave\n"
     assert errors == []
@@ -80,7 +80,7 @@ async def test_records_are_written_soon_by_themselves(tmp_path: Path) -> None:
     path = tmp_path / "snapshot"
     file, _ = MemberSnapshotFile.open(path)
     writer = RecordWriter(file, 0.0, print)
-    writer.add(Record(("one",)))
+    writer.add(AppendToSnapshot(("one",)))
     async with asyncio.timeout(5.0):
         while path.read_text() != "one\n":
             await asyncio.sleep(0)
@@ -104,9 +104,9 @@ async def test_a_record_that_arrives_during_a_write_is_written_too(tmp_path: Pat
     disk = SlowDisk()
     file, _ = MemberSnapshotFile.open(path, disk)
     writer = RecordWriter(file, 0.0, print)
-    writer.add(Record(("one",)))
+    writer.add(AppendToSnapshot(("one",)))
     await asyncio.to_thread(disk.writing.wait)
-    writer.add(Record(("two",)))
+    writer.add(AppendToSnapshot(("two",)))
     disk.may_go_on.set()
     async with asyncio.timeout(20.0):
         while path.read_text() != "one\ntwo\n":
@@ -130,11 +130,11 @@ async def test_a_full_disk_is_told_and_later_lines_are_written_again(tmp_path: P
     errors: list[str] = []
     writer = RecordWriter(file, 60.0, errors.append)
     disk.full = True
-    writer.add(Record(("one",)))
+    writer.add(AppendToSnapshot(("one",)))
     await writer.flush()
     assert errors == [f"cannot write {path}: No space left on device"]
     disk.full = False
-    writer.add(Record(("two",)))
+    writer.add(AppendToSnapshot(("two",)))
     await writer.close()
     assert path.read_text() == "two\n"
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from pyconsul.gossip.address_change import FAILED_ROUNDS, ROUNDS_MAX
-from pyconsul.gossip.context import Log
+from pyconsul.gossip.context import WriteLog
 from pyconsul.gossip.member import ALIVE, LEFT, VERSIONS
 from pyconsul.gossip.messages import Ack, Alive, Dead, Ping
 from pyconsul.gossip.name_conflicts import MISSED_PINGS_MAX, PING_SECONDS
@@ -83,7 +83,7 @@ def let_the_rival_ack(bench: Bench, rounds: int) -> None:
 
 
 def log_of(bench: Bench) -> str:
-    return "\n".join(effect.text for effect in bench.other if isinstance(effect, Log))
+    return "\n".join(effect.text for effect in bench.other if isinstance(effect, WriteLog))
 
 
 @pytest.mark.parametrize("sign", ["none", "late ack", "ack by TCP", "refutation"])

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from pyconsul.errors import CallerError, ConfigError, CorruptionError, DecodeError, StorageError
 from pyconsul.gossip.awareness import Awareness
-from pyconsul.gossip.context import Context, Record
-from pyconsul.gossip.coordinate import Coordinate, CoordinateClient, decode_coordinate, distance
+from pyconsul.gossip.context import AppendToSnapshot, GossipContext
+from pyconsul.gossip.coordinate import CoordinateClient, VivaldiCoordinate, decode_coordinate, distance
 from pyconsul.gossip.keyring import Keyring, format_key, parse_key
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.pool.keyring_file import load_keyring, save_keyring
@@ -155,7 +155,7 @@ def test_coordinates_learn_round_trip_times() -> None:
 def test_one_observation_by_hand() -> None:
     """From two fresh places: far = 2e-5, wrong = (0.1-2e-5)/0.1, weight 1/2."""
     client = CoordinateClient(seeded_random(1))
-    client.update("n", Coordinate(), 0.1)
+    client.update("n", VivaldiCoordinate(), 0.1)
     wrong = (0.1 - 2e-5) / 0.1
     assert client.coordinate.error == pytest.approx(min(1.5, 0.25 * 0.5 * wrong + 1.5 * 0.875))
     assert math.hypot(*client.coordinate.vector) == pytest.approx(0.125 * (0.1 - 2e-5), rel=1e-4)
@@ -165,24 +165,24 @@ def test_one_observation_by_hand() -> None:
 def test_impossible_round_trips_are_refused(seconds: float) -> None:
     client = CoordinateClient(seeded_random(1))
     with pytest.raises(DecodeError):
-        client.update("n", Coordinate(), seconds)
-    assert client.coordinate == Coordinate()
+        client.update("n", VivaldiCoordinate(), seconds)
+    assert client.coordinate == VivaldiCoordinate()
 
 
 @pytest.mark.parametrize("far", [1e5, 1e6, 1e200, 1e308])
 def test_an_absurd_coordinate_does_no_lasting_harm(far: float) -> None:
     client = CoordinateClient(seeded_random(1))
-    client.update("liar", Coordinate((far,) + (0.0,) * 7, error=0.1), 0.1)
+    client.update("liar", VivaldiCoordinate((far,) + (0.0,) * 7, error=0.1), 0.1)
     for _ in range(3000):
-        client.update("honest", Coordinate(error=0.1), 0.01)
-    assert distance(client.coordinate, Coordinate()) < 1.0
+        client.update("honest", VivaldiCoordinate(error=0.1), 0.01)
+    assert distance(client.coordinate, VivaldiCoordinate()) < 1.0
 
 
 def test_coordinates_on_the_wire() -> None:
-    coordinate = Coordinate((0.1,) * 8, 0.5, -0.001, 0.002)
+    coordinate = VivaldiCoordinate((0.1,) * 8, 0.5, -0.001, 0.002)
     assert decode_coordinate(coordinate.encode()) == coordinate
     assert decode_coordinate(b"") is None and decode_coordinate(b"\x02\x80") is None
-    for bad in (Coordinate((0.1,) * 7), Coordinate(error=math.nan)):
+    for bad in (VivaldiCoordinate((0.1,) * 7), VivaldiCoordinate(error=math.nan)):
         with pytest.raises(DecodeError):
             decode_coordinate(bad.encode())
 
@@ -228,16 +228,16 @@ def test_replay_is_total(lines: list[str]) -> None:
 
 
 def test_the_file_is_rewritten_when_it_has_grown() -> None:
-    context = Context(seeded_random(1))
+    context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({}), 0)
     recorder.alive("a", "1.2.3.4:1")
     for time in range(2, 20_000):
         recorder.clock(time)
     effects = context.effects()
-    rewrites = [effect for effect in effects if isinstance(effect, Record) and effect.rewrite]
+    rewrites = [effect for effect in effects if isinstance(effect, AppendToSnapshot) and effect.rewrite]
     assert len(rewrites) >= 1
-    last = max(index for index, effect in enumerate(effects) if isinstance(effect, Record) and effect.rewrite)
-    lines = [line for effect in effects[last:] if isinstance(effect, Record) for line in effect.lines]
+    last = max(index for index, effect in enumerate(effects) if isinstance(effect, AppendToSnapshot) and effect.rewrite)
+    lines = [line for effect in effects[last:] if isinstance(effect, AppendToSnapshot) for line in effect.lines]
     assert replay(lines, False) == Restored({"a": "1.2.3.4:1"}, 19_998)
 
 

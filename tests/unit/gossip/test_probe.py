@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.gossip.coordinate import Coordinate
+from pyconsul.gossip.coordinate import VivaldiCoordinate
 from pyconsul.gossip.messages import (
     STATE_SUSPECT,
     Ack,
@@ -13,7 +13,7 @@ from pyconsul.gossip.messages import (
     Nack,
     Ping,
     Suspect,
-    User,
+    UserMessage,
 )
 from pyconsul.gossip.timings import Timings
 from tests.unit.gossip.harness import Bench, address_of
@@ -36,7 +36,7 @@ def probing(*peers: int) -> tuple[Bench, Ping]:
 def test_an_ack_in_time_is_all_there_is() -> None:
     bench, ping = probing(1, 2, 3, 4)
     bench.core.swim.awareness.apply(3)
-    bench.hear(Ack(ping.seq, Coordinate().encode()))
+    bench.hear(Ack(ping.seq, VivaldiCoordinate().encode()))
     assert bench.core.swim.awareness.score == 2
     bench.forget()
     bench.advance(0.6)
@@ -196,9 +196,9 @@ def test_broadcasts_ride_on_acks_to_members_only(bench: Bench) -> None:
     bench.core.serf.fire_event("hello", b"")
     bench.forget()
     bench.hear(Ping("me", 1, address_of(2), "p2", 8301), source=2)
-    assert bench.sent(Ack) and not bench.sent(User)
+    assert bench.sent(Ack) and not bench.sent(UserMessage)
     bench.hear(Ping("me", 1, address_of(1), "p1", 8301))
-    assert bench.sent(User)
+    assert bench.sent(UserMessage)
 
 
 def test_everybody_is_probed_once_per_round() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from pyconsul.gossip.context import Context, Record
+from pyconsul.gossip.context import AppendToSnapshot, GossipContext
 from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.messages import Alive, Dead
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
@@ -113,7 +113,7 @@ def test_the_last_word_about_a_member_counts() -> None:
 
 
 def test_members_are_synced_and_clocks_are_not() -> None:
-    context = Context(seeded_random(1))
+    context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({}), 0)
     recorder.alive("p1", "10.0.0.1:8301")
     recorder.clock(9)
@@ -121,7 +121,7 @@ def test_members_are_synced_and_clocks_are_not() -> None:
     recorder.event(9)
     recorder.gone("p1")
     recorder.gone("p1")
-    records = [effect for effect in context.effects() if isinstance(effect, Record)]
+    records = [effect for effect in context.effects() if isinstance(effect, AppendToSnapshot)]
     assert [(record.lines[-1], record.sync) for record in records] == [
         (f"alive: {P1}", True), ("clock: 8", False), (f"failed: {P1}", True), ("event-clock: 9", False),
         ("not-alive: p1", True),
@@ -129,10 +129,10 @@ def test_members_are_synced_and_clocks_are_not() -> None:
 
 
 def test_a_rewritten_file_has_those_that_failed_too() -> None:
-    context = Context(seeded_random(1))
+    context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({"p1": "10.0.0.1:8301"}, failed={"p2": "10.0.0.2:8301"}), 1 << 20)
     recorder.clock(9)
-    (record,) = (effect for effect in context.effects() if isinstance(effect, Record))
+    (record,) = (effect for effect in context.effects() if isinstance(effect, AppendToSnapshot))
     assert record.rewrite
     assert replay(record.lines, False) == Restored({"p1": "10.0.0.1:8301"}, 8, failed={"p2": "10.0.0.2:8301"})
 

@@ -19,12 +19,12 @@ from pyconsul.gossip.serf_messages import (
     KeyRequest,
     KeyResponse,
     LeaveIntent,
-    Query,
     QueryResponse,
     Relay,
     RelayAddress,
+    SerfQuery,
     SerfState,
-    UserEvent,
+    UserEventMessage,
     decode_serf,
     decode_state,
 )
@@ -309,7 +309,7 @@ def test_state_is_told_and_merged(bench: Bench) -> None:
 def test_old_events_are_ignored_when_joining(bench: Bench) -> None:
     merged(bench, SerfState(1, {}, (), 60, (EventSlot(59, (("e", b"x"),)),), 1), ignore=True)
     assert "user" not in bench.kinds()
-    bench.hear_serf(UserEvent(60, "new", b""))
+    bench.hear_serf(UserEventMessage(60, "new", b""))
     assert "user" in bench.kinds()
 
 
@@ -338,22 +338,22 @@ def test_an_event_of_ours_is_delivered_and_told(bench: Bench) -> None:
     bench.take()
     assert user_events(bench) == [("deploy", b"2")]
     bench.advance(0.3)
-    assert {event.ltime for event in bench.sent_serf(UserEvent)} == {1, 2}
+    assert {event.ltime for event in bench.sent_serf(UserEventMessage)} == {1, 2}
 
 
 def test_an_event_is_delivered_once(bench: Bench) -> None:
     for _ in range(3):
-        bench.hear_serf(UserEvent(5, "a", b"1"))
-    bench.hear_serf(UserEvent(5, "a", b"2"))
-    bench.hear_serf(UserEvent(5, "b", b"1"))
+        bench.hear_serf(UserEventMessage(5, "a", b"1"))
+    bench.hear_serf(UserEventMessage(5, "a", b"2"))
+    bench.hear_serf(UserEventMessage(5, "b", b"1"))
     assert user_events(bench) == [("a", b"1"), ("a", b"2"), ("b", b"1")]
     assert bench.core.serf.events.clock.time == 6
 
 
 def test_events_older_than_the_buffer_are_dropped(bench: Bench) -> None:
-    bench.hear_serf(UserEvent(1000, "new", b""))
-    bench.hear_serf(UserEvent(488, "old", b""))
-    bench.hear_serf(UserEvent(490, "kept", b""))
+    bench.hear_serf(UserEventMessage(1000, "new", b""))
+    bench.hear_serf(UserEventMessage(488, "old", b""))
+    bench.hear_serf(UserEventMessage(490, "kept", b""))
     assert [name for name, _ in user_events(bench)] == ["new", "kept"]
 
 
@@ -366,12 +366,12 @@ def test_too_large_events_are_refused(bench: Bench) -> None:
 # --- queries ----------------------------------------------------------------------------------------------------------
 
 
-def query(**changes: object) -> Query:
+def query(**changes: object) -> SerfQuery:
     fields: dict[str, object] = {
         "ltime": 3, "id": 99, "address": address_of(1), "port": 8301, "source_node": "p1", "filters": (), "flags": 0,
         "relay_factor": 0, "timeout": 3_000_000_000, "name": "load", "payload": b"?",
     } | changes  # fmt: skip
-    return Query(**fields)  # type: ignore[arg-type]
+    return SerfQuery(**fields)  # type: ignore[arg-type]
 
 
 def test_a_query_is_acknowledged_once(bench: Bench) -> None:
@@ -538,8 +538,8 @@ def test_a_restart_continues_clocks_and_knows_whom_to_ask() -> None:
     serf = bench.core.serf
     assert (serf.clock.time, serf.events.clock.time, serf.queries.clock.time) == (6, 7, 8)
     assert bench.core.restored_nodes == {"p 1": "10.0.0.1:8301"}
-    bench.hear_serf(UserEvent(6, "seen", b""))
-    bench.hear_serf(UserEvent(7, "new", b""))
+    bench.hear_serf(UserEventMessage(6, "seen", b""))
+    bench.hear_serf(UserEventMessage(7, "new", b""))
     assert [name for name, _ in user_events(bench)] == ["new"]
     bench.hear_serf(query(ltime=7))
 
@@ -548,14 +548,14 @@ def test_what_happens_is_recorded() -> None:
     bench = Bench(snapshot_lines=[])
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p2"))
-    bench.hear_serf(UserEvent(9, "e", b""))
+    bench.hear_serf(UserEventMessage(9, "e", b""))
     bench.hear_serf(JoinIntent(4, "p1"))
     bench.core.serf.poll_clock()
     bench.take()
     met = ["alive: p1 10.0.0.1:8301", "not-alive: p1", "failed: p1 10.0.0.1:8301"]
     assert bench.records == ["alive: me 10.0.0.200:8301", *met, "event-clock: 9", "clock: 4"]
     bench.core.serf.begin_leave()
-    bench.hear_serf(UserEvent(10, "e", b""))
+    bench.hear_serf(UserEventMessage(10, "e", b""))
     assert bench.records[-1] == "leave"
 
 

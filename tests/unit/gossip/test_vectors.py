@@ -129,7 +129,7 @@ def describe_serf(data: bytes) -> dict[str, Any]:
     else:
         fields = describe_fields(message)
         payload = fields.get("Payload")
-        if isinstance(message, s.UserEvent) and payload is not None and message.name.startswith("consul:event:"):
+        if isinstance(message, s.UserEventMessage) and payload is not None and message.name.startswith("consul:event:"):
             payload["consul_event"] = {
                 key: value.decode() if isinstance(value, bytes) else value
                 for key, value in msgpack.unpackb(message.payload, raw=False).items()
@@ -154,7 +154,7 @@ def describe(data: bytes, opaque: bool) -> dict[str, Any]:
         return shown | {"parts": [describe(part, opaque) for part in parts]}
     message = m.decode_simple(data)
     assert message.encode() == data, "encodes to the same bytes"
-    if isinstance(message, m.User):
+    if isinstance(message, m.UserMessage):
         return shown | ({"payload": blob(message.payload)} if opaque else {"serf": describe_serf(message.payload)})
     fields = describe_fields(message)
     if isinstance(message, m.Ack) and message.payload:
@@ -171,7 +171,7 @@ def describe_stream(data: bytes, opaque: bool) -> dict[str, Any]:
     if data[0] not in (m.PUSH_PULL, m.USER):
         return describe(data, opaque)
     message = StreamDecoder(p.Security(nonce=bytes), initiator=False).feed(data)
-    if isinstance(message, m.User):
+    if isinstance(message, m.UserMessage):
         assert encode_user_stream(message.payload) == data
         return shown | {"header": {"UserMsgLen": len(message.payload)}, "payload": blob(message.payload)}
     assert isinstance(message, m.PushPull)

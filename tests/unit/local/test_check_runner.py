@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.local.check_runner import CheckRunner, Probe, Threshold
+from pyconsul.local.check_runner import CheckRunner, Probe, StatusThreshold
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import seeded_random
@@ -126,7 +126,7 @@ async def test_a_host_name_that_cannot_exist_is_critical(runner: CheckRunner, ki
 )
 def test_thresholds(success: int, warning: int, critical: int, results: str, counting: str) -> None:
     words = {"p": PASSING, "w": WARNING, "c": CRITICAL}
-    threshold = Threshold(
+    threshold = StatusThreshold(
         CheckDefinition(
             success_before_passing=success, failures_before_warning=warning, failures_before_critical=critical
         )

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIRST, FORMAT, SECOND
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2
 from pyconsul.net import handshake
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.format_probe import probe_format
@@ -21,9 +21,9 @@ from pyconsul.net.rpc import GET_VERSION, REDIAL, RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.version import VERSION
 
-ECHO = Method[bytes, bytes]("echo", FIRST)
+ECHO = Method[bytes, bytes]("echo", FORMAT_1)
 ADD = Method[tuple[int, int], int]("add", FORMAT)
-PEER_IDS = Method[None, bytes](handshake.KNOWN_SINCE_SECOND, SECOND)
+PEER_IDS = Method[None, bytes](handshake.KNOWN_SINCE_SECOND, FORMAT_2)
 
 
 class Server:
@@ -60,9 +60,9 @@ async def stopped() -> AsyncIterator[list[Server]]:
     [
         ((FORMAT, VERSION), True, True, (FORMAT, VERSION)),
         ((FORMAT + 5, "9.1.0"), True, True, (FORMAT + 5, "9.1.0")),
-        (None, True, True, (SECOND, "0.1.0")),
-        (None, True, False, (SECOND, "0.1.0")),
-        (None, False, True, (FIRST, "0.1.0")),
+        (None, True, True, (FORMAT_2, "0.1.0")),
+        (None, True, False, (FORMAT_2, "0.1.0")),
+        (None, False, True, (FORMAT_1, "0.1.0")),
     ],
     ids=["same", "newer", "second release", "second release, asked by a client agent", "first release"],
 )
@@ -84,7 +84,10 @@ async def test_each_server_is_known_by_its_answers(
 @pytest.mark.parametrize(
     ("said", "text"),
     [
-        ((SECOND, "0.1.0"), "server {} has to be upgraded first: it runs pyconsul 0.1.0 (rpc: can't find method add)"),
+        (
+            (FORMAT_2, "0.1.0"),
+            "server {} has to be upgraded first: it runs pyconsul 0.1.0 (rpc: can't find method add)",
+        ),
         ((FORMAT, VERSION), "rpc: can't find method add"),
     ],
 )
@@ -109,7 +112,7 @@ async def test_what_cannot_be_read_is_refused_and_harms_no_other_request(stopped
     stopped.append(server)
     server.rpc.register_for_clients(Method[tuple[int, int, int], int]("add", FORMAT + 5), lambda *_: None)
     held = []
-    server.rpc.register_for_clients(hold := Method[bytes, bytes]("hold", FIRST), lambda _, reply: held.append(reply))
+    server.rpc.register_for_clients(hold := Method[bytes, bytes]("hold", FORMAT_1), lambda _, reply: held.append(reply))
     client = await server.client()
     waiting = asyncio.ensure_future(client.invoke(hold, b""))
     with pytest.raises(

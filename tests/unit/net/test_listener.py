@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from pyconsul.config.interfaces import has_ipv6
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.frames import RPC_PROTOCOL, frame
 from pyconsul.net.listener import Listener
@@ -22,7 +22,7 @@ from pyconsul.net.rpc_client import RpcClient
 PER_ADDRESS = 3
 
 
-ECHO, LARGE = (Method[bytes, bytes](name, FIRST) for name in ("echo", "large"))
+ECHO, LARGE = (Method[bytes, bytes](name, FORMAT_1) for name in ("echo", "large"))
 
 
 class Port:

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL, frame
@@ -29,7 +29,7 @@ SO_ATTACH_FILTER = 26
 BPF_RETURN = 0x06
 
 
-ECHO, REFUSE, HOLD, NOTHING = (Method[bytes, bytes](name, FIRST) for name in ("echo", "refuse", "hold", "nothing"))
+ECHO, REFUSE, HOLD, NOTHING = (Method[bytes, bytes](name, FORMAT_1) for name in ("echo", "refuse", "hold", "nothing"))
 
 
 class Peer:

@@ -15,7 +15,7 @@ import pytest
 
 from pyconsul.agent.rpc_tls import trust_agent_roots
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIRST
+from pyconsul.formats import FORMAT_1
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL
 from pyconsul.net.listener import Listener
@@ -32,7 +32,7 @@ from tests.support.cycles import freed_without_collector
 
 SERVER_NAME = "server.dc1.consul"
 PLAIN = "plain"
-READ, WRITE_LOG = (Method[bytes, bytes](name, FIRST) for name in ("read", "write-log"))
+READ, WRITE_LOG = (Method[bytes, bytes](name, FORMAT_1) for name in ("read", "write-log"))
 
 
 class Certificates:

@@ -14,7 +14,7 @@ from pyconsul.errors import InvariantError, RpcError
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
-from pyconsul.net.http.connection import Connection
+from pyconsul.net.http.connection import ServerConnection
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
@@ -133,8 +133,8 @@ async def test_a_token_is_fetched_again() -> None:
     ("owner", "name"),
     [
         (HttpProtocol, "__init__"),
-        (Connection, "next_event"),
-        (Connection, "respond"),
+        (ServerConnection, "next_event"),
+        (ServerConnection, "respond"),
         (HttpProtocol, "write_out"),
     ],
 )

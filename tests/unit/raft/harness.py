@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
 from pyconsul.raft.config import RaftConfig, encode_configuration
-from pyconsul.raft.core import Raft, Role
+from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.messages import (
     CONFIG,
     NORMAL,
@@ -111,15 +111,15 @@ class Bench:
         """Wins an election; with ``settle`` the first entry of the term is committed."""
         raft = self.raft
         raft.campaign()
-        if raft.role is Role.PRECANDIDATE:
+        if raft.role is RaftRole.PRECANDIDATE:
             from pyconsul.raft.messages import PreVoteReply
 
             for voter in votes:
                 raft.step(PreVoteReply(voter, raft.id, raft.term + 1, True))
         for voter in votes:
-            if raft.role is Role.CANDIDATE:
+            if raft.role is RaftRole.CANDIDATE:
                 raft.step(VoteReply(voter, raft.id, raft.term, True))
-        assert raft.role is Role.LEADER
+        assert raft.role is RaftRole.LEADER
         if settle:
             self.drain()
             for voter in raft.voters:

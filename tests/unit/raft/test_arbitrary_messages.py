@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from pyconsul.errors import CallerError, InvariantError, LogConflictError, PeerError, RetryError
-from pyconsul.raft.config import AddNonVoter, Change, DemoteVoter, RemoveServer, encode_configuration
-from pyconsul.raft.core import Raft, Role
+from pyconsul.raft.config import AddNonVoter, DemoteVoter, MembershipChange, RemoveServer, encode_configuration
+from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.messages import (
     CONFIG,
     NOOP,
@@ -73,12 +73,12 @@ class Run:
         """Goes some of the way from follower to leader."""
         raft = self.raft
         for _ in range(self.random.randrange(4)):
-            if raft.role is Role.FOLLOWER:
+            if raft.role is RaftRole.FOLLOWER:
                 raft.campaign()
             for voter in "bcd":
-                if raft.role is Role.CANDIDATE:
+                if raft.role is RaftRole.CANDIDATE:
                     raft.step(VoteReply(voter, "a", raft.term, True))
-            if raft.role is Role.PRECANDIDATE and self.random.random() < 0.5:
+            if raft.role is RaftRole.PRECANDIDATE and self.random.random() < 0.5:
                 raft.step(PreVoteReply("b", "a", raft.term + 1, True))
 
     def number(self, *near: int) -> int:
@@ -111,12 +111,12 @@ class Run:
         raft, source = self.raft, self.random
         term = self.number(raft.term)
         index, flag, read_round = self.index(), source.random() < 0.7, self.number(raft.rounds.newest)
-        kinds = [AppendReply, SnapshotReply] if raft.role is Role.LEADER else [AppendRequest, SnapshotChunk]
+        kinds = [AppendReply, SnapshotReply] if raft.role is RaftRole.LEADER else [AppendRequest, SnapshotChunk]
         kind = source.choice([*AnyMessage.__args__, *kinds * 6])  # type: ignore[attr-defined]
         sender = source.choice(SENDERS)
         if kind in (AppendRequest, SnapshotChunk) and term == raft.term and source.random() < 0.95:
             # A second leader ends the run, so most runs need to do without one.
-            sender, term = ("b", term + 1) if raft.role is Role.LEADER else (raft.leader_id or sender, term)
+            sender, term = ("b", term + 1) if raft.role is RaftRole.LEADER else (raft.leader_id or sender, term)
         head = (sender, "a", term)
         fields: tuple[Any, ...]
         if kind is AppendRequest:
@@ -161,7 +161,7 @@ class Run:
                 raft.tick()
         elif action == 1:
             raft.read_index(1, source.random() < 0.5)
-        elif action == 2 and raft.role is Role.LEADER:
+        elif action == 2 and raft.role is RaftRole.LEADER:
             self.lead()
         elif action == 2:
             self.stand()
@@ -179,7 +179,7 @@ class Run:
                 raft.persisted(last.index, last.term)
 
     def lead(self) -> None:
-        changes: list[Change] = [AddNonVoter("d", ""), DemoteVoter("c"), RemoveServer("a"), RemoveServer("b")]
+        changes: list[MembershipChange] = [AddNonVoter("d", ""), DemoteVoter("c"), RemoveServer("a"), RemoveServer("b")]
         action = self.random.randrange(4)
         try:
             if action == 0:
@@ -212,8 +212,8 @@ def state_of(raft: Raft) -> bytes:
     return pickle.dumps({name: value for name, value in vars(raft).items() if name != "random"})
 
 
-def outcomes_of(seeds: range) -> Counter[tuple[Role, str]]:
-    outcomes: Counter[tuple[Role, str]] = Counter()
+def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:
+    outcomes: Counter[tuple[RaftRole, str]] = Counter()
     for seed in seeds:
         run = Run(seed)
         role = run.raft.role
@@ -236,5 +236,5 @@ def outcomes_of(seeds: range) -> Counter[tuple[Role, str]]:
 def test_a_message_is_accepted_or_refused_without_a_change_or_causes_a_documented_stop(runs: int) -> None:
     first = seed_of_commit.seed()
     outcomes = outcomes_of(range(first, first + runs))
-    assert all(outcomes[role, outcome] for role in Role for outcome in ("accepted", "refused"))
+    assert all(outcomes[role, outcome] for role in RaftRole for outcome in ("accepted", "refused"))
     assert {outcome for _, outcome in outcomes} == {"accepted", "refused", "conflict", "second leader"}

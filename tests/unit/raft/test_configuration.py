@@ -16,16 +16,16 @@ from pyconsul.errors import (
 from pyconsul.raft.config import (
     AddNonVoter,
     AddVoter,
-    Change,
     Configurations,
     DemoteVoter,
+    MembershipChange,
     RaftConfig,
     RemoveServer,
     changed,
     decode_configuration,
     encode_configuration,
 )
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import (
     CONFIG,
     AppendReply,
@@ -54,13 +54,13 @@ from tests.unit.raft.harness import Bench, entry, log_of, members
         (DemoteVoter("x"), [("a", "a:8300", True), ("n", "n:8300", False)]),
     ],
 )
-def test_a_change_concerns_one_server(change: Change, after: list[tuple[str, str, bool]]) -> None:
+def test_a_change_concerns_one_server(change: MembershipChange, after: list[tuple[str, str, bool]]) -> None:
     configuration = changed(members("a", nonvoters=["n"]), change)
     assert [(each.id, each.address, each.voter) for each in configuration.servers] == after
 
 
 @pytest.mark.parametrize("change", [RemoveServer("a"), DemoteVoter("a")])
-def test_the_last_voter_stays(change: Change) -> None:
+def test_the_last_voter_stays(change: MembershipChange) -> None:
     with pytest.raises(CallerError, match="at least one voter"):
         changed(members("a", nonvoters=["n"]), change)
 
@@ -146,7 +146,7 @@ def test_4_2_1_a_server_gets_no_vote_before_it_follows_the_log() -> None:
 
 
 @pytest.mark.parametrize("change", [RemoveServer("b"), DemoteVoter("b"), RemoveServer("a")])
-def test_a_vote_is_not_taken_away_while_the_rest_would_need_an_empty_server(change: Change) -> None:
+def test_a_vote_is_not_taken_away_while_the_rest_would_need_an_empty_server(change: MembershipChange) -> None:
     """An empty one votes for nobody who may lack what it confirmed once: after a failure nobody could be elected."""
     bench = Bench().lead(settle=False).ack("b")
     with pytest.raises(RetryError, match=f"without the vote of {change.id}, a majority needs servers that do not"):
@@ -178,24 +178,24 @@ def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed_withou
     bench = Bench().lead()
     bench.raft.propose_configuration(RemoveServer("a"))
     bench.ack("b")
-    assert (bench.raft.role, bench.raft.commit_index) == (Role.LEADER, 2)
+    assert (bench.raft.role, bench.raft.commit_index) == (RaftRole.LEADER, 2)
     bench.ack("c")
-    assert (bench.raft.role, bench.raft.commit_index) == (Role.FOLLOWER, 3)
+    assert (bench.raft.role, bench.raft.commit_index) == (RaftRole.FOLLOWER, 3)
     told = bench.take(AppendRequest)
     assert [message.commit for message in told[-2:]] == [3, 3]
     assert len(bench.take(TimeoutNow)) == 1
     bench.tick(100)
-    assert bench.raft.role is Role.FOLLOWER
+    assert bench.raft.role is RaftRole.FOLLOWER
 
 
 def test_4_2_2_a_server_whose_removal_is_not_committed_may_stand() -> None:
     entries = [*log_of(), Entry(1, 2, CONFIG, encode_configuration(members("b", "c")))]
     bench = Bench(entries=entries)
     bench.raft.campaign()
-    assert bench.raft.role is Role.PRECANDIDATE
+    assert bench.raft.role is RaftRole.PRECANDIDATE
     gone = Bench(entries=entries, state=HardState(1, "", 2))
     gone.raft.campaign()
-    assert gone.raft.role is Role.FOLLOWER
+    assert gone.raft.role is RaftRole.FOLLOWER
 
 
 def test_a_removed_server_is_told_of_its_removal_and_then_forgotten() -> None:
@@ -265,7 +265,7 @@ def test_after_bootstrap_the_voters_stand_for_election_one_after_the_other() -> 
         bench = Bench(entries=[], state=HardState()).tick(7)
         bench.raft.bootstrap(members(*voters))
         ticks = 0
-        while bench.raft.role is Role.FOLLOWER:
+        while bench.raft.role is RaftRole.FOLLOWER:
             bench.tick()
             ticks += 1
         waits.append(ticks)
@@ -317,17 +317,17 @@ def test_3_10_the_target_stands_at_once_and_says_why() -> None:
     bench = Bench()
     bench.append(1, (1, 1))
     bench.raft.step(TimeoutNow("b", "a", 1))
-    assert (bench.raft.role, bench.raft.term) == (Role.CANDIDATE, 2)
+    assert (bench.raft.role, bench.raft.term) == (RaftRole.CANDIDATE, 2)
     assert [message.transfer for message in bench.take(VoteRequest)] == [True, True]
     bench.raft.step(TimeoutNow("b", "a", 1))
     bench.raft.step(VoteReply("c", "a", 2, True))
-    assert (bench.raft.role, bench.raft.term) == (Role.LEADER, 2)
+    assert (bench.raft.role, bench.raft.term) == (RaftRole.LEADER, 2)
 
 
 def test_a_nonvoter_does_not_stand_when_told_to() -> None:
     bench = Bench(entries=log_of(configuration=members("b", "c", nonvoters=["a"])))
     bench.raft.step(TimeoutNow("b", "a", 1))
-    assert bench.raft.role is Role.FOLLOWER
+    assert bench.raft.role is RaftRole.FOLLOWER
 
 
 @pytest.mark.parametrize("to", ["a", "n", "x"])

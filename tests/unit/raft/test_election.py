@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.raft.config import RaftConfig
-from pyconsul.raft.core import TERM_STEP_MAX, Raft, Role
+from pyconsul.raft.core import TERM_STEP_MAX, Raft, RaftRole
 from pyconsul.raft.messages import (
     NOOP,
     AppendReply,
@@ -24,7 +24,7 @@ def test_3_3_a_later_term_makes_any_role_a_follower() -> None:
     for message in (VoteReply("b", "a", 9, False), AppendReply("b", "a", 9, False, 0)):
         bench = Bench().lead()
         bench.raft.step(message)
-        assert bench.raft.role is Role.FOLLOWER
+        assert bench.raft.role is RaftRole.FOLLOWER
         assert bench.raft.term == 9
         assert bench.drain().states[-1] == HardState(9, "", bench.raft.commit_index)
 
@@ -55,7 +55,7 @@ def test_3_4_a_follower_without_a_leader_stands_for_election_after_a_random_time
     for seed in range(60):
         raft = Raft(RaftConfig(id="a", pre_vote=False), seeded_random(seed), HardState(1), log_of())
         ticks = 0
-        while raft.role is Role.FOLLOWER:
+        while raft.role is RaftRole.FOLLOWER:
             raft.tick()
             ticks += 1
         waits.add(ticks)
@@ -67,7 +67,7 @@ def test_3_4_heartbeats_keep_a_follower_a_follower() -> None:
     for _ in range(10):
         bench.tick(9)
         bench.append(1, (1, 1))
-    assert bench.raft.role is Role.FOLLOWER
+    assert bench.raft.role is RaftRole.FOLLOWER
     assert bench.raft.leader_id == "b"
 
 
@@ -75,7 +75,7 @@ def test_3_4_a_candidate_votes_for_itself_in_a_new_term_and_asks_all_voters() ->
     bench = Bench(pre_vote=False, entries=log_of(1, 2))
     bench.raft.campaign()
     bench.drain()
-    assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (Role.CANDIDATE, 3, "a")
+    assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (RaftRole.CANDIDATE, 3, "a")
     assert bench.sent == []
     assert bench.sent_after_sync == [VoteRequest("a", "b", 3, 3, 2), VoteRequest("a", "c", 3, 3, 2)]
     assert bench.states == [HardState(3, "a", 0)]
@@ -84,20 +84,20 @@ def test_3_4_a_candidate_votes_for_itself_in_a_new_term_and_asks_all_voters() ->
 @pytest.mark.parametrize(
     ("voters", "yes", "no", "role"),
     [
-        ("abc", "", "", Role.CANDIDATE),
-        ("abc", "b", "", Role.LEADER),
-        ("abc", "", "b", Role.CANDIDATE),
-        ("abc", "", "bc", Role.FOLLOWER),
-        ("abcd", "b", "", Role.CANDIDATE),
-        ("abcd", "bc", "", Role.LEADER),
-        ("abcd", "b", "cd", Role.FOLLOWER),
-        ("abcde", "bc", "de", Role.LEADER),
-        ("a", "", "", Role.LEADER),
-        ("abc", "xyz", "", Role.CANDIDATE),
+        ("abc", "", "", RaftRole.CANDIDATE),
+        ("abc", "b", "", RaftRole.LEADER),
+        ("abc", "", "b", RaftRole.CANDIDATE),
+        ("abc", "", "bc", RaftRole.FOLLOWER),
+        ("abcd", "b", "", RaftRole.CANDIDATE),
+        ("abcd", "bc", "", RaftRole.LEADER),
+        ("abcd", "b", "cd", RaftRole.FOLLOWER),
+        ("abcde", "bc", "de", RaftRole.LEADER),
+        ("a", "", "", RaftRole.LEADER),
+        ("abc", "xyz", "", RaftRole.CANDIDATE),
     ],
 )
 def test_3_4_a_majority_of_voters_elects_and_a_majority_of_refusals_ends_it(
-    voters: str, yes: str, no: str, role: Role
+    voters: str, yes: str, no: str, role: RaftRole
 ) -> None:
     bench = Bench(entries=log_of(configuration=members(*voters)), pre_vote=False)
     bench.raft.campaign()
@@ -113,21 +113,21 @@ def test_3_4_a_repeated_vote_counts_once() -> None:
     bench.raft.campaign()
     for _ in range(3):
         bench.raft.step(VoteReply("b", "a", 2, True))
-    assert bench.raft.role is Role.CANDIDATE
+    assert bench.raft.role is RaftRole.CANDIDATE
 
 
 def test_3_4_a_candidate_gives_way_to_the_leader_of_its_term() -> None:
     bench = Bench(pre_vote=False)
     bench.raft.campaign()
     bench.append(2, (1, 1))
-    assert (bench.raft.role, bench.raft.leader_id, bench.raft.term) == (Role.FOLLOWER, "b", 2)
+    assert (bench.raft.role, bench.raft.leader_id, bench.raft.term) == (RaftRole.FOLLOWER, "b", 2)
 
 
 def test_3_4_a_split_vote_is_tried_again_in_the_next_term() -> None:
     bench = Bench(pre_vote=False)
     bench.raft.campaign()
     bench.tick(20)
-    assert (bench.raft.role, bench.raft.term) == (Role.CANDIDATE, 3)
+    assert (bench.raft.role, bench.raft.term) == (RaftRole.CANDIDATE, 3)
 
 
 def test_3_4_one_vote_a_term_first_come_first_served() -> None:
@@ -182,10 +182,10 @@ def test_9_6_pre_vote_asks_without_a_new_term_and_stands_only_with_a_majority() 
     bench = Bench(state=HardState(term=4, vote="c"))
     bench.raft.campaign()
     assert bench.take(PreVoteRequest) == [PreVoteRequest("a", "b", 5, 1, 1), PreVoteRequest("a", "c", 5, 1, 1)]
-    assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (Role.PRECANDIDATE, 4, "c")
+    assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (RaftRole.PRECANDIDATE, 4, "c")
     assert bench.states == []
     bench.raft.step(PreVoteReply("b", "a", 5, True))
-    assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (Role.CANDIDATE, 5, "a")
+    assert (bench.raft.role, bench.raft.term, bench.raft.vote) == (RaftRole.CANDIDATE, 5, "a")
 
 
 def test_9_6_a_pre_vote_binds_nobody() -> None:
@@ -200,14 +200,14 @@ def test_9_6_a_grant_for_another_term_does_not_count() -> None:
     bench = Bench()
     bench.raft.campaign()
     bench.raft.step(PreVoteReply("b", "a", 7, True))
-    assert (bench.raft.role, bench.raft.term) == (Role.PRECANDIDATE, 1)
+    assert (bench.raft.role, bench.raft.term) == (RaftRole.PRECANDIDATE, 1)
 
 
 def test_9_6_a_refusal_from_a_later_term_brings_that_term() -> None:
     bench = Bench()
     bench.raft.campaign()
     bench.raft.step(PreVoteReply("b", "a", 7, False))
-    assert (bench.raft.role, bench.raft.term) == (Role.FOLLOWER, 7)
+    assert (bench.raft.role, bench.raft.term) == (RaftRole.FOLLOWER, 7)
 
 
 def test_4_2_3_a_server_that_hears_its_leader_ignores_candidates_and_their_terms() -> None:
@@ -227,7 +227,7 @@ def test_4_2_3_a_server_that_hears_its_leader_ignores_candidates_and_their_terms
 def test_4_2_3_a_leader_with_its_majority_ignores_candidates() -> None:
     bench = Bench().lead()
     bench.raft.step(VoteRequest("c", "a", 8, 9, 9))
-    assert (bench.raft.role, bench.raft.term) == (Role.LEADER, 2)
+    assert (bench.raft.role, bench.raft.term) == (RaftRole.LEADER, 2)
 
 
 def test_6_4_1_a_restarted_server_votes_for_nobody_for_an_election_timeout() -> None:
@@ -265,9 +265,9 @@ def test_3_10_a_vote_asked_for_by_the_leader_itself_is_given_at_once() -> None:
 def test_6_2_a_leader_without_answers_steps_down_within_an_election_timeout() -> None:
     bench = Bench().lead()
     bench.tick(9)
-    assert bench.raft.role is Role.LEADER
+    assert bench.raft.role is RaftRole.LEADER
     bench.tick()
-    assert (bench.raft.role, bench.raft.term, bench.raft.leader_id) == (Role.FOLLOWER, 2, "")
+    assert (bench.raft.role, bench.raft.term, bench.raft.leader_id) == (RaftRole.FOLLOWER, 2, "")
 
 
 def test_6_2_answers_of_a_majority_keep_a_leader() -> None:
@@ -275,16 +275,16 @@ def test_6_2_answers_of_a_majority_keep_a_leader() -> None:
     for _ in range(10):
         bench.tick(9)
         bench.ack("c")
-    assert bench.raft.role is Role.LEADER
+    assert bench.raft.role is RaftRole.LEADER
 
 
 def test_6_2_answers_of_nonvoters_do_not_keep_a_leader() -> None:
     bench = Bench(entries=log_of(configuration=members("a", "b", "c", nonvoters=["n", "m"]))).lead()
     for _ in range(3):
         bench.tick(5)
-        if bench.raft.role is Role.LEADER:
+        if bench.raft.role is RaftRole.LEADER:
             bench.ack("n").ack("m")
-    assert bench.raft.role is Role.FOLLOWER
+    assert bench.raft.role is RaftRole.FOLLOWER
 
 
 def test_nonvoters_and_strangers_do_not_stand() -> None:
@@ -295,7 +295,7 @@ def test_nonvoters_and_strangers_do_not_stand() -> None:
     ):
         bench.tick(100)
         bench.raft.campaign()
-        assert bench.raft.role is Role.FOLLOWER
+        assert bench.raft.role is RaftRole.FOLLOWER
         assert bench.drain().sent == []
 
 
@@ -310,7 +310,7 @@ def test_a_lone_voters_entries_wait_for_its_vote_to_be_stored() -> None:
     bench = Bench(entries=log_of(configuration=members("a", nonvoters=["n"])))
     bench.raft.campaign()
     bench.drain(sync=False)
-    assert bench.raft.role is Role.LEADER
+    assert bench.raft.role is RaftRole.LEADER
     assert bench.sent == []
     bench.raft.persisted(2, 2)
     assert [message.to for message in bench.take(AppendRequest)] != []

@@ -6,7 +6,7 @@ import pytest
 
 from pyconsul.errors import InvariantError
 from pyconsul.raft.config import encode_configuration
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.log import Log
 from pyconsul.raft.messages import (
     CONFIG,
@@ -269,7 +269,7 @@ def test_a_candidate_whose_log_a_snapshot_replaces_becomes_a_follower_without_a_
     bench.raft.step(chunk(9, 0, 1))
     bench.drain().raft.campaign()
     assert not bench.raft.snapshot_installed(meta(9))
-    assert (bench.raft.role, bench.raft.leader_id) == (Role.FOLLOWER, "")
+    assert (bench.raft.role, bench.raft.leader_id) == (RaftRole.FOLLOWER, "")
 
 
 def test_a_recovery_snapshot_of_a_single_entry_is_unconfirmed_in_a_later_term() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.errors import LogConflictError
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import (
     AppendRequest,
     HardState,
@@ -159,7 +159,7 @@ def test_a_longer_recovered_log_gets_no_vote_from_servers_that_have_an_entry_of_
     bench = Bench([entry(TERM, 11)], HardState(TERM), meta(10, 5)).elapse()
     bench.raft.step(PreVoteRequest("b", "a", TERM + 1, 100, 5))
     assert [reply.granted for reply in bench.take(PreVoteReply)] == [False]
-    assert bench.raft.role is Role.FOLLOWER
+    assert bench.raft.role is RaftRole.FOLLOWER
 
 
 def test_a_leader_steps_down_if_a_snapshot_that_it_received_before_its_election_replaces_its_log() -> None:
@@ -167,4 +167,4 @@ def test_a_leader_steps_down_if_a_snapshot_that_it_received_before_its_election_
     bench.raft.step(snapshot(3, TERM))
     bench.drain().lead(settle=False).drain().ack("b", index=0)
     assert not bench.raft.snapshot_installed(meta(3, TERM))
-    assert bench.tick().drain().raft.role is Role.FOLLOWER
+    assert bench.tick().drain().raft.role is RaftRole.FOLLOWER

@@ -4,7 +4,7 @@ forgotten nothing, but cannot tell the difference.
 
 from __future__ import annotations
 
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import (
     NOTHING,
     AppendReply,
@@ -152,11 +152,11 @@ def test_it_does_not_stand_for_election_before_it_has_that_itself() -> None:
     bench.raft.campaign()
     bench.tick(50)
     bench.raft.step(TimeoutNow("b", "a", 4))
-    assert (bench.raft.role, bench.raft.is_incomplete) == (Role.FOLLOWER, True)
+    assert (bench.raft.role, bench.raft.is_incomplete) == (RaftRole.FOLLOWER, True)
     bench.append(4, (3, 1), entry(4, 4), commit=4)
     assert (bench.raft.is_incomplete, bench.states[-1].forgotten) == (False, NOTHING)
     bench.raft.campaign()
-    assert bench.raft.role is Role.PRECANDIDATE
+    assert bench.raft.role is RaftRole.PRECANDIDATE
 
 
 def test_a_heartbeat_tells_nothing_about_an_empty_log() -> None:

@@ -7,7 +7,7 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.raft.quorum import Outcome, majority, outcome, reached
+from pyconsul.raft.quorum import VoteOutcome, majority, outcome, reached
 
 
 @given(st.lists(st.integers(0, 12), min_size=1, max_size=7))
@@ -34,5 +34,5 @@ def test_a_ballot_is_decided_when_the_missing_votes_cannot_change_it(voters: set
     missing = [voter for voter in voters if voter not in votes]
     yes = sum(votes.get(voter, False) for voter in voters)
     ends = {yes + more > len(voters) / 2 for more in range(len(missing) + 1)} if voters else {False}
-    expected = Outcome.PENDING if len(ends) == 2 else Outcome.WON if ends == {True} else Outcome.LOST
+    expected = VoteOutcome.PENDING if len(ends) == 2 else VoteOutcome.WON if ends == {True} else VoteOutcome.LOST
     assert outcome(voters, votes) is expected

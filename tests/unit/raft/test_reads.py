@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState, TimeoutNow
 from pyconsul.raft.on_read import ATTEMPTS, FollowerReads
 from pyconsul.system.clock import seeded_random
@@ -209,7 +209,7 @@ def test_6_4_1_the_lease_counts_from_the_beginning_of_the_confirmed_round() -> N
     assert bench.raft.has_lease()
     bench.tick()
     assert not bench.raft.has_lease()  # 7 = 10 - 1 for rounding - 2 of margin
-    assert bench.raft.role is Role.LEADER
+    assert bench.raft.role is RaftRole.LEADER
 
 
 def test_6_4_1_no_lease_before_an_entry_of_the_term_is_committed() -> None:
@@ -237,7 +237,7 @@ def test_a_pause_ends_the_lease_and_blames_nobody() -> None:
     bench.raft.paused_for(50)
     assert not bench.raft.has_lease()
     bench.tick()
-    assert bench.raft.role is Role.LEADER
+    assert bench.raft.role is RaftRole.LEADER
     bench.ack("b")
     assert bench.raft.has_lease()
 
@@ -261,7 +261,7 @@ def test_after_an_attempted_transfer_there_is_no_lease_in_the_term() -> None:
         bench.tick().drain()
         bench.ack("b").ack("c")
         assert not bench.raft.has_lease()
-    assert bench.raft.role is Role.LEADER
+    assert bench.raft.role is RaftRole.LEADER
     assert not bench.raft.transferring
 
 

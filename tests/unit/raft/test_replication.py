@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import InvariantError, NotLeaderError, OverloadedError, PeerError
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import CONFIG, AppendReply, AppendRequest, Entry, HardState
 from pyconsul.raft.progress import SendState
 from tests.unit.raft.harness import Bench, entry, log_of, members
@@ -401,7 +401,7 @@ def test_committed_entries_come_in_pieces_of_bounded_size() -> None:
 def test_what_was_committed_before_a_restart_is_applied_again() -> None:
     bench = Bench(entries=log_of(1, 1), state=HardState(1, "b", 2)).drain()
     assert [each.index for each in bench.committed] == [1, 2]
-    assert (bench.raft.role, bench.raft.vote) == (Role.FOLLOWER, "b")
+    assert (bench.raft.role, bench.raft.vote) == (RaftRole.FOLLOWER, "b")
 
 
 def test_answers_of_strangers_and_of_other_roles_are_ignored() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from pyconsul.errors import CallerError, InvariantError, PeerError, RetryError
 from pyconsul.raft.config import AddVoter, Configurations, RemoveServer, encode_configuration
-from pyconsul.raft.core import TERM_STEP_MAX, Role
+from pyconsul.raft.core import TERM_STEP_MAX, RaftRole
 from pyconsul.raft.messages import (
     CONFIG,
     AnyMessage,
@@ -64,7 +64,7 @@ def test_a_candidate_that_lost_the_election_knows_no_leader_and_follows_the_winn
     bench.raft.campaign()
     for voter in "bc":
         bench.raft.step(VoteReply(voter, "a", 2, False))
-    assert (bench.raft.role, bench.raft.leader_id) == (Role.FOLLOWER, "")
+    assert (bench.raft.role, bench.raft.leader_id) == (RaftRole.FOLLOWER, "")
     assert bench.append(2, (1, 1)).success
 
 
@@ -72,7 +72,7 @@ def test_a_leader_whose_removal_is_committed_knows_no_leader() -> None:
     bench = Bench().lead()
     bench.raft.propose_configuration(RemoveServer("a"))
     bench.ack("b").ack("c")
-    assert (bench.raft.role, bench.raft.leader_id) == (Role.FOLLOWER, "")
+    assert (bench.raft.role, bench.raft.leader_id) == (RaftRole.FOLLOWER, "")
 
 
 def test_a_deposed_leader_that_is_elected_again_serves_reads_and_has_no_transfer() -> None:
@@ -93,12 +93,14 @@ def test_the_only_voter_has_a_lease_however_long_it_was_paused() -> None:
 @pytest.mark.parametrize(
     ("before", "role"),
     [
-        (members("a", "b", "c"), Role.PRECANDIDATE),
-        (members("b", "c", nonvoters=["a"]), Role.FOLLOWER),
-        (members("b", "c", "d"), Role.FOLLOWER),
+        (members("a", "b", "c"), RaftRole.PRECANDIDATE),
+        (members("b", "c", nonvoters=["a"]), RaftRole.FOLLOWER),
+        (members("b", "c", "d"), RaftRole.FOLLOWER),
     ],
 )
-def test_outside_an_uncommitted_configuration_only_a_former_voter_campaigns(before: Configuration, role: Role) -> None:
+def test_outside_an_uncommitted_configuration_only_a_former_voter_campaigns(
+    before: Configuration, role: RaftRole
+) -> None:
     removal = Entry(1, 2, CONFIG, encode_configuration(members("b", "c")))
     raft = Bench(entries=[*log_of(configuration=before), removal]).raft
     raft.campaign()
@@ -179,7 +181,7 @@ def test_an_impossible_message_deposes_no_leader_and_the_error_names_sender_and_
     raft = Bench().lead().raft
     with pytest.raises(PeerError, match=f"^b {fault}"):
         raft.step(message)
-    assert (raft.role, raft.term) == (Role.LEADER, 2)
+    assert (raft.role, raft.term) == (RaftRole.LEADER, 2)
 
 
 def test_an_empty_log_is_no_unconfirmed_recovery_in_any_term() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from pyconsul.errors import InvariantError, PeerError
 from pyconsul.raft.config import encode_configuration
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import (
     CONFIG,
     AppendReply,
@@ -293,4 +293,4 @@ def test_the_configuration_of_a_snapshot_is_in_force() -> None:
     bench.drain()
     bench.raft.snapshot_installed(meta)
     assert (bench.raft.configuration, bench.raft.configuration_index) == (members("a", "d"), 7)
-    assert bench.raft.role is Role.FOLLOWER
+    assert bench.raft.role is RaftRole.FOLLOWER

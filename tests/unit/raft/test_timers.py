@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.raft.core import Role
+from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest, ReadState
 from tests.unit.raft.harness import Bench
 
@@ -26,14 +26,14 @@ def test_a_pause_adds_nothing_to_the_silence_of_followers() -> None:
     bench = Bench().lead().tick(5).ack("b").tick(2)
     bench.raft.paused_for(100)
     assert bench.raft.silent_ticks() == 2
-    assert bench.tick().raft.role is Role.LEADER
+    assert bench.tick().raft.role is RaftRole.LEADER
 
 
 def test_a_follower_campaigns_a_whole_election_timeout_after_the_last_heartbeat() -> None:
     bench = Bench()
     bench.append(2, (1, 1))
-    assert bench.tick(bench.raft.election_timeout - 1).raft.role is Role.FOLLOWER
-    assert bench.tick().raft.role is Role.PRECANDIDATE
+    assert bench.tick(bench.raft.election_timeout - 1).raft.role is RaftRole.FOLLOWER
+    assert bench.tick().raft.role is RaftRole.PRECANDIDATE
 
 
 def test_forwarded_reads_are_repeated_an_election_timeout_after_they_were_sent() -> None:
@@ -79,7 +79,7 @@ def test_a_leader_that_hears_nobody_remembers_a_limited_number_of_rounds() -> No
 def test_a_pause_starts_no_election_at_a_follower() -> None:
     bench = Bench()
     bench.raft.paused_for(100)
-    assert bench.tick().raft.role is Role.FOLLOWER
+    assert bench.tick().raft.role is RaftRole.FOLLOWER
 
 
 def test_an_unsent_read_is_still_forwarded_when_the_same_leader_begins_a_later_term() -> None:

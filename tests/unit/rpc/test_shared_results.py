@@ -21,7 +21,7 @@ from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import StreamedResponse
 from pyconsul.rpc.consul import reply_encoding
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints, query_meta
+from pyconsul.rpc.consul.endpoints import RpcEndpoints, query_meta
 from pyconsul.rpc.forwarding.http_messages import HttpCall
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
@@ -67,7 +67,7 @@ class Server:
         self.api.resolver = resolver
         self.app = App(self.api)
         self.forwarded = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), metrics, resolver=resolver)
-        self.dispatcher = RpcDispatcher(Endpoints(self.forwarded, backend.datacenter))
+        self.dispatcher = RpcDispatcher(RpcEndpoints(self.forwarded, backend.datacenter))
 
     def add(self, name: str) -> None:
         self.apply(Register(Node("", name, "10.0.0.1", "dc1"), Service(name, "web", "web")))

@@ -13,13 +13,13 @@ from pyconsul.server.leadership.autopilot import (
     LEFT,
     NONE,
     Autopilot,
-    Policy,
+    AutopilotPolicy,
     policy_of,
     removable,
     status_name,
 )
 
-POLICY = Policy()
+POLICY = AutopilotPolicy()
 WALL = 1_700_000_000 * SECOND
 
 LEADER = AutopilotServer("a", "node-a", "127.0.0.1:8300", "alive", "1.16.1", True, True, False, 0, 3, 1000, meta={})
@@ -34,7 +34,7 @@ def newcomer(id_: str = "b", **changes: object) -> AutopilotServer:
     return follower(id_, **{"voter": False, **changes})
 
 
-def look(autopilot: Autopilot, seconds: float, *others: AutopilotServer, policy: Policy = POLICY) -> list[str]:
+def look(autopilot: Autopilot, seconds: float, *others: AutopilotServer, policy: AutopilotPolicy = POLICY) -> list[str]:
     """Judges and returns whom it would promote."""
     now_ns = int(seconds * SECOND)
     autopilot.update(now_ns, WALL + now_ns, [LEADER, *others], policy)
@@ -202,7 +202,7 @@ def server(id_: str, voter: bool = True) -> AutopilotServer:
 
 class TestPolicy:
     def test_the_defaults_are_those_of_a_new_cluster(self) -> None:
-        assert policy_of(DEFAULTS) == policy_of(None) == Policy()
+        assert policy_of(DEFAULTS) == policy_of(None) == AutopilotPolicy()
 
     def test_everything_is_read(self) -> None:
         config: dict[str, bool | int | str] = {
@@ -212,7 +212,7 @@ class TestPolicy:
             "MinQuorum": 3,
             "ServerStabilizationTime": "1m",
         }
-        assert policy_of(config) == Policy(False, SECOND, 7, 3, 60 * SECOND)
+        assert policy_of(config) == AutopilotPolicy(False, SECOND, 7, 3, 60 * SECOND)
 
     def test_a_duration_that_cannot_be_read_is_the_default(self) -> None:
         assert policy_of({"LastContactThreshold": "soon"}).last_contact_threshold_ns == SECOND // 5

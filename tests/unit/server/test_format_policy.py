@@ -9,7 +9,7 @@ import pytest
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
 from pyconsul.errors import NoLeaderError
-from pyconsul.formats import FIFTH, FOURTH, SECOND
+from pyconsul.formats import FORMAT_2, FORMAT_4, FORMAT_5
 from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_SERVERS, FormatStatus
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
@@ -28,46 +28,46 @@ async def format_after(seconds: float, leader: Leader, formats: FormatPolicy) ->
 async def test_a_new_cluster_takes_the_newest_format_once_gossip_knows_its_servers() -> None:
     leader = Leader()
     formats, leader.format_gate = leader.formats(is_founding=True), None
-    assert await format_after(0, leader, formats) == SECOND
-    leader.format_gate = FIFTH
-    assert await format_after(0, leader, formats) == FIFTH
+    assert await format_after(0, leader, formats) == FORMAT_2
+    leader.format_gate = FORMAT_5
+    assert await format_after(0, leader, formats) == FORMAT_5
     assert leader.store.timeline.is_set and not leader.store.timeline.inherits_up_to
 
 
 @pytest.mark.parametrize("is_founding", [False, True])
 async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding: bool) -> None:
     leader = Leader()
-    leader.store.use_format(FOURTH)
+    leader.store.use_format(FORMAT_4)
     formats = leader.formats(is_founding)
-    for seconds, readers in ((0, FOURTH), (DAY, FIFTH), (DAY / 2, FOURTH), (DAY, FIFTH), (DAY - 1, FIFTH)):
+    for seconds, readers in ((0, FORMAT_4), (DAY, FORMAT_5), (DAY / 2, FORMAT_4), (DAY, FORMAT_5), (DAY - 1, FORMAT_5)):
         leader.format_gate = readers
-        assert await format_after(seconds, leader, formats) == FOURTH
+        assert await format_after(seconds, leader, formats) == FORMAT_4
     leader.wall_error = 40 * DAY
-    assert await format_after(0, leader, formats) == FOURTH
-    assert await format_after(1, leader, formats) == FIFTH
+    assert await format_after(0, leader, formats) == FORMAT_4
+    assert await format_after(1, leader, formats) == FORMAT_5
     assert leader.store.timeline.inherits_up_to == leader.store.state_index
 
 
 @pytest.mark.parametrize("is_founding", [False, True])
 async def test_without_a_history_the_format_stays(is_founding: bool) -> None:
     leader = Leader()
-    formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FIFTH
-    assert [await format_after(DAY, leader, formats) for _ in range(2)] == [SECOND, SECOND]
-    assert formats.status() == FormatStatus(SECOND, HISTORY_DISABLED)
+    formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FORMAT_5
+    assert [await format_after(DAY, leader, formats) for _ in range(2)] == [FORMAT_2, FORMAT_2]
+    assert formats.status() == FormatStatus(FORMAT_2, HISTORY_DISABLED)
 
 
 async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_after_a_downgrade() -> None:
     leader = Leader()
-    leader.store.use_format(FOURTH)
+    leader.store.use_format(FORMAT_4)
     formats = leader.formats()
     for seconds, readers, expected in (
-        (0, None, (FOURTH, OLDER_SERVERS)),
-        (0, FIFTH, (FOURTH, DELAY, FIFTH, DAY)),
-        (60, FIFTH, (FOURTH, DELAY, FIFTH, DAY - 60)),
-        (0, FOURTH, (FOURTH, OLDER_SERVERS)),
-        (DAY, FIFTH, (FOURTH, DELAY, FIFTH, DAY)),
-        (DAY - 1, FIFTH, (FOURTH, DELAY, FIFTH, 1)),
-        (1, FIFTH, (FIFTH, NEWEST)),
+        (0, None, (FORMAT_4, OLDER_SERVERS)),
+        (0, FORMAT_5, (FORMAT_4, DELAY, FORMAT_5, DAY)),
+        (60, FORMAT_5, (FORMAT_4, DELAY, FORMAT_5, DAY - 60)),
+        (0, FORMAT_4, (FORMAT_4, OLDER_SERVERS)),
+        (DAY, FORMAT_5, (FORMAT_4, DELAY, FORMAT_5, DAY)),
+        (DAY - 1, FORMAT_5, (FORMAT_4, DELAY, FORMAT_5, 1)),
+        (1, FORMAT_5, (FORMAT_5, NEWEST)),
     ):
         leader.format_gate = readers
         await format_after(seconds, leader, formats)
@@ -76,11 +76,11 @@ async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_a
 
 async def test_the_format_stays_until_what_must_precede_it_is_written() -> None:
     leader = Leader()
-    formats, leader.format_gate = leader.formats(upgrade_delay_seconds=0.0), FIFTH
+    formats, leader.format_gate = leader.formats(upgrade_delay_seconds=0.0), FORMAT_5
     leader.preparation_fails = True
     with pytest.raises(NoLeaderError):
         await format_after(0, leader, formats)
-    assert leader.store.format == SECOND
+    assert leader.store.format == FORMAT_2
 
 
 async def test_all_servers_of_a_new_cluster_have_one_timeline_also_after_a_failover(cluster: Cluster) -> None:
@@ -96,7 +96,7 @@ async def test_all_servers_of_a_new_cluster_have_one_timeline_also_after_a_failo
     await cluster.leader()
     await until(lambda: all(each.consensus.store.timeline.is_set for each in cluster.running), "the replayed log")
     stores = [each.consensus.store for each in cluster.running]
-    assert {(store.format, store.timeline.id) for store in stores} == {(FIFTH, timeline)}
+    assert {(store.format, store.timeline.id) for store in stores} == {(FORMAT_5, timeline)}
 
 
 async def test_a_restarted_cluster_without_keys_is_not_new(cluster: Cluster) -> None:
@@ -106,5 +106,5 @@ async def test_a_restarted_cluster_without_keys_is_not_new(cluster: Cluster) -> 
         consensus = (await cluster.leader()).consensus
         await until(lambda consensus=consensus: consensus.store.catalog.node("n0") is not None, "the node")  # type: ignore[misc]
         await consensus.write(KVDelete(b"barrier"))
-        assert consensus.store.format == SECOND
+        assert consensus.store.format == FORMAT_2
         await cluster.stop(0)

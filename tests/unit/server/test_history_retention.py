@@ -11,7 +11,7 @@ import pytest
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
 from pyconsul.errors import ConfigError, NoLeaderError, NotYetError
-from pyconsul.formats import FIFTH, FOURTH, SECOND, THIRD
+from pyconsul.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
@@ -37,7 +37,7 @@ class Leader:
         self.machine = StateMachine(Store())
         self.now = 1_700_000_000.0
         self.wall_error = 0.0
-        self.format_gate: Any = FOURTH
+        self.format_gate: Any = FORMAT_4
         self.preparation_fails = False
 
     @property
@@ -105,7 +105,7 @@ async def test_the_first_leader_begins_it_also_after_writes_that_waited(command:
     leader = Leader()
     leader.do(command)
     await leader.duty(is_founding=True).check()
-    assert leader.store.history.on and leader.store.format == FOURTH
+    assert leader.store.history.on and leader.store.format == FORMAT_4
 
 
 async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
@@ -120,9 +120,9 @@ async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
 async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyCommand) -> None:
     leader = Leader()
     leader.do(command)
-    leader.format_gate = SECOND
+    leader.format_gate = FORMAT_2
     duty = leader.duty()
-    for wait, readers, begins in ((2 * DAY, SECOND, False), (DAY, THIRD, False), (DAY, THIRD, True)):
+    for wait, readers, begins in ((2 * DAY, FORMAT_2, False), (DAY, FORMAT_3, False), (DAY, FORMAT_3, True)):
         leader.now += wait
         leader.format_gate = readers
         await duty.check()
@@ -132,7 +132,7 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyComma
 async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
     leader = Leader()
     leader.do(OF_AN_OLDER_VERSION[0])
-    for readers, begins in ((SECOND, False), (THIRD, True)):
+    for readers, begins in ((FORMAT_2, False), (FORMAT_3, True)):
         leader.format_gate = readers
         await leader.duty(upgrade_delay_seconds=0.0).check()
         assert leader.store.history.on is begins
@@ -165,7 +165,7 @@ async def test_a_history_of_the_last_release_keeps_its_format_for_a_day() -> Non
     leader.do(HistoryKeep(True, 0, 1))
     leader.do(KVSet(b"a", b""))
     duty = leader.duty(max_age_seconds=1e12)
-    for wait, readers, number in ((0, THIRD, THIRD), (2 * DAY, FOURTH, THIRD), (DAY, FOURTH, FOURTH)):
+    for wait, readers, number in ((0, FORMAT_3, FORMAT_3), (2 * DAY, FORMAT_4, FORMAT_3), (DAY, FORMAT_4, FORMAT_4)):
         leader.now += wait
         leader.format_gate = readers
         await duty.check()
@@ -177,9 +177,9 @@ async def test_excluded_keys_are_forgotten_while_a_server_is_too_old_to_exclude_
 ) -> None:
     leader = Leader()
     leader.do(HistoryKeep(True, 0, 1))
-    leader.format_gate = THIRD
+    leader.format_gate = FORMAT_3
     duty = leader.duty(exclude_prefixes=("secret/",))
-    for readers in (THIRD, THIRD, FOURTH):
+    for readers in (FORMAT_3, FORMAT_3, FORMAT_4):
         leader.format_gate = readers
         leader.do(KVSet(b"secret/a", b"%f" % leader.now))
         leader.now += 100
@@ -272,7 +272,7 @@ async def test_the_only_change_stays_although_the_clock_was_behind_at_its_time()
     assert leader.changes(b"a") == 1
 
 
-@pytest.mark.parametrize(("number", "changes"), [(FOURTH, 10), (FIFTH, 11)])
+@pytest.mark.parametrize(("number", "changes"), [(FORMAT_4, 10), (FORMAT_5, 11)])
 async def test_a_change_after_the_clock_was_set_back_is_not_coalesced(number: int, changes: int) -> None:
     leader = Leader()
     await leader.duty().check()

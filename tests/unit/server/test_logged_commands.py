@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.errors import CallerError
-from pyconsul.formats import FIFTH, RELEASES
+from pyconsul.formats import FORMAT_5, RELEASES
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Node
 from pyconsul.state import acl
@@ -46,5 +46,5 @@ def test_a_state_can_be_saved_after_an_old_log_has_restored_the_largest_index() 
 
 def test_a_token_with_a_repeated_link_can_be_deleted_from_the_fifth_format_on() -> None:
     token = c.AclSet(Token("accessor", "secret", policies=["p", "p"]))
-    machine = state_after(token, c.FormatSet(FIFTH, RELEASES[FIFTH]), c.AclDelete(acl.TOKENS, ["secret"]))
+    machine = state_after(token, c.FormatSet(FORMAT_5, RELEASES[FORMAT_5]), c.AclDelete(acl.TOKENS, ["secret"]))
     assert not machine.store.acl.tokens and not machine.store.acl.tokens.has("policy", "p")

@@ -7,7 +7,7 @@ import pytest
 from pyconsul.acl.builtin import MANAGEMENT
 from pyconsul.acl.resolver import ANONYMOUS_ID, ANONYMOUS_SECRET
 from pyconsul.agent.validation import check_all
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.model.acl import Token
 from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Node
@@ -79,5 +79,5 @@ def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
 async def test_nobody_gets_the_first_token_while_it_is_open_whose_the_tokens_are():
     site = LocalApi(agent_config(datacenter="dc2", primary_datacenter="dc1"))
     site.api.resolver = await tokens_of(site.backend, "")
-    site.backend.consensus.store.format = SECOND
+    site.backend.consensus.store.format = FORMAT_2
     assert "primary_datacenter_confirmed" in await site.ask("PUT", "/v1/acl/bootstrap", status=403)

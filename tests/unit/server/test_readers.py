@@ -7,7 +7,7 @@ import pytest
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
 from pyconsul.errors import NotYetError
-from pyconsul.formats import FIRST, SECOND, THIRD
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3
 from pyconsul.model.acl import FOLLOWS, Policy, Rule
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import ConfigEntry
@@ -39,7 +39,7 @@ async def mixed(cluster: Cluster) -> Cluster:
     for number in range(3):
         await cluster.start(number)
     await cluster.voters(3)
-    cluster.announce(2, format=str(FIRST), pyconsul="0.1.0")
+    cluster.announce(2, format=str(FORMAT_1), pyconsul="0.1.0")
     leader = await cluster.leader()
     if leader is cluster.servers[2]:
         await leader.prepare_leave()
@@ -58,7 +58,7 @@ async def test_what_the_oldest_server_cannot_read_waits_for_its_upgrade(mixed: C
                 await server.consensus.write(command)
     await all_have(mixed, b"refused")
     assert all(server.consensus.store.kv.get(b"by transaction") is None for server in mixed.running)
-    mixed.announce(2, format=str(THIRD))
+    mixed.announce(2, format=str(FORMAT_3))
     for server in mixed.running:
         assert await server.consensus.write(ENTRY) is True
         assert not (await server.consensus.write(WITH_NEW_VERB)).errors
@@ -69,18 +69,18 @@ async def test_what_the_oldest_server_cannot_read_waits_for_its_upgrade(mixed: C
 
 
 async def test_what_older_servers_can_do_without_is_the_same_for_all(mixed: Cluster) -> None:
-    mixed.announce(2, format=str(SECOND))
+    mixed.announce(2, format=str(FORMAT_2))
     policy = Policy("p", "p", rules=[Rule("intention", "a", False, "read", FOLLOWS)])
     for server in mixed.running:
         await server.consensus.write(AclSet(policy))
         await all_have(mixed, server.config.node_name.encode())
         stored = [each.consensus.store.acl.policies.get("p") for each in mixed.running]
         assert [each.rules for each in stored if each] == [[Rule("intention", "a", False, "read")]] * 3
-    mixed.announce(2, format=str(THIRD))
+    mixed.announce(2, format=str(FORMAT_3))
     await mixed.running[0].consensus.write(AclSet(policy))
     stored = [each.consensus.store.acl.policies.get("p") for each in mixed.running[:1]]
     assert [each.rules for each in stored if each] == [policy.rules]
-    assert mixed.running[0].consensus.store.format == SECOND
+    assert mixed.running[0].consensus.store.format == FORMAT_2
 
 
 def services(server: ConsensusServer) -> list[str]:
@@ -92,12 +92,12 @@ async def test_entries_mean_for_all_what_they_mean_for_the_oldest(mixed: Cluster
     for name, service in (("Web1", Service("", "a", "a")), ("web1", None)):
         await mixed.running[0].consensus.write(Register(Node(NODE_ID, name, "10.0.0.1", "dc1"), service))
     await all_have(mixed, b"renamed")
-    assert [(server.consensus.store.format, services(server)) for server in mixed.running] == [(FIRST, [])] * 3
-    mixed.announce(2, format=str(SECOND))
+    assert [(server.consensus.store.format, services(server)) for server in mixed.running] == [(FORMAT_1, [])] * 3
+    mixed.announce(2, format=str(FORMAT_2))
     for name, service in (("web1", Service("", "a", "a")), ("WEB1", None)):
         await mixed.running[1].consensus.write(Register(Node(NODE_ID, name, "10.0.0.1", "dc1"), service))
     await all_have(mixed, b"same")
-    assert [(server.consensus.store.format, services(server)) for server in mixed.running] == [(SECOND, ["a"])] * 3
+    assert [(server.consensus.store.format, services(server)) for server in mixed.running] == [(FORMAT_2, ["a"])] * 3
 
 
 async def test_a_server_that_is_gone_counts_with_what_it_said_last(mixed: Cluster) -> None:
@@ -114,21 +114,21 @@ async def test_the_log_tells_from_where_on_it_is_in_a_newer_format(cluster: Clus
         await cluster.start(number)
     await cluster.voters(3)
     leader = await cluster.leader()
-    assert leader.consensus.store.format == SECOND
-    assert await leader.consensus.write(FormatSet(THIRD, "0.2.0")) is True
-    assert leader.consensus.store.format == THIRD
+    assert leader.consensus.store.format == FORMAT_2
+    assert await leader.consensus.write(FormatSet(FORMAT_3, "0.2.0")) is True
+    assert leader.consensus.store.format == FORMAT_3
 
 
 async def test_an_older_server_does_not_join_newer_data(cluster: Cluster) -> None:
     for number in range(2):
         await cluster.start(number)
     leader = await cluster.leader()
-    await leader.consensus.write(FormatSet(THIRD, "0.2.0"))
-    cluster.tags[2] = {"format": str(SECOND)}
+    await leader.consensus.write(FormatSet(FORMAT_3, "0.2.0"))
+    cluster.tags[2] = {"format": str(FORMAT_2)}
     await cluster.start(2)
     await until(lambda: leader.consensus.store.catalog.node("n2") is not None, "the node in the catalog")
     assert len(leader.raft.core.configuration.servers) == 2
-    cluster.announce(2, format=str(THIRD))
+    cluster.announce(2, format=str(FORMAT_3))
     await cluster.voters(3)
 
 
@@ -140,6 +140,6 @@ async def test_an_older_leader_is_not_asked_what_it_takes_over_from_other_datace
     leader = await cluster.leader()
     follower = next(server for server in cluster.running if server is not leader)
     await follower.consensus.write(KVSet(b"connected", b""))
-    cluster.announce(int(leader.config.node_name[1:]), format=str(SECOND))
-    follower.consensus.pool.client(follower.consensus.leader_address()).format = SECOND
+    cluster.announce(int(leader.config.node_name[1:]), format=str(FORMAT_2))
+    follower.consensus.pool.client(follower.consensus.leader_address()).format = FORMAT_2
     assert await follower.operators.replication_status() is None

@@ -8,14 +8,13 @@ from hypothesis import strategies as st
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
-from pyconsul.raft.config import AddNonVoter, changed
-from pyconsul.raft.config import RemoveServer as RemovePeer
+from pyconsul.raft.config import AddNonVoter, RemoveServer, changed
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.leadership.reconcile import (
     Action,
     AddServer,
+    DropServer,
     MemberView,
-    RemoveServer,
     gone_actions,
     holder_of,
     member_actions,
@@ -129,8 +128,8 @@ class Hosts:
                     self.configuration = changed(
                         self.configuration, AddNonVoter(action.server.id, action.server.address)
                     )
-                elif isinstance(action, RemoveServer):
-                    self.configuration = changed(self.configuration, RemovePeer(action.id))
+                elif isinstance(action, DropServer):
+                    self.configuration = changed(self.configuration, RemoveServer(action.id))
                 else:
                     take(self.machine, [action])
         return done

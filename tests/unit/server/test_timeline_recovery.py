@@ -9,7 +9,7 @@ import pytest
 from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
-from pyconsul.formats import SECOND
+from pyconsul.formats import FORMAT_2
 from pyconsul.server.leadership import timeline_duties
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.state.timeline import RECOVERED
@@ -50,7 +50,7 @@ async def test_a_recovery_does_not_raise_the_format(cluster: Cluster) -> None:
     cluster.configure(key_history=default(KeyHistory))
     await recover_alone(cluster)
     store = cluster.running[0].consensus.store
-    assert (store.format, store.timeline.freeze()) == (SECOND, [])
+    assert (store.format, store.timeline.freeze()) == (FORMAT_2, [])
 
 
 async def test_a_follower_renews_it_if_only_that_was_recovered(

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.model.kv import KVEntry
 from pyconsul.state import sorted_map
-from pyconsul.state.kv_pages import Page, Range, has_key_outside
+from pyconsul.state.kv_pages import KeyPage, Range, has_key_outside
 from pyconsul.state.sorted_map import SortedMap
 
 
@@ -56,7 +56,7 @@ def test_a_page_is_a_slice_of_the_sorted_list(seed: int, monkeypatch: pytest.Mon
 
         assert rows.newest_under(prefix) == max(map(model.__getitem__, under), default=0)
         assert has_key_outside(rows, prefix, ranges) == (len(readable) < len(under))
-        page, searched = Page(prefix, separator, after, size, ranges), rows.copy()
+        page, searched = KeyPage(prefix, separator, after, size, ranges), rows.copy()
         changed(chance, rows, model, index)
         counts = list(page.steps(searched))
         assert list(page.take()) == names[:size]

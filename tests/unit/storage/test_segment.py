@@ -15,7 +15,7 @@ from pyconsul.storage import segment
 from pyconsul.storage.segment import (
     CONTINUE,
     HEADER_BYTES,
-    Damage,
+    SegmentDamage,
     SegmentHeader,
     decode_header,
     decode_vote,
@@ -81,33 +81,33 @@ def test_any_changed_byte_is_noticed(data: st.DataObject) -> None:
     at = data.draw(st.integers(0, len(whole) - 1))
     changed = bytearray(whole)
     changed[at] ^= data.draw(st.integers(1, 255))
-    with pytest.raises(Damage) as caught:
+    with pytest.raises(SegmentDamage) as caught:
         list(read_batches(bytes(changed), decode_header(bytes(changed))))
     assert caught.value.offset <= at
 
 
 @given(st.binary(max_size=300))
 def test_any_bytes_are_read_or_refused(rest: bytes) -> None:
-    with pytest.raises(Damage):
+    with pytest.raises(SegmentDamage):
         decode_header(rest)
     if not rest.strip(b"\0"):
         assert list(read_batches(HEADER.encode() + rest, HEADER)) == []  # room that was reserved
     else:
-        with pytest.raises(Damage):
+        with pytest.raises(SegmentDamage):
             list(read_batches(HEADER.encode() + rest, HEADER))
 
 
 def test_a_frame_of_another_segment_is_refused() -> None:
     other = SegmentHeader(3, 7, 20, b"x" * 16)
     data, _ = file_of([Entry(1, 7, 0, b"first")])
-    with pytest.raises(Damage, match="checksum"):
+    with pytest.raises(SegmentDamage, match="checksum"):
         list(read_batches(other.encode() + data[HEADER_BYTES:], other))
 
 
 def test_a_batch_at_another_place_is_refused() -> None:
     data, starts = file_of([Entry(1, 7, 0, b"first")], [Entry(1, 8, 0, b"second")])
     repeated = data + data[starts[1] : starts[2]]
-    with pytest.raises(Damage, match="commit record of batch 21") as caught:
+    with pytest.raises(SegmentDamage, match="commit record of batch 21") as caught:
         list(read_batches(repeated, HEADER))
     assert caught.value.start == starts[2]
 
@@ -119,13 +119,13 @@ def test_a_frame_missing_inside_a_batch_is_noticed() -> None:
     commit = data[starts[1] - segment.COMMIT_FRAME_BYTES :]
     second = data[starts[1] - segment.COMMIT_FRAME_BYTES - frame : starts[1] - segment.COMMIT_FRAME_BYTES]
     stale = data[: starts[1] - segment.COMMIT_FRAME_BYTES - 2 * frame] + second + second + commit
-    with pytest.raises(Damage, match="checksum of batch 20"):
+    with pytest.raises(SegmentDamage, match="checksum of batch 20"):
         list(read_batches(stale, HEADER))
 
 
 def test_a_huge_length_is_refused_before_memory_is_taken() -> None:
     data = HEADER.encode() + struct.pack("<IIBQQ", 0, 2**32 - 1, 16, 1, 7) + b"x" * 100
-    with pytest.raises(Damage, match="4294967295 bytes does not fit"):
+    with pytest.raises(SegmentDamage, match="4294967295 bytes does not fit"):
         list(read_batches(data, HEADER))
 
 
@@ -133,7 +133,7 @@ def test_another_version_is_refused_by_number() -> None:
     fields = (segment.MAGIC, 2, 1, 1, 1, b"i" * 16)
     raw = segment.HEADER.pack(*fields, 0)
     raw = segment.HEADER.pack(*fields, crc32(raw[:-4]))
-    with pytest.raises(Damage, match="version 2"):
+    with pytest.raises(SegmentDamage, match="version 2"):
         decode_header(raw)
 
 
@@ -155,7 +155,7 @@ def test_entries_that_contain_a_copy_of_the_log_do_not_look_like_a_later_batch()
     copy = encode_batch(HEADER, 22, starts[1], entries=[Entry(1, 8, 0, first)])
     for cut in range(1, len(copy)):
         torn = first + copy[:cut]
-        damage = Damage(starts[1], starts[1], "torn", 22)
+        damage = SegmentDamage(starts[1], starts[1], "torn", 22)
         assert not was_followed(torn, HEADER, damage)
 
 

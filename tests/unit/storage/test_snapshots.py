@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.errors import CorruptionError, DecodeError, InvariantError, RetryError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, Server, SnapshotMeta
-from pyconsul.server.replication.disk_writer import Batch, merge
+from pyconsul.server.replication.disk_writer import PendingSave, merge
 from pyconsul.storage import snapshot_file
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SYNC_BYTES
@@ -340,7 +340,7 @@ def test_entries_that_the_core_adds_before_it_knows_of_the_snapshot() -> None:
 
 def test_what_comes_before_and_after_a_snapshot_is_written_together() -> None:
     _, storage = with_received(30)
-    before, after = (Batch(None, entries(2, *ends), lambda: None) for ends in ((21, 25), (31, 33)))
+    before, after = (PendingSave(None, entries(2, *ends), lambda: None) for ends in ((21, 25), (31, 33)))
     storage.save(*merge([before, after]))
     assert storage.last_index == 33
 

@@ -12,10 +12,10 @@ from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.errors import CallerError
 from pyconsul_cli.docker_network.overlay import pools
-from pyconsul_cli.docker_network.overlay.records import Endpoint, Endpoints, Network, Subnet
+from pyconsul_cli.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Subnet
 from pyconsul_cli.docker_network.overlay.view import View
 
 SUBNET_BITS = 24
@@ -35,7 +35,7 @@ class NotSharedError(Refused):
     """The network is not shared yet, or not any more."""
 
 
-class InUseError(Refused):
+class NetworkInUseError(Refused):
     """There are containers in the network."""
 
 
@@ -55,7 +55,7 @@ def network(view: View, vni: int) -> Network:
 
 def add_network(
     view: View, host: str, pool: IPv4Network, wanted: tuple[str, str], vni: int
-) -> tuple[list[Change], Network]:
+) -> tuple[list[RepairWrite], Network]:
     """Reserves a subnet for a network that has no name yet.
 
     ``wanted``: the subnet and the IP range for containers; if they are "", a free subnet of the pool is taken.
@@ -93,7 +93,7 @@ def _check_no_overlap(subnet: S, taken: Mapping[S, Network]) -> S:
     return subnet
 
 
-def set_gateway(view: View, vni: int, address: str) -> list[Change]:
+def set_gateway(view: View, vni: int, address: str) -> list[RepairWrite]:
     """Sets the gateway address, which no container gets."""
     found = network(view, vni)
     if address == found.gateway:
@@ -109,7 +109,7 @@ def subnet6(wanted: str, random: int) -> str:
     return str(_subnet(wanted, IPv6Network) if wanted else pools.private_subnet6(random))
 
 
-def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[Change]:
+def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[RepairWrite]:
     """Enables IPv6 for a network. ``subnet`` is a result of ``subnet6``."""
     found = network(view, vni)
     if (subnet, gateway) == (found.subnet6, found.gateway6):
@@ -124,7 +124,7 @@ def _taken6(view: View) -> dict[IPv6Network, Network]:
     return {IPv6Network(one.subnet6): one for one in view.all.networks if one.subnet6}
 
 
-def share_network(view: View, shared: Network, running: Mapping[str, Endpoint]) -> list[Change]:
+def share_network(view: View, shared: Network, running: Mapping[str, ContainerEndpoint]) -> list[RepairWrite]:
     """Publishes a network to all hosts. ``shared``: as its engine has it.
 
     If the store has lost it, it is restored with the ``running`` endpoints. Raises NameTakenError when another network
@@ -144,21 +144,21 @@ def share_network(view: View, shared: Network, running: Mapping[str, Endpoint]) 
     ]
 
 
-def remove_network(view: View, vni: int) -> list[Change]:
+def remove_network(view: View, vni: int) -> list[RepairWrite]:
     """Raises InUseError while any host has a container in it."""
     found = view.networks.get(vni)
     if found is None:
         return []
     hosts = {endpoint.host for endpoint in view.endpoints.get(vni, Endpoints()).by_address.values()}
     if hosts:
-        raise InUseError(f"the network {found.name} stays: it has containers on {', '.join(sorted(hosts))}")
+        raise NetworkInUseError(f"the network {found.name} stays: it has containers on {', '.join(sorted(hosts))}")
     left = [one for one in view.all.networks if one.vni != vni]
     return [view.with_networks(left), *([view.with_endpoints(vni, None)] if vni in view.endpoints else [])]
 
 
 def add_endpoint(
     view: View, vni: int, host: str, wanted: str, busy: Collection[str] = (), is_ipv6: bool = False
-) -> tuple[list[Change], str]:
+) -> tuple[list[RepairWrite], str]:
     """Allocates the ``wanted`` address, or a free one, for a container of the host.
 
     ``busy``: addresses that the host is allocating concurrently. Raises NotSharedError before the network has its name.
@@ -174,14 +174,14 @@ def add_endpoint(
         if wanted == gateway:
             raise Refused(f"{wanted} is the gateway of {found.name}")
         if wanted in taken:
-            raise Refused(f"{wanted} is in use on {endpoints.by_address.get(wanted, Endpoint(host)).host}")
+            raise Refused(f"{wanted} is in use on {endpoints.by_address.get(wanted, ContainerEndpoint(host)).host}")
     taken.update((gateway, str(subnet[0]), str(subnet[-1])))
     address = wanted or pools.free_address(ip_range, taken, endpoints.last6 if is_ipv6 else endpoints.last)
     if address is None:
         raise Refused(f"all addresses of {found.name} ({subnet}) are in use")
     if not wanted:
         endpoints = replace(endpoints, **{"last6" if is_ipv6 else "last": address})
-    after = replace(endpoints, by_address={**endpoints.by_address, address: Endpoint(host)})
+    after = replace(endpoints, by_address={**endpoints.by_address, address: ContainerEndpoint(host)})
     return [view.with_endpoints(vni, after)], address
 
 
@@ -194,7 +194,7 @@ def _check_address(subnet: Subnet, address: str) -> None:
         raise Refused(f"{address} is no address for a host in {subnet}")
 
 
-def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, Container | None]) -> list[Change]:
+def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
     """``containers`` of this host, by address; None frees the address. Endpoints of other hosts stay as they are."""
     endpoints = view.endpoints.get(vni, Endpoints())
     after = dict(endpoints.by_address)
@@ -204,11 +204,11 @@ def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, C
         if container is None:
             after.pop(address, None)
         else:
-            after[address] = Endpoint(host, container.id, container.names)
+            after[address] = ContainerEndpoint(host, container.id, container.names)
     return [] if after == endpoints.by_address else [view.with_endpoints(vni, replace(endpoints, by_address=after))]
 
 
-def forget_host(view: View, host: str) -> list[Change]:
+def forget_host(view: View, host: str) -> list[RepairWrite]:
     """Removes a dead host, and frees its addresses and its unfinished networks. Refused for a live host."""
     if host not in view.hosts:
         raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
@@ -227,5 +227,5 @@ def forget_host(view: View, host: str) -> list[Change]:
     return transaction
 
 
-def _replaced(view: View, changed: Network) -> Change:
+def _replaced(view: View, changed: Network) -> RepairWrite:
     return view.with_networks(changed if one.vni == changed.vni else one for one in view.all.networks)

@@ -1,4 +1,4 @@
-"""Reconciles one host's engine with the shared networks. All IO goes through ``Store`` and ``Engine``.
+"""Reconciles one host's engine with the shared networks. All IO goes through ``OverlayStore`` and ``Engine``.
 
 The engine's driver calls request and release addresses and remove networks. They carry no names of networks or
 containers, and the engine does not learn of other hosts' changes: ``reconcile`` covers both.
@@ -14,16 +14,16 @@ from typing import NamedTuple, Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.errors import PyconsulError
 from pyconsul_cli.docker_network.overlay import changes
-from pyconsul_cli.docker_network.overlay.changes import Container, InUseError, NotSharedError, Refused
+from pyconsul_cli.docker_network.overlay.changes import Container, NetworkInUseError, NotSharedError, Refused
 from pyconsul_cli.docker_network.overlay.pools import free_vni
-from pyconsul_cli.docker_network.overlay.records import Endpoint, Network
+from pyconsul_cli.docker_network.overlay.records import ContainerEndpoint, Network
 from pyconsul_cli.docker_network.overlay.view import View
 
 T = TypeVar("T")
-Decide = Callable[[View], tuple[list[Change], T]]
+Decide = Callable[[View], tuple[list[RepairWrite], T]]
 Step = Callable[[], Awaitable[None]]
 
 
@@ -42,11 +42,11 @@ class LocalNetwork(NamedTuple):
     endpoints: dict[str, Container]
 
 
-class Store(Protocol):
+class OverlayStore(Protocol):
     async def read(self) -> View:
         """A linearizable read. Also raises RetryError if the result is ACL-filtered."""
 
-    async def commit(self, transaction: Sequence[Change]) -> bool:
+    async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
         """False: a key has changed, and nothing was written. Raises RetryError if the outcome is unknown."""
 
 
@@ -76,7 +76,7 @@ class Controller:
         self,
         host: str,
         pool: IPv4Network,
-        store: Store,
+        store: OverlayStore,
         engine: Engine,
         warn: Callable[[str], None],
         options: Mapping[str, str] = MappingProxyType({}),
@@ -110,7 +110,7 @@ class Controller:
 
         found: dict[int, Network] = {}
 
-        def decide(view: View) -> tuple[list[Change], int]:
+        def decide(view: View) -> tuple[list[RepairWrite], int]:
             vni = free_vni(random, {*view.networks, *self._new_networks})
             change, added = changes.add_network(view, self._host, self._pool, (subnet, part), vni)
             found[added.vni] = added
@@ -144,7 +144,7 @@ class Controller:
         down.
         """
 
-        def decide(view: View) -> tuple[list[Change], tuple[int, str]]:
+        def decide(view: View) -> tuple[list[RepairWrite], tuple[int, str]]:
             busy = {address for of, address in self._new_endpoints if of == vni}
             change, address = changes.add_endpoint(view, vni, self._host, wanted, busy, is_ipv6)
             return change, (vni, address)
@@ -175,7 +175,7 @@ class Controller:
         """The user has removed it here. If other hosts' containers use it, it stays, and ``reconcile`` recreates it."""
         try:
             await self._change(lambda view: (changes.remove_network(view, vni), None))
-        except InUseError as reason:
+        except NetworkInUseError as reason:
             self._warn(str(reason))
 
     async def reconcile(self) -> None:
@@ -201,7 +201,9 @@ class Controller:
         network, running = local
         try:
             if network.vni in view.networks or running:
-                endpoints = {address: Endpoint(self._host, *container) for address, container in running.items()}
+                endpoints = {
+                    address: ContainerEndpoint(self._host, *container) for address, container in running.items()
+                }
                 await self._store.commit(changes.share_network(view, network, endpoints))
             else:
                 await self.network(network.vni)  # it may be newer than the view
@@ -229,7 +231,7 @@ class Controller:
             if host != self._host and (vni, address) not in self._new_endpoints:
                 self._warn(f"containers here and on {host} have the same address {address}: restart one of them")
 
-    def _update_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> list[Change]:
+    def _update_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
         """None frees the address, unless the engine has just requested it."""
         known = {
             address: container
@@ -242,7 +244,7 @@ class Controller:
         """Commits an allocation and records it in ``new``, unless it fails."""
         taken: set[T] = set()
 
-        def choose(view: View) -> tuple[list[Change], T]:
+        def choose(view: View) -> tuple[list[RepairWrite], T]:
             new.difference_update(taken)
             taken.clear()
             transaction, result = decide(view)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul_cli.docker_network.overlay.records import Endpoint
+from pyconsul_cli.docker_network.overlay.records import ContainerEndpoint
 from pyconsul_cli.docker_network.overlay.view import View
 
 
@@ -41,5 +41,5 @@ def _networks_of(view: View, vni: int, client: str) -> list[int]:
     ]
 
 
-def _same(one: Endpoint, other: Endpoint) -> bool:
+def _same(one: ContainerEndpoint, other: ContainerEndpoint) -> bool:
     return (one.host, one.container) == (other.host, other.container)

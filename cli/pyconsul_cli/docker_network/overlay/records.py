@@ -50,7 +50,7 @@ class Networks(msgspec.Struct, frozen=True):
     networks: list[Network] = []
 
 
-class Endpoint(msgspec.Struct, frozen=True, omit_defaults=True):
+class ContainerEndpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     """An address of a container in a network. ``names``: its DNS names there, in lower case."""
 
     host: str
@@ -62,7 +62,7 @@ class Endpoints(msgspec.Struct, frozen=True, omit_defaults=True):
     """One network's endpoints, by address. ``last``, ``last6``: the address of each family that was allocated last."""
 
     last: str = ""
-    by_address: dict[str, Endpoint] = {}
+    by_address: dict[str, ContainerEndpoint] = {}
     last6: str = ""
 
     def containers(self) -> int:

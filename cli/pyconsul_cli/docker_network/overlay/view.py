@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import msgspec
 
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
 from pyconsul_cli.docker_network.overlay.records import Endpoints, Host, Network, Networks
@@ -54,28 +54,28 @@ class View:
         hosts = sorted(self.hosts.items(), key=lambda item: bool(self.sessions[item[0]]))
         return {host.address: host.key for _, host in hosts if host.address != address}
 
-    def has(self, transaction: Iterable[Change]) -> bool:
+    def has(self, transaction: Iterable[RepairWrite]) -> bool:
         """Whether all keys have the values that the transaction would leave."""
         values = {key: entry.value for key, entry in self._entries.items()}
         return all(values.get(change.key) == change.after for change in transaction)
 
-    def with_networks(self, networks: Iterable[Network]) -> Change:
+    def with_networks(self, networks: Iterable[Network]) -> RepairWrite:
         return self._change(NETWORKS, Networks(list(networks)))
 
-    def with_endpoints(self, vni: int, endpoints: Endpoints | None) -> Change:
+    def with_endpoints(self, vni: int, endpoints: Endpoints | None) -> RepairWrite:
         """None deletes the key, so that no endpoint can be added any more."""
         return self._change(f"{ENDPOINTS}{vni}", endpoints)
 
-    def without_host(self, name: str) -> Change:
+    def without_host(self, name: str) -> RepairWrite:
         return self._change(f"{HOSTS}{name}", None)
 
-    def _change(self, key: str, after: object) -> Change:
+    def _change(self, key: str, after: object) -> RepairWrite:
         """A check-and-set on the key's current index."""
         before = self._entries.get(key)
         value = None if after is None else msgspec.json.encode(after)
         if before is None:
-            return Change(key, 0, 0, None, value)
-        return Change(key, before.flags, before.modify_index, before.value, value)
+            return RepairWrite(key, 0, 0, None, value)
+        return RepairWrite(key, before.flags, before.modify_index, before.value, value)
 
     def _read(self, key: str, shape: type[T]) -> T:
         try:

@@ -9,7 +9,7 @@ from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
 
-_CLOCK_SKEW_S = 30
+_CLOCK_SKEW_SECONDS = 30
 _URI = re.compile("/|[a-zA-Z][a-zA-Z0-9+.-]*:")
 _DISCOVERY = ("STATIC", "STRICT_DNS", "LOGICAL_DNS", "EDS", "ORIGINAL_DST")
 _LOCATIONS = {"Header": "header", "QueryParam": "query param", "Cookie": "cookie"}
@@ -17,7 +17,7 @@ _TRUSTED_CA = ("Filename", "EnvironmentVariable", "InlineString", "InlineBytes")
 
 
 def jwt_provider(name: str, fields: Fields) -> Errors:
-    fields.setdefault("ClockSkewSeconds", _CLOCK_SKEW_S)
+    fields.setdefault("ClockSkewSeconds", _CLOCK_SKEW_SECONDS)
     if "JSONWebKeySet" not in fields:
         yield "JSONWebKeySet is required"
     keys = fields["JSONWebKeySet"]

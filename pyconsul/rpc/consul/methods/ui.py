@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.ui import Summaries, Summary
+from pyconsul.api.catalog.ui import ServiceSummary, Summaries
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows
 from pyconsul.api.mesh.topology import check_kind
 from pyconsul.errors import DecodeError
@@ -49,7 +49,7 @@ def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
         summaries = Summaries()
         rows = [row for row in instances or () if row.get("Node")]  # a gateway's service may have no instance
         yield from in_batches(rows, lambda part: summaries.add(map(responses.health, part)))
-        yield from encode_rows(summaries.sorted(), Summary.serialize)
+        yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
 
     return chunked_response(steps(), render.meta_head(reply))
 
@@ -60,7 +60,7 @@ def _topology(call: Call, value: Any, reply: Fields) -> Response:
     for end in ("Upstream", "Downstream"):
         decisions, sources = found[f"{end}Decisions"] or {}, found[f"{end}Sources"] or {}
         topology[f"{end}s"] = [
-            {**Summary.serialize(each), "Source": sources[each.name], "Intention": decisions[each.name]}
+            {**ServiceSummary.serialize(each), "Source": sources[each.name], "Intention": decisions[each.name]}
             for each in Summaries(map(responses.health, found[f"{end}s"] or ())).sorted()
             if each.name in decisions
         ]

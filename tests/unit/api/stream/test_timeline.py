@@ -7,7 +7,7 @@ import pytest
 from pyconsul.api.blocking import buffered
 from pyconsul.api.stream import subscription
 from pyconsul.codec.timeline import NO_TIMELINE
-from pyconsul.formats import FIFTH, FOURTH
+from pyconsul.formats import FORMAT_4, FORMAT_5
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet, TimelineSet
@@ -100,14 +100,14 @@ async def test_raft_snapshots_have_the_timeline_and_backups_do_not() -> None:
     assert b"the-timeline" not in b"".join(write_state(machine.store.freeze(), 20))
 
 
-@pytest.mark.parametrize("number", [FOURTH, FIFTH])
+@pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
 async def test_each_restore_renews_the_timeline_if_the_format_has_one(number: int) -> None:
     site = LocalApi()
     consensus = site.backend.consensus
     consensus.store.use_format(number)
-    consensus.store.timeline.set("before" if number == FIFTH else NO_TIMELINE)
+    consensus.store.timeline.set("before" if number == FORMAT_5 else NO_TIMELINE)
     archive, seen = (await buffered(await site.respond("GET", "/v1/snapshot"))).body, {consensus.store.timeline.id}
     for _ in range(2):
         assert (await site.respond("PUT", "/v1/snapshot", archive)).status == 200
         seen.add(consensus.store.timeline.id)
-    assert (consensus.store.format, len(seen)) == (number, 3 if number == FIFTH else 1)
+    assert (consensus.store.format, len(seen)) == (number, 3 if number == FORMAT_5 else 1)

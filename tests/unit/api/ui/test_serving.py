@@ -11,7 +11,7 @@ import pytest
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.api.ui.files import DIST, BuiltFiles, Files, FolderFiles
+from pyconsul.api.ui.files import DIST, BuiltFiles, FolderFiles, UiFiles
 from pyconsul.api.ui.handler import UiHandler
 from pyconsul.api.ui.headers import SECURITY_HEADERS, accepted_codings
 from pyconsul.errors import ConfigError
@@ -35,7 +35,7 @@ class Answer:
 
 
 class Site:
-    def __init__(self, files: Files, content_path: str = "/ui/", by_token: bool = False, **settings: Any) -> None:
+    def __init__(self, files: UiFiles, content_path: str = "/ui/", by_token: bool = False, **settings: Any) -> None:
         config = agent_config(**{"ui_config": {"enabled": True}, **settings})
         self.api = Api(LocalBackend(), config, EventBuffer(), SystemClock(), random.Random(1))
         self.api.ui_path = content_path.encode()

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from pyconsul.client.http.settings import Settings
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.errors import RetryError
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.memory_server import TestServer, server
@@ -19,7 +19,7 @@ from pyconsul_cli.docker_network.overlay.view import NETWORKS, PREFIX
 
 HOST = b'{"address": "192.0.2.1"}'
 NETWORK = b'{"networks": [{"vni": 7, "subnet": "10.77.0.0/24", "gateway": "10.77.0.1", "maker": "docker1"}]}'
-TRANSACTION = [Change(NETWORKS, 0, 0, None, NETWORK)]
+TRANSACTION = [RepairWrite(NETWORKS, 0, 0, None, NETWORK)]
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
 
 async def test_a_change_excludes_others(store: AgentStore) -> None:
     assert await store.commit(TRANSACTION)
-    assert not await store.commit([Change(NETWORKS, 0, 0, None, b'{"networks": []}')])
+    assert not await store.commit([RepairWrite(NETWORKS, 0, 0, None, b'{"networks": []}')])
     assert set((await store.read()).networks) == {7}
 
 
@@ -50,7 +50,7 @@ async def test_a_change_whose_answer_is_lost_is_made_once(
         return sum(asked.path == "/v1/txn" for asked in consul.asked)
 
     with consul.slow(100):
-        monkeypatch.setattr(agent_store, "TIMEOUT_S", 0.05)
+        monkeypatch.setattr(agent_store, "TIMEOUT_SECONDS", 0.05)
         change = asyncio.create_task(store.commit(TRANSACTION))
         while tries() < 2:
             await asyncio.sleep(0.01)
@@ -60,7 +60,7 @@ async def test_a_change_whose_answer_is_lost_is_made_once(
 
 
 async def test_without_a_leader(store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_S", 0.0)
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
     with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
         await store.read()
     with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
@@ -82,7 +82,7 @@ async def test_who_may_not_read_does_not_see_an_empty_store(
     store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It looks the same: no hosts and no networks."""
-    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_S", 0.0)
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
     consul.client.kv.delete_all(PREFIX)
     for ask in (store.read(), store.wait(0)):
         with pytest.raises(RetryError, match="has the plugin's token all permissions"):

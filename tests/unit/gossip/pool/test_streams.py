@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from pyconsul.gossip.messages import Ping, User
+from pyconsul.gossip.messages import Ping, UserMessage
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.pool.streams import BUFFERED_GUARANTEED, BUFFERED_MAX, CHUNK, GossipStreams
 from pyconsul.gossip.stream_codec import StreamError, encode_stream, encode_user_stream
@@ -22,11 +22,11 @@ def reader_of(data: bytes) -> asyncio.StreamReader:
     return reader
 
 
-@pytest.mark.parametrize("message", [Ping("a", 7), User(bytes(range(256)) * 400)], ids=["short", "long"])
-async def test_a_message_arrives_as_it_was_sent(message: Ping | User) -> None:
+@pytest.mark.parametrize("message", [Ping("a", 7), UserMessage(bytes(range(256)) * 400)], ids=["short", "long"])
+async def test_a_message_arrives_as_it_was_sent(message: Ping | UserMessage) -> None:
     streams = GossipStreams(SECURITY, compression=True)
     with streams.open(initiator=True) as ours, streams.open(initiator=False) as theirs:
-        plain = encode_user_stream(message.payload) if isinstance(message, User) else message.encode()
+        plain = encode_user_stream(message.payload) if isinstance(message, UserMessage) else message.encode()
         data = await ours.encode(plain)
         assert data == encode_stream(plain, SECURITY, initiator=True, compression=True)
         assert await theirs.read(reader_of(data)) == message

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.net.http.connection import CLOSED, CONTINUE, HEAD, RESPOND, UPLOAD, Connection
+from pyconsul.net.http.connection import CLOSED, CONTINUE, HEAD, RESPOND, UPLOAD, ServerConnection
 from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.head import HeaderBlock, InvalidRequest
 from pyconsul.net.http.request import Request
@@ -39,7 +39,7 @@ def put(target: bytes, body: bytes, *lines: bytes) -> bytes:
 
 def requests_in(data: bytes, pieces: int = 1) -> tuple[list[Seen], bytes]:
     """The requests, each answered at once, and what else was sent back."""
-    http, found, sent = Connection(Rules()), [], b""
+    http, found, sent = ServerConnection(Rules()), [], b""
     size = max(1, -(-len(data) // pieces))
     for begin in range(0, len(data), size):
         http.receive(data[begin : begin + size])
@@ -53,7 +53,7 @@ def requests_in(data: bytes, pieces: int = 1) -> tuple[list[Seen], bytes]:
 
 
 def test_one_request_at_a_time() -> None:
-    http = Connection(Rules())
+    http = ServerConnection(Rules())
     http.receive(put(b"/a", b"1") + put(b"/b", b"2"))
     first = http.next_event()
     assert isinstance(first, Request) and (first.target, first.body) == (b"/a", b"1")
@@ -67,7 +67,7 @@ def test_one_request_at_a_time() -> None:
 
 
 def test_a_streamed_body_and_an_answer_before_its_end() -> None:
-    http = Connection(Rules())
+    http = ServerConnection(Rules())
     whole = put(b"/stream", b"x" * 300, b"Expect: 100-continue")
     http.receive(whole[:-300])
     assert isinstance(http.next_event(), Request)
@@ -81,7 +81,7 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
     http.respond(Response(200))
     assert http.state is HEAD
 
-    http = Connection(Rules())
+    http = ServerConnection(Rules())
     http.receive(whole[:-1])
     assert isinstance(http.next_event(), Request)
     http.respond(Response(403))
@@ -89,7 +89,7 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
 
 
 def test_a_streamed_body_that_is_none() -> None:
-    http = Connection(Rules())
+    http = ServerConnection(Rules())
     http.receive(b"PUT /stream HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nabXX")
     assert isinstance(http.next_event(), Request)
     with pytest.raises(InvalidRequest):
@@ -141,7 +141,7 @@ def test_headers_are_parsed_once_while_only_the_length_changes(monkeypatch: pyte
     parsed = Mock(wraps=HeaderBlock)
     monkeypatch.setattr("pyconsul.net.http.connection.HeaderBlock", parsed)
     sizes = [1, 10, 0, 100, 9]
-    http, requests = Connection(Rules()), []
+    http, requests = ServerConnection(Rules()), []
     for size, token in zip(sizes, b"aaaab", strict=True):
         http.receive(put(b"/a", b"x" * size, b"X-Consul-Token: %c" % token))
         request = http.next_event()

@@ -12,7 +12,7 @@ import pytest
 
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.rpc.wire.calls import RpcCall
@@ -27,11 +27,11 @@ MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 
 
 @pytest.fixture
-async def endpoints() -> AsyncIterator[Endpoints]:
+async def endpoints() -> AsyncIterator[RpcEndpoints]:
     backend, clock = LocalBackend(), SystemClock()
     resolver = await tokens_of(backend, MANAGEMENT)
     http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    yield Endpoints(http, backend.datacenter)
+    yield RpcEndpoints(http, backend.datacenter)
     backend.consensus.close()
 
 
@@ -45,7 +45,7 @@ async def ask(answers: CallHandler, method: str, secret: str = MANAGEMENT, **arg
     return head["Error"] or result
 
 
-async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> None:
+async def test_an_agent_learns_what_a_secret_may_do(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "a" { policy = "read" }'})
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
@@ -59,7 +59,7 @@ async def test_an_agent_learns_what_a_secret_may_do(endpoints: Endpoints) -> Non
 
 
 @pytest.mark.parametrize(("kind", "field"), [("Policy", "Policies"), ("Role", "Roles")])
-async def test_only_what_is_deleted_is_left_out(endpoints: Endpoints, kind: str, field: str) -> None:
+async def test_only_what_is_deleted_is_left_out(endpoints: RpcEndpoints, kind: str, field: str) -> None:
     """Agents cache what is left out as deleted, for all tokens."""
     answers = RpcDispatcher(endpoints)
     kept, deleted, taken = [(await ask(answers, f"ACL.{kind}Set", **{kind: {"Name": name}}))["ID"] for name in "abc"]
@@ -73,7 +73,7 @@ async def test_only_what_is_deleted_is_left_out(endpoints: Endpoints, kind: str,
     assert await resolved(kept, taken) == "Permission denied"
 
 
-async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: Endpoints) -> None:
+async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p"})
     await ask(answers, "ACL.RoleSet", Role={"Name": "r", "Policies": [{"Name": "p"}]})
@@ -82,7 +82,7 @@ async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: Endpoints) 
     assert await ask(answers, "ACL.PolicyResolve", "", PolicyIDs=[policy["ID"]]) == "Permission denied"
 
 
-async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints: Endpoints) -> None:
+async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one"}, Create=True)
     own = {"TokenID": token["SecretID"], "TokenIDType": "secret"}
@@ -95,7 +95,7 @@ async def test_a_read_of_a_token_by_its_secret_blocks_until_it_changes(endpoints
 
 
 async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
-    endpoints: Endpoints, recwarn: pytest.WarningsRecorder
+    endpoints: RpcEndpoints, recwarn: pytest.WarningsRecorder
 ) -> None:
     waiting = RpcDispatcher(endpoints).begin(RpcCall("Status.Ping", 1, {}), TimeSlices(SystemClock()), pytest.fail)
     assert waiting is not None
@@ -106,7 +106,7 @@ async def test_a_call_that_nobody_waits_for_any_more_does_not_begin(
     assert not recwarn.list, "of coroutines that were never awaited"
 
 
-async def test_tokens_are_cloned_and_asked_about(endpoints: Endpoints) -> None:
+async def test_tokens_are_cloned_and_asked_about(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     token = await ask(answers, "ACL.TokenSet", ACLToken={"Description": "one", "NodeIdentities": []}, Create=True)
     of_one = {"AccessorID": token["AccessorID"]}
@@ -118,7 +118,7 @@ async def test_tokens_are_cloned_and_asked_about(endpoints: Endpoints) -> None:
     assert await ask(answers, "ACL.Authorize", clone["SecretID"], Requests=[question]) == [{**question, "Allow": False}]
 
 
-async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: Endpoints) -> None:
+async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: RpcEndpoints) -> None:
     """A new secondary datacenter of Consul uses no intentions as long as its primary has such."""
     answers = RpcDispatcher(endpoints)
     await ask(
@@ -130,7 +130,7 @@ async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: En
     assert former["Index"] == now["Index"], "it waits until it has the config entries up to there"
 
 
-async def test_rights_are_those_of_the_endpoints(endpoints: Endpoints) -> None:
+async def test_rights_are_those_of_the_endpoints(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     assert "lacks permission 'key:write'" in await ask(answers, "KVS.Apply", "", Op="set", DirEnt={"Key": "a"})
     assert "lacks permission 'event:write'" in await ask(answers, "Internal.EventFire", "", Name="deploy")
@@ -146,7 +146,7 @@ async def test_keys_are_shown_by_a_datacenter_that_has_to_ask_what_a_token_may_d
     backend, clock = LocalBackend(), SystemClock()
     resolver = RemoteResolver(told, clock, 30.0, "extend-cache", default=False, metrics=Metrics())
     http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    answers, wanted = RpcDispatcher(Endpoints(http, "dc1")), {"Operation": "list", "Forwarded": True}
+    answers, wanted = RpcDispatcher(RpcEndpoints(http, "dc1")), {"Operation": "list", "Forwarded": True}
     assert "keyring:read" in await ask(answers, "Internal.KeyringOperation", "other", **wanted)
     found = await ask(answers, "Internal.KeyringOperation", **wanted)
     assert [each["Datacenter"] for each in found["Responses"]] == ["dc1"]
@@ -154,7 +154,7 @@ async def test_keys_are_shown_by_a_datacenter_that_has_to_ask_what_a_token_may_d
     backend.consensus.close()
 
 
-async def test_an_agent_without_a_certificate_may_only_ask_for_one(endpoints: Endpoints) -> None:
+async def test_an_agent_without_a_certificate_may_only_ask_for_one(endpoints: RpcEndpoints) -> None:
     settings = AutoEncrypt(allowed=False, roots=["a root"])
     answers = InsecureHandlers(endpoints, settings)
     request = request_for("spiffe://dummy.trustdomain/agent/client/dc/dc1/id/host1")

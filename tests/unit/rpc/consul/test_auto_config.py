@@ -19,7 +19,7 @@ from pyconsul.config.auto_config import check_auto_config
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, AutoEncrypt, InsecureHandlers
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.system.clock import SystemClock, seeded_random
@@ -70,7 +70,7 @@ async def ask() -> AsyncIterator[Ask]:
     backend, clock = LocalBackend(), SystemClock()
     resolver = await tokens_of(backend, MANAGEMENT)
     http = ForwardedHttp(backend, config_of(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    answers = InsecureHandlers(Endpoints(http, "dc1"), AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
+    answers = InsecureHandlers(RpcEndpoints(http, "dc1"), AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
 
     async def asked(node: str, token: str, certified: str = "") -> Any:
         request = (

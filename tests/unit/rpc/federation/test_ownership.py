@@ -18,7 +18,7 @@ from pyconsul.model.acl import Token
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
@@ -126,7 +126,7 @@ async def test_agents_of_consul_learn_there_what_a_token_may_do(
 ) -> None:
     api, wan_router = datacenters.app.api, datacenters.wan_router
     http = ForwardedHttp(api.backend, api.config, api.clock, api.random, Metrics(), resolver=api.resolver)
-    answers = RpcDispatcher(Endpoints(http, "dc2", wan_router))
+    answers = RpcDispatcher(RpcEndpoints(http, "dc2", wan_router))
     _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Description": "t"})
     argument = {"TokenID": token["SecretID"], "TokenIDType": "secret", "Datacenter": "dc2", "Token": token["SecretID"]}
     came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()

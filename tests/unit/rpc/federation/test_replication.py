@@ -24,7 +24,7 @@ from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_prim
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.calls import as_wire_string, pack
 from pyconsul.server import certificates
-from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRound, Kind
+from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRecordKind, AclRound
 from pyconsul.server.secondary.ca import SecondaryCa
 from pyconsul.server.secondary.config_entry_replication import ConfigEntryRound
 from pyconsul.server.secondary.primary import Primary
@@ -57,7 +57,7 @@ class Secondary:
         self.acl = self.consensus.store.acl
         self.reached = {kind.noun: 0 for kind in (POLICY, ROLE, TOKEN)}
 
-    async def follow(self, *kinds: Kind) -> None:
+    async def follow(self, *kinds: AclRecordKind) -> None:
         for kind in kinds or (POLICY, ROLE, TOKEN):
             one_round = AclRound(kind, self.primary, self.consensus, LOGGER)
             self.reached[kind.noun] = await one_round(self.reached[kind.noun])

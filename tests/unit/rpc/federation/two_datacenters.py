@@ -9,7 +9,7 @@ import msgpack
 
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.system.clock import SystemClock, seeded_random
@@ -36,7 +36,7 @@ class PrimaryInMemory:
         resolver = await tokens_of(backend, MANAGEMENT)
         settings = agent_config(connect={"enabled": True})
         http = ForwardedHttp(backend, settings, clock, seeded_random(1), Metrics(), resolver=resolver)
-        return cls(backend, RpcDispatcher(Endpoints(http, backend.datacenter)))
+        return cls(backend, RpcDispatcher(RpcEndpoints(http, backend.datacenter)))
 
     async def call(self, datacenter: str, method: str, argument: dict[str, Any], seconds_max: float = 10.0) -> Any:
         self.asked.append(method)

@@ -16,7 +16,7 @@ from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer, HttpCall
-from pyconsul.rpc.forwarding.http_service import Chunks, Done, HttpService
+from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.tags import ServerInfo
@@ -54,7 +54,7 @@ class FakeServer:
         self.closed = False
         self.tasks: list[asyncio.Task[None]] = []
         self.calls: list[HttpCall] = []
-        self.waiting: list[tuple[Answering, Done]] = []
+        self.waiting: list[tuple[Answering, OnHttpAnswer]] = []
         self.rpc = RpcServer()
         self.service = HttpService(self.serve, TimeSlices(SystemClock()))
         self.service.register(self.rpc)
@@ -63,7 +63,7 @@ class FakeServer:
         self.port = 0
 
     def serve(
-        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done
+        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer
     ) -> Answering:
         self.calls.append(call)
         answering = Answering()
@@ -85,7 +85,7 @@ class FakeServer:
         finally:
             self.closed = True
 
-    async def add_up(self, body: AsyncIterator[bytes], done: Done) -> None:
+    async def add_up(self, body: AsyncIterator[bytes], done: OnHttpAnswer) -> None:
         size = 0
         async for piece in body:
             assert len(piece) <= CHUNK_BYTES

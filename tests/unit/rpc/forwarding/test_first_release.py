@@ -29,7 +29,7 @@ from pyconsul.rpc.forwarding.first_release import (
     FirstReleaseHandlers,
 )
 from pyconsul.rpc.forwarding.http_messages import HTTP_END, HttpAnswer, HttpCall, encode
-from pyconsul.rpc.forwarding.http_service import Chunks, Done, HttpService
+from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.tokens import fetch_rules
@@ -54,7 +54,7 @@ async def pieces() -> Chunks:
         yield LARGE[begin : begin + 100_000]
 
 
-def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done) -> Any:
+def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer) -> Any:
     if call.target == b"/large":
         done(HttpAnswer(200, b"", False, b"", True), pieces())
     else:

@@ -13,7 +13,7 @@ import pytest
 import pyconsul.api
 import pyconsul.rpc.federation
 from pyconsul.model.catalog import Health, Node, Service
-from pyconsul.rpc.consul.endpoints import EndpointRequest, Endpoints
+from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints
 from pyconsul.rpc.forwarding.dns import CLIENT_DNS, register_dns_handler
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.remote_datacenters import LookupResult
@@ -112,7 +112,7 @@ def test_dns_of_an_older_client_agent_is_translated_as_the_server_says(of_client
 async def test_an_agent_of_consul_has_applied_its_own_limits() -> None:
     async with connected() as pair:
         request = EndpointRequest("PUT /v1/kv/{key}", b"a", body=LARGE)
-        answer = Endpoints(pair.server, "dc1").request(TimeSlices(SystemClock()), request, b"", b"")
+        answer = RpcEndpoints(pair.server, "dc1").request(TimeSlices(SystemClock()), request, b"", b"")
         assert (await response_of(answer)).body == b"true"
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyconsul.api.query import with_less_wait
 from pyconsul.errors import RpcError
-from pyconsul.formats import FIFTH
+from pyconsul.formats import FORMAT_5
 from pyconsul.model.server_health import BEHIND, DISK_STALLED, NO_LEADER, HealthReport, Problem
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
 from pyconsul.rpc.forwarding import server_monitor
@@ -58,7 +58,7 @@ async def agent(monkeypatch):
     servers = Server("first"), Server("second")
     for server in servers:
         server.port = await server.listener.start("127.0.0.1", 0)
-    rpc = client_of(*(msgspec.structs.replace(info(each.name, each.port), format=FIFTH) for each in servers))
+    rpc = client_of(*(msgspec.structs.replace(info(each.name, each.port), format=FORMAT_5) for each in servers))
     monitor = ServerMonitor(rpc, "client", lambda: 3, seeded_random(1), logging.getLogger("test"))
     running = asyncio.create_task(monitor.run())
     yield rpc, *servers

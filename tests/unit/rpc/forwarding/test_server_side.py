@@ -12,7 +12,7 @@ import msgspec
 from pyconsul.model.history import Author
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
-from pyconsul.rpc.forwarding.http_service import Chunks, Done, HttpService
+from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
@@ -59,7 +59,7 @@ async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection()
         finally:
             closed.append(True)
 
-    def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: Done) -> Any:
+    def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer) -> Any:
         done(HttpAnswer(200, b"", False, b"", True), pieces())
 
     service = HttpService(serve, TimeSlices(SystemClock()))

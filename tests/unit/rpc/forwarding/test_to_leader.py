@@ -15,7 +15,7 @@ from pyconsul.dns.backend import DnsRequest
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply
 from pyconsul.errors import NoLeaderError
-from pyconsul.formats import FORMAT, THIRD
+from pyconsul.formats import FORMAT, FORMAT_3
 from pyconsul.model.server_health import BEHIND, NO_LEADER, STARVED, Problem
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
@@ -24,7 +24,7 @@ from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import Endpoints
+from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.consul.to_leader import SickServerRouter
 from pyconsul.rpc.forwarding.client_side import ClientRpc
@@ -67,7 +67,7 @@ class Server:
         self.rpc, self.service = RpcServer(), HttpService(self.http.serve, self.listener.time_slices)
         self.service.register(self.rpc)
         self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
-        self.endpoints = Endpoints(self.http, "dc1")
+        self.endpoints = RpcEndpoints(self.http, "dc1")
         self.serve_calls(RpcDispatcher(self.endpoints))
         self.port = await self.listener.start("127.0.0.1", 0)
         stack.callback(self.backend.consensus.close)
@@ -193,7 +193,7 @@ async def test_requests_that_need_no_leader_stay_at_the_follower(pair, target):
 
 
 async def test_nothing_is_forwarded_to_a_leader_that_lacks_routes(pair):
-    pair.known = msgspec.structs.replace(pair.known, format=THIRD)
+    pair.known = msgspec.structs.replace(pair.known, format=FORMAT_3)
     pair.fall_behind()
     assert await pair.ask("/v1/kv/a?raw") == b"follower"
 

@@ -23,7 +23,7 @@ from pyconsul.rpc.wire import yamux
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.grpc_status import ABORTED, GrpcStatusError
 from pyconsul.rpc.wire.router import WanRouter, timeout_for
-from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, Session
+from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, YamuxSession
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend
@@ -222,7 +222,7 @@ async def first_server(wan_router: WanRouter, port: Port, error: str | None) -> 
 
     class Failing(asyncio.Protocol):
         def connection_made(self, transport: Any) -> None:
-            self.transport, self.session, self.protocol_bytes = transport, Session(), 1
+            self.transport, self.session, self.protocol_bytes = transport, YamuxSession(), 1
             transports.append(transport)
 
         def data_received(self, data: bytes) -> None:

@@ -22,7 +22,7 @@ from pyconsul.rpc.wire.yamux import (  # fmt: skip
     WINDOW,
     WINDOW_BYTES,
     ClientSession,
-    Session,
+    YamuxSession,
     header,
 )
 
@@ -46,8 +46,8 @@ class Frames:
                 self.others.append((kind, flags, stream, length))
 
 
-def begun(*streams: int) -> Session:
-    session = Session()
+def begun(*streams: int) -> YamuxSession:
+    session = YamuxSession()
     for stream in streams:
         session.feed(header(WINDOW, SYN, stream, 0))
     session.to_send()
@@ -112,7 +112,7 @@ def test_who_sends_more_than_there_is_room_for_is_refused() -> None:
 
 
 def test_streams_begin_and_end_on_both_sides() -> None:
-    session, frames = Session(), Frames()
+    session, frames = YamuxSession(), Frames()
     session.feed(header(WINDOW, SYN, 1, 0))
     assert session.feed(header(DATA, FIN, 1, 2) + b"ab") == [(1, b"ab"), (1, None)]
     frames.read(session.to_send())
@@ -131,7 +131,7 @@ def test_a_reset_stream_frees_what_it_was_to_say() -> None:
 
 
 def test_a_ping_is_answered_with_its_number() -> None:
-    session = Session()
+    session = YamuxSession()
     session.feed(header(PING, SYN, 0, 77))
     session.feed(header(PING, ACK, 0, 78))
     assert session.to_send() == header(PING, ACK, 0, 77)
@@ -149,7 +149,7 @@ def test_there_is_an_end_to_streams() -> None:
 )
 def test_what_breaks_the_protocol_is_refused(frame: bytes) -> None:
     with pytest.raises(DecodeError):
-        Session().feed(frame)
+        YamuxSession().feed(frame)
 
 
 def answer(stream: int, size: int) -> bytes:

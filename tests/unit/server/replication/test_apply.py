@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from pyconsul.errors import ApplyError, CorruptionError, InvariantError, NotLeaderError, StorageError
-from pyconsul.formats import FIFTH, FOURTH, RELEASES
+from pyconsul.formats import FORMAT_4, FORMAT_5, RELEASES
 from pyconsul.raft.messages import NOOP, NORMAL, AppendRequest, Entry, SnapshotChunk
 from pyconsul.server.replication.apply import EntryApplier, entry_id
 from pyconsul.state.fsm.apply import StateMachine
@@ -39,7 +39,7 @@ def plant(monkeypatch: pytest.MonkeyPatch) -> Plant:
     return plant
 
 
-def start(cluster: Cluster, ids: str = "a", number: int = FIFTH) -> list[Server]:
+def start(cluster: Cluster, ids: str = "a", number: int = FORMAT_5) -> list[Server]:
     """With a long trailing log: only a skipped entry makes a follower need a snapshot."""
     servers = cluster.start(ids, trailing_logs=100)
     assert servers[0].propose(FormatSet(number, RELEASES[number])) == [True]
@@ -56,7 +56,7 @@ def stop_at_entry(leader: Server) -> str:
 # Stopping
 
 
-@pytest.mark.parametrize("number", [FOURTH, FIFTH])
+@pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
 @pytest.mark.parametrize("kind", [KeyError, MemoryError, OSError])
 def test_an_exception_in_apply_stops_every_running_server_at_that_entry(
     cluster: Cluster, plant: Plant, kind: type[Exception], number: int
@@ -120,7 +120,7 @@ def test_an_entry_of_a_newer_version_is_never_dropped(entry: Entry) -> None:
 def test_an_entry_that_raises_in_a_replayed_log_of_format_4_is_dropped_with_the_effect_it_had(
     cluster: Cluster, plant: Plant, caplog: pytest.LogCaptureFixture
 ) -> None:
-    [server] = start(cluster, number=FOURTH)
+    [server] = start(cluster, number=FORMAT_4)
     server.write(KEY, value=VALUE)
     entry = server.core.log.entries[-1]
     plant(KeyError)
@@ -132,7 +132,7 @@ def test_an_entry_that_raises_in_a_replayed_log_of_format_4_is_dropped_with_the_
     assert server.core.first_index == entry.index + 1, "other servers get the snapshot"
 
 
-@pytest.mark.parametrize(("number", "kind"), [(FIFTH, KeyError), (FOURTH, MemoryError), (FOURTH, OSError)])
+@pytest.mark.parametrize(("number", "kind"), [(FORMAT_5, KeyError), (FORMAT_4, MemoryError), (FORMAT_4, OSError)])
 def test_a_replay_stops_in_format_5_and_at_an_error_of_the_host(
     cluster: Cluster, plant: Plant, number: int, kind: type[Exception]
 ) -> None:
@@ -144,7 +144,7 @@ def test_a_replay_stops_in_format_5_and_at_an_error_of_the_host(
 
 
 def test_the_first_entry_after_a_replayed_log_of_format_4_is_not_dropped(cluster: Cluster, plant: Plant) -> None:
-    leader, follower = start(cluster, "ab", FOURTH)
+    leader, follower = start(cluster, "ab", FORMAT_4)
     follower.restart()
     plant(KeyError)
     leader.write(KEY)

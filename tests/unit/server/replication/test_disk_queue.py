@@ -12,7 +12,7 @@ import pytest
 from pyconsul.errors import DiskFullError, StorageError
 from pyconsul.raft.messages import NORMAL, Entry, HardState
 from pyconsul.server.replication import disk_writer
-from pyconsul.server.replication.disk_writer import Batch, CleanupJob, DiskWriter, Item, merge
+from pyconsul.server.replication.disk_writer import CleanupJob, DiskWriter, Item, PendingSave, merge
 
 
 class Recorder:
@@ -36,8 +36,10 @@ class Recorder:
     async def run_in_executor(self, executor: None, function: Callable[..., None], *arguments: object) -> None:
         function(*arguments)
 
-    def batch(self, *indexes: int) -> Batch:
-        return Batch(None, [Entry(1, index, NORMAL, b"") for index in indexes], self.job(f"saved {list(indexes)}"))
+    def batch(self, *indexes: int) -> PendingSave:
+        return PendingSave(
+            None, [Entry(1, index, NORMAL, b"") for index in indexes], self.job(f"saved {list(indexes)}")
+        )
 
     def job(self, name: str) -> Callable[[], None]:
         return partial(self.events.append, name)

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from pyconsul.errors import DiskFullError, StorageError
 from pyconsul.raft.messages import NORMAL, Entry, HardState
-from pyconsul.server.replication.disk_writer import Batch, DiskWriter, merge
+from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave, merge
 
 
 def entries(first: int, count: int, term: int) -> list[Entry]:
@@ -31,7 +31,7 @@ def test_one_save_of_merged_batches_leaves_what_saving_each_would(steps: list[tu
     for term, (back, count) in enumerate(steps, 2):
         first = max(1, one_by_one[-1].index + 1 - back)
         new = entries(first, count, term)
-        batches.append(Batch(HardState(term), new, lambda: None))
+        batches.append(PendingSave(HardState(term), new, lambda: None))
         one_by_one = stored(one_by_one, new)
     hard_state, merged = merge(batches)
     assert stored(log, merged) == one_by_one
@@ -71,7 +71,7 @@ class Writer:
 
     def save(self, first: int) -> asyncio.Future[None]:
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.writer.save(Batch(None, entries(first, 1, 1), lambda: done.set_result(None)))
+        self.writer.save(PendingSave(None, entries(first, 1, 1), lambda: done.set_result(None)))
         return done
 
 

@@ -11,7 +11,7 @@ from typing import cast
 import pytest
 
 from pyconsul.errors import DiskFullError
-from pyconsul.formats import FOURTH, THIRD
+from pyconsul.formats import FORMAT_3, FORMAT_4
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.history_pager import NOT_REMOVED, PAGES_BATCH, SHARE, HistoryPager
 from pyconsul.state import history
@@ -41,7 +41,7 @@ class Writer:
 class PagedServer(Server):
     """Has written ``a`` and ``b`` many times; ``values`` are those of ``a``, by index."""
 
-    def __init__(self, files: MemoryFiles, number: int = FOURTH) -> None:
+    def __init__(self, files: MemoryFiles, number: int = FORMAT_4) -> None:
         super().__init__(number)
         self.files = files
         self.storage = RaftStorage.open(ROOT, files=files)
@@ -235,7 +235,7 @@ def test_a_damaged_page_is_dropped_and_reported(damage: str, finder: str, caplog
         server.restart()
 
 
-@pytest.mark.parametrize("number", [THIRD, FOURTH])
+@pytest.mark.parametrize("number", [FORMAT_3, FORMAT_4])
 def test_damage_does_not_get_into_a_snapshot(number: int) -> None:
     server = PagedServer(MemoryFiles(), number)
     server.tick()
@@ -243,11 +243,11 @@ def test_damage_does_not_get_into_a_snapshot(number: int) -> None:
     assert holds(server, b"value 50")  # which decompresses the pages before it
     server.restart()
     assert WRITES // 2 <= server.known() < WRITES and not server.store.history.discard_damaged()
-    assert bool(server.store.history.gaps) == (number == FOURTH)
+    assert bool(server.store.history.gaps) == (number == FORMAT_4)
 
 
 def test_a_damaged_page_in_a_snapshot_of_the_last_release(caplog: pytest.LogCaptureFixture) -> None:
-    server = PagedServer(MemoryFiles(), THIRD)
+    server = PagedServer(MemoryFiles(), FORMAT_3)
     rows = list(filter(None, server.store.history.freeze()))
     at, row = next((at, row) for at, row in enumerate(rows) if row.kind == PAGE)
     rows[at] = type(row)(PAGE, row.index, row.at, row.data[:20] + b"?" + row.data[21:])

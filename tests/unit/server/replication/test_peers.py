@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from pyconsul.raft.config import AddNonVoter, Change, RemoveServer
+from pyconsul.raft.config import AddNonVoter, MembershipChange, RemoveServer
 from pyconsul.raft.messages import AppendRequest, TimeoutNow, VoteReply
 from pyconsul.raft.progress import SendState
 from pyconsul.server.config import ELECTION_TICKS
@@ -13,7 +13,7 @@ from pyconsul.server.replication.peers import LOSSY_TIMEOUTS
 from tests.unit.server.replication.kit import Cluster, Server, address
 
 
-def change(leader: Server, what: Change) -> None:
+def change(leader: Server, what: MembershipChange) -> None:
     leader.call(leader.core.propose_configuration, what)
     leader.call(leader.raft.wake)
 

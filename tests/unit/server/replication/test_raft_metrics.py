@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyconsul.raft.role import LEADER, Role
+from pyconsul.raft.role import LEADER, RaftRole
 from pyconsul.server.replication.raft_metrics import RaftMetrics
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, FormatSet, KVSet, Register, TombstoneReap
 from pyconsul.telemetry import names
@@ -16,7 +16,7 @@ from tests.unit.server.replication.kit import TICK, Cluster
 class Measured:
     """RaftMetrics of a server in a role, with a clock that the test sets."""
 
-    def __init__(self, role: Role) -> None:
+    def __init__(self, role: RaftRole) -> None:
         self.now = 1.0
         self.metrics = Metrics()
         self.times = RaftMetrics(self.metrics, lambda: self.now)
@@ -53,8 +53,10 @@ def test_the_commit_time_of_a_batch_is_measured_once_when_its_last_entry_is_comm
     assert (leader.metrics.count(names.RAFT_APPLY).total, leader.times.committed_together) == (8, 5)
 
 
-@pytest.mark.parametrize(("role", "count"), [(LEADER, 1), (Role.FOLLOWER, 0)])
-def test_a_batch_that_is_committed_after_its_leader_has_stepped_down_is_not_measured(role: Role, count: int) -> None:
+@pytest.mark.parametrize(("role", "count"), [(LEADER, 1), (RaftRole.FOLLOWER, 0)])
+def test_a_batch_that_is_committed_after_its_leader_has_stepped_down_is_not_measured(
+    role: RaftRole, count: int
+) -> None:
     server = Measured(LEADER)
     server.times.proposed(1, 1)
     server.times.role_changed(role)
@@ -62,15 +64,17 @@ def test_a_batch_that_is_committed_after_its_leader_has_stepped_down_is_not_meas
     assert server.metrics.sample(names.RAFT_COMMIT_TIME).totals[0] == count
 
 
-@pytest.mark.parametrize(("role", "entries"), [(LEADER, 0), (Role.FOLLOWER, 3)])
-def test_a_save_of_a_follower_or_without_entries_is_not_measured(role: Role, entries: int) -> None:
+@pytest.mark.parametrize(("role", "entries"), [(LEADER, 0), (RaftRole.FOLLOWER, 3)])
+def test_a_save_of_a_follower_or_without_entries_is_not_measured(role: RaftRole, entries: int) -> None:
     server = Measured(role)
     server.times.saved(0.5, entries)
     assert (server.samples(), server.times.written_together, server.times.committed_together) == ({}, 0, 0)
 
 
-@pytest.mark.parametrize("role", [LEADER, Role.FOLLOWER])
-def test_the_commands_of_a_batch_share_its_apply_time_and_only_the_leader_measures_their_latency(role: Role) -> None:
+@pytest.mark.parametrize("role", [LEADER, RaftRole.FOLLOWER])
+def test_the_commands_of_a_batch_share_its_apply_time_and_only_the_leader_measures_their_latency(
+    role: RaftRole,
+) -> None:
     server = Measured(role)
     for _ in range(2):
         kinds = {KVSet: 4, Register: 2, TombstoneReap: 1, FormatSet: 1}
@@ -89,16 +93,16 @@ def test_the_commands_of_a_batch_share_its_apply_time_and_only_the_leader_measur
 @pytest.mark.parametrize(
     ("roles", "expected"),
     [
-        ([Role.FOLLOWER], [1, 0, 0, 0]),
+        ([RaftRole.FOLLOWER], [1, 0, 0, 0]),
         ([LEADER], [1, 0, 1, 0]),
-        ([Role.PRECANDIDATE], [1, 0, 0, 1]),
-        ([Role.PRECANDIDATE, Role.CANDIDATE, Role.CANDIDATE, LEADER, Role.FOLLOWER] * 2, [3, 2, 2, 2]),
+        ([RaftRole.PRECANDIDATE], [1, 0, 0, 1]),
+        ([RaftRole.PRECANDIDATE, RaftRole.CANDIDATE, RaftRole.CANDIDATE, LEADER, RaftRole.FOLLOWER] * 2, [3, 2, 2, 2]),
     ],
 )
 def test_changes_of_the_role_are_counted_and_a_follower_that_campaigns_counts_a_timeout(
-    roles: list[Role], expected: list[int]
+    roles: list[RaftRole], expected: list[int]
 ) -> None:
-    server = Measured(Role.FOLLOWER)
+    server = Measured(RaftRole.FOLLOWER)
     for role in roles:
         server.times.role_changed(role)
     counters = (names.RAFT_FOLLOWER, names.RAFT_CANDIDATE, names.RAFT_LEADER, names.RAFT_TIMEOUT)

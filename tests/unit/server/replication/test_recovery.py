@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import ConfigError, InvariantError, StorageError
-from pyconsul.formats import FIFTH, RELEASES
+from pyconsul.formats import FORMAT_5, RELEASES
 from pyconsul.raft import messages
 from pyconsul.raft.messages import Configuration, SnapshotMeta
 from pyconsul.server.replication.apply import entry_id
@@ -44,7 +44,7 @@ def opened(server: Server) -> RaftStorage:
 def survivor(cluster: Cluster) -> Server:
     """The leader of three, after the other two were lost. It has committed ``committed``, but not ``appended``."""
     leader, *lost = cluster.start()
-    leader.propose(FormatSet(FIFTH, RELEASES[FIFTH]))
+    leader.propose(FormatSet(FORMAT_5, RELEASES[FORMAT_5]))
     leader.write(b"committed")
     for server in lost:
         server.crash()

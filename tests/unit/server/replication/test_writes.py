@@ -11,7 +11,7 @@ import pytest
 from pyconsul.errors import ApplyError, LeadershipLostError, NotLeaderError, OverloadedError
 from pyconsul.model.catalog import Node, Service
 from pyconsul.raft.messages import NOOP, AppendReply, AppendRequest, Entry, SoftState, VoteReply
-from pyconsul.raft.role import Role
+from pyconsul.raft.role import RaftRole
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.replication import cascading_deletes, raft_loop
 from pyconsul.server.replication.raft_loop import APPLY_SECONDS_MAX, FULL_DISK, FULL_DISK_UNKNOWN, STALLED
@@ -185,7 +185,7 @@ def test_a_pending_write_has_an_unknown_outcome_when_the_leader_steps_down(clust
     cluster.isolate(leader)
     outcomes = leader.write(b"k")
     cluster.until(lambda: outcomes)
-    assert types(outcomes) == [LeadershipLostError] and changes == [SoftState(Role.FOLLOWER, "")]
+    assert types(outcomes) == [LeadershipLostError] and changes == [SoftState(RaftRole.FOLLOWER, "")]
 
 
 def test_a_write_whose_entry_a_new_leader_overwrites_never_succeeds(cluster: Cluster) -> None:
@@ -235,7 +235,7 @@ def test_the_last_voter_that_resigns_fails_its_requests_and_never_campaigns_agai
     assert (types(outcomes), reads) == ([LeadershipLostError], [False])
     leader.disk.release()
     cluster.tick(3 * ELECTION_TICKS)
-    assert (leader.core.role, leader.core.leader_id) == (Role.FOLLOWER, "")
+    assert (leader.core.role, leader.core.leader_id) == (RaftRole.FOLLOWER, "")
 
 
 # Writes that cannot be committed

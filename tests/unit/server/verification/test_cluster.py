@@ -11,7 +11,7 @@ import pytest
 from pyconsul.config.sections import RaftVerification
 from pyconsul.config.setting import default
 from pyconsul.errors import NoLeaderError, NotYetError
-from pyconsul.formats import FOURTH
+from pyconsul.formats import FORMAT_4
 from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED, ServerVerdict, Verification
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
@@ -178,7 +178,7 @@ async def test_servers_verify_by_themselves(cluster: Cluster) -> None:
 async def test_a_server_that_is_down_or_older_is_unverified_and_no_alarm(cluster: Cluster) -> None:
     leader, one, other = await three(cluster)
     corrupt(one)
-    cluster.announce(cluster.servers.index(one), format=str(FOURTH))
+    cluster.announce(cluster.servers.index(one), format=str(FORMAT_4))
     found = await leader.operators.verify()
     assert found.status == UNVERIFIED and "before 0.4.0" in verdict(found, one).detail
     assert verdict(found, other).status == AGREES
@@ -190,6 +190,6 @@ async def test_a_server_that_is_down_or_older_is_unverified_and_no_alarm(cluster
 
 async def test_an_older_leader_is_not_asked_to_verify(cluster: Cluster) -> None:
     leader, follower, _ = await three(cluster)
-    cluster.announce(cluster.servers.index(leader), format=str(FOURTH))
+    cluster.announce(cluster.servers.index(leader), format=str(FORMAT_4))
     with pytest.raises(NotYetError, match="upgraded first"):
         await follower.operators.verify()

@@ -9,7 +9,7 @@ from typing import Any, get_args
 import msgspec
 import pytest
 
-from pyconsul.formats import FIRST, FORMAT, RELEASES, SECOND, THIRD
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, FORMAT_3, RELEASES
 from pyconsul.model.acl import FOLLOWS, Policy, Rule, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm import commands as c
@@ -55,7 +55,7 @@ def test_released_formats_stay_as_they_are() -> None:
     """What is new has the number of the coming release."""
     for layout in layouts.read("commands"):
         assert layout.format >= next(since for kind, since in COMMANDS.items() if kind.__name__ == layout.name)
-    for number in range(FIRST, FORMAT):
+    for number in range(FORMAT_1, FORMAT):
         known = {layout.name for layout in layouts.read("commands") if layout.format <= number}
         assert known == {kind.__name__ for kind, since in COMMANDS.items() if since <= number}, number
         kinds = {layout.name for layout in layouts.read("snapshots") if layout.format <= number}
@@ -89,20 +89,20 @@ def test_released_records_keep_the_number_of_their_fields() -> None:
 @pytest.mark.parametrize(
     ("command", "need"),
     [
-        (c.KVSet(b"a", b""), Requirement(FIRST, "")),
+        (c.KVSet(b"a", b""), Requirement(FORMAT_1, "")),
         (
             c.Register(Node("", "n", "10.0.0.1", "dc1"), Service("n", "s", "s"), [Check("n", "c", "c")]),
-            Requirement(FIRST, ""),
+            Requirement(FORMAT_1, ""),
         ),
-        (c.Register(LOCATED), Requirement(SECOND, "locality")),
-        (c.Txn([c.KVOp("set", b"a"), c.NodeOp("get", Node("", "n", "", ""))]), Requirement(FIRST, "")),
-        (c.Txn([c.KVOp("set", b"a"), c.KVOp("get-or-empty", b"a")]), Requirement(SECOND, "get-or-empty")),
-        (c.Txn([c.NodeOp("set", LOCATED)]), Requirement(SECOND, "locality")),
-        (c.AclSet(Token("a", "s")), Requirement(SECOND, "")),
-        (c.AclSet(POLICY), Requirement(SECOND, "")),
-        (c.RestorePiece("i", 0, NODES, next(encode_rows([LOCATED]))), Requirement(SECOND, "")),
-        (c.RestorePiece("i", 0, TOKENS, next(encode_rows([Token("a", "s")]))), Requirement(SECOND, "")),
-        (c.FormatSet(THIRD, "0.2.0"), Requirement(THIRD, "")),
+        (c.Register(LOCATED), Requirement(FORMAT_2, "locality")),
+        (c.Txn([c.KVOp("set", b"a"), c.NodeOp("get", Node("", "n", "", ""))]), Requirement(FORMAT_1, "")),
+        (c.Txn([c.KVOp("set", b"a"), c.KVOp("get-or-empty", b"a")]), Requirement(FORMAT_2, "get-or-empty")),
+        (c.Txn([c.NodeOp("set", LOCATED)]), Requirement(FORMAT_2, "locality")),
+        (c.AclSet(Token("a", "s")), Requirement(FORMAT_2, "")),
+        (c.AclSet(POLICY), Requirement(FORMAT_2, "")),
+        (c.RestorePiece("i", 0, NODES, next(encode_rows([LOCATED]))), Requirement(FORMAT_2, "")),
+        (c.RestorePiece("i", 0, TOKENS, next(encode_rows([Token("a", "s")]))), Requirement(FORMAT_2, "")),
+        (c.FormatSet(FORMAT_3, "0.2.0"), Requirement(FORMAT_3, "")),
     ],
     ids=lambda value: type(value).__name__,
 )
@@ -113,9 +113,9 @@ def test_what_a_command_needs(command: c.Command[Any], need: Requirement) -> Non
 
 def test_what_older_servers_can_do_without_is_left_out_for_them() -> None:
     plain = msgspec.structs.replace(POLICY, rules=[msgspec.structs.replace(rule, claim="") for rule in POLICY.rules])
-    assert without_dispensable(c.AclSet(POLICY), SECOND) == c.AclSet(plain) != c.AclSet(POLICY)
-    assert without_dispensable(c.AclSet(POLICY), THIRD) == c.AclSet(POLICY)
+    assert without_dispensable(c.AclSet(POLICY), FORMAT_2) == c.AclSet(plain) != c.AclSet(POLICY)
+    assert without_dispensable(c.AclSet(POLICY), FORMAT_3) == c.AclSet(POLICY)
     pieces = [c.RestorePiece("i", 0, POLICIES, next(encode_rows([policy]))) for policy in (POLICY, plain)]
-    assert without_dispensable(pieces[0], SECOND) == pieces[1]
+    assert without_dispensable(pieces[0], FORMAT_2) == pieces[1]
     for record, names in DISPENSABLE.items():
         assert set(names) < set(record.__struct_fields__)

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyconsul.errors import DecodeError
-from pyconsul.formats import FIRST, FORMAT, SECOND
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm import state_stream
 from pyconsul.state.fsm.apply import StateMachine
@@ -59,14 +59,14 @@ def test_the_bytes_are_the_same_again(machine: StateMachine) -> None:
     assert b"".join(restored(data).snapshot()) == data
 
 
-@pytest.mark.parametrize("number", range(FIRST, FORMAT + 1))
+@pytest.mark.parametrize("number", range(FORMAT_1, FORMAT + 1))
 def test_the_format_of_the_data_comes_back(empty: StateMachine, number: int) -> None:
     """As a number that released versions look at, if they could not read the rest."""
     empty.store.use_format(number)
     data = b"".join(empty.snapshot())
     assert restored(data).store.format == number
     version, *_ = msgspec.msgpack.decode(data[len(state_stream.MAGIC) + 5 : -6])
-    assert version == (1 if number <= SECOND else number)
+    assert version == (1 if number <= FORMAT_2 else number)
 
 
 def test_an_empty_state(empty: StateMachine) -> None:

@@ -10,13 +10,19 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from pyconsul.docker.damage import Change
+from pyconsul.docker.damage import RepairWrite
 from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
 from pyconsul_cli.docker_network.overlay import changes
-from pyconsul_cli.docker_network.overlay.changes import Container, InUseError, NameTakenError, NotSharedError, Refused
+from pyconsul_cli.docker_network.overlay.changes import (
+    Container,
+    NameTakenError,
+    NetworkInUseError,
+    NotSharedError,
+    Refused,
+)
 from pyconsul_cli.docker_network.overlay.pools import free_address, free_subnet, free_vni
-from pyconsul_cli.docker_network.overlay.records import FIRST_VNI, LAST_VNI, Endpoint, Network
+from pyconsul_cli.docker_network.overlay.records import FIRST_VNI, LAST_VNI, ContainerEndpoint, Network
 from pyconsul_cli.docker_network.overlay.view import HOSTS, NETWORKS, View
 
 POOL = IPv4Network("10.77.0.0/16")
@@ -35,7 +41,7 @@ class Stored:
     def view(self) -> View:
         return View(list(self.entries.values()))
 
-    def apply(self, transaction: Sequence[Change]) -> None:
+    def apply(self, transaction: Sequence[RepairWrite]) -> None:
         self.index += 1
         for change in transaction:
             before = self.entries.pop(change.key, None)
@@ -70,7 +76,7 @@ def test_a_networks_life(stored: Stored) -> None:
     assert network == Network(FIRST_VNI, "10.77.0.0/24", "10.77.0.1", "docker1", "", "prod", False, {"team": "a"}, {})
     assert stored.endpoint(network.vni) == "10.77.0.2"
     assert stored.endpoint(network.vni, "docker2") == "10.77.0.3"
-    with pytest.raises(InUseError, match="the network prod stays: it has containers on docker1, docker2"):
+    with pytest.raises(NetworkInUseError, match="the network prod stays: it has containers on docker1, docker2"):
         changes.remove_network(stored.view, network.vni)
     for host, address in (("docker1", "10.77.0.2"), ("docker2", "10.77.0.3")):
         stored.apply(changes.update_endpoints(stored.view, network.vni, host, {address: None}))
@@ -214,7 +220,7 @@ def test_a_lost_host_is_forgotten(stored: Stored) -> None:
 def test_a_lost_network_comes_back_unless_others_have_its_addresses(stored: Stored) -> None:
     lost = stored.network()
     stored.apply(changes.remove_network(stored.view, lost.vni))
-    running = {"10.77.0.9": Endpoint("docker1", "c1", ["web"])}
+    running = {"10.77.0.9": ContainerEndpoint("docker1", "c1", ["web"])}
     other = stored.network(name="other")
     with pytest.raises(Refused, match=r"10\.77\.0\.0/24 overlaps with 10\.77\.0\.0/24 of the network other"):
         changes.share_network(stored.view, lost, running)

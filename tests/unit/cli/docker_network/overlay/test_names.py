@@ -6,16 +6,19 @@ import msgspec
 
 from pyconsul.model.kv import KVEntry
 from pyconsul_cli.docker_network.overlay.names import find_addresses
-from pyconsul_cli.docker_network.overlay.records import Endpoint, Endpoints, Host, Network, Networks
+from pyconsul_cli.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul_cli.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
 
 PROD = {
-    "10.77.0.2": Endpoint("docker1", "aaa", ["web", "www"]),
-    "10.77.0.3": Endpoint("docker2", "bbb", ["db", "www"]),
-    "10.77.0.4": Endpoint("docker3", "ccc", ["lost"]),
-    "10.77.0.5": Endpoint("docker1"),
+    "10.77.0.2": ContainerEndpoint("docker1", "aaa", ["web", "www"]),
+    "10.77.0.3": ContainerEndpoint("docker2", "bbb", ["db", "www"]),
+    "10.77.0.4": ContainerEndpoint("docker3", "ccc", ["lost"]),
+    "10.77.0.5": ContainerEndpoint("docker1"),
 }
-TEST = {"10.77.1.2": Endpoint("docker2", "bbb", ["db"]), "10.77.1.3": Endpoint("docker1", "ddd", ["web"])}
+TEST = {
+    "10.77.1.2": ContainerEndpoint("docker2", "bbb", ["db"]),
+    "10.77.1.3": ContainerEndpoint("docker1", "ddd", ["web"]),
+}
 NETWORK = Network(1, "10.77.0.0/24", "10.77.0.1", "docker1", name="Prod_net")
 
 

@@ -6,7 +6,7 @@ import msgspec
 
 from pyconsul.formats import FORMAT
 from pyconsul.model.kv import KVEntry
-from pyconsul_cli.docker_network.overlay.records import Endpoint, Endpoints, Host, Network, Networks
+from pyconsul_cli.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul_cli.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
 from tests.releases import layouts
 
@@ -48,5 +48,5 @@ def test_what_a_host_leaves_out_has_the_same_meaning_for_all() -> None:
     )
     network = Network(7340032, "10.0.0.0/24", "10.0.0.1", "docker1", "", "", False, {}, {}, "", "")
     assert view.networks == {7340032: network}
-    assert view.endpoints == {7340032: Endpoints("", {"10.0.0.2": Endpoint("docker1", "", [])}, "")}
+    assert view.endpoints == {7340032: Endpoints("", {"10.0.0.2": ContainerEndpoint("docker1", "", [])}, "")}
     assert msgspec.json.encode(network) == bare
