@@ -11,7 +11,7 @@ from pyconsul.errors import InvariantError
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.leadership.autopilot_runner import NONE, AutopilotRunner
 from pyconsul.server.leadership.leader_loop import LeaderLoop
-from pyconsul.server.leadership.reconcile import RemovePeer
+from pyconsul.server.leadership.reconcile import DropServer
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.system.clock import SystemClock
 
@@ -32,7 +32,7 @@ async def test_a_duty_is_not_retried() -> None:
 async def test_reconciliation_ends(raft: Mock) -> None:
     loop = LeaderLoop(Mock(), raft, SystemClock(), LOG, Mock(), AsyncMock(), AsyncMock(), Mock(), dict)
     with pytest.raises(InvariantError):
-        await loop._act(RemovePeer("s2"), "")
+        await loop._act(DropServer("s2"), "")
 
 
 async def test_autopilot_ends_in_a_promotion_and_in_a_removal(raft: Mock) -> None:
