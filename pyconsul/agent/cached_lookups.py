@@ -24,7 +24,7 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.catalog import Check, Health, Node, Service
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.federation.search import SEARCH_SECONDS
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import LookupResult
 from pyconsul.system.tasks import in_steps
 
 # The parts of JSON responses that DNS needs

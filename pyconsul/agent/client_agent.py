@@ -38,8 +38,7 @@ from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, fetch_rules
-from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.ca import CaApi
+from pyconsul.server.backend import CaApi, ConsensusApi
 from pyconsul.server.membership import server_of
 from pyconsul.server.tags import client_tags
 from pyconsul.state.fsm.commands import Command, Register
@@ -135,7 +134,7 @@ class ClientAgent(MemberAgent):
         self._inherit_settings()
 
     def _routes(self) -> Iterable[Route]:
-        return client_routes(ROUTES, self.rpc, self.node_name)
+        return client_routes(ROUTES, self.rpc)
 
     async def _leave_cluster(self) -> None:
         await self.lan.leave()

@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
 
 from pyconsul.agent.http_listeners import HttpListeners
 from pyconsul.agent.ui import mount_ui
 from pyconsul.api.app import App
-from pyconsul.api.context import AgentBackend, Api
-from pyconsul.api.endpoint import Route
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.server import HttpServer
-from pyconsul.system.clock import Clock, Random
-from pyconsul.telemetry.metrics import Metrics
 
 GRACE_SECONDS = 1.0
 """How long requests in progress may take to finish when the agent shuts down."""
@@ -26,12 +20,9 @@ class AgentHttp:
     ``api`` is the handlers' context; ``app`` handles requests, including the agent's own.
     """
 
-    def __init__(
-        self, backend: AgentBackend, routes: Iterable[Route], events: EventBuffer, config: RuntimeConfig, clock: Clock,
-        random: Random, metrics: Metrics, logger: logging.Logger,
-    ) -> None:  # fmt: skip
-        self.api = Api(backend, config, events, clock, random, metrics)
-        self.app = App(self.api, routes)
+    def __init__(self, app: App, logger: logging.Logger) -> None:
+        self.api = app.api
+        self.app = app
         self._server = HttpServer(self.app)
         self._addresses = HttpListeners(self._server, logger)
         self._logger = logger

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from pyconsul.server.leaderless import Leaderless
+from pyconsul.server.backend import Leaderless
 
 CHECK_SECONDS = 5.0
 """A reason is logged when two checks in a row find it: an ordinary election is over sooner."""

@@ -7,11 +7,10 @@ import logging
 from abc import abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, nullcontext
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import ClassVar
 
-from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.agent.certificate_expiry import warn_of_expiry
@@ -30,6 +29,8 @@ from pyconsul.agent.settings import agent_tokens, gossip_config
 from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.user_events import UserEvents
 from pyconsul.agent.watches import AgentWatches
+from pyconsul.api.app import App
+from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route
 from pyconsul.api.routes import ROUTES
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -47,15 +48,14 @@ from pyconsul.local.state import LocalState
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.model.catalog import Coordinate
 from pyconsul.model.sync import SYNC_REFUSED_TAG
-from pyconsul.server.backend import ConsensusApi, OperatorApi
-from pyconsul.server.ca import CaApi
+from pyconsul.server.backend import ArchivesApi, CaApi, ConsensusApi, LookupResult, OperatorApi
 from pyconsul.server.membership import NEW_LEADER, server_of
-from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.system.clock import Clock, Random, SystemClock, system_random
 from pyconsul.system.failures import UNEXPECTED
-from pyconsul.system.lazy_import import preload_soon
+from pyconsul.system.lazy_import import import_in_thread, preload_soon
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import NamedWork, Tasks
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.names import SYNC_FAILING
 
 EXIT_DELAY_SECONDS = 0.1
@@ -154,6 +154,12 @@ class MemberAgent(AgentOperations):
     @abstractmethod
     def ca(self) -> CaApi:
         """The Connect CA."""
+
+    async def archives(self, time_slices: TimeSlices) -> ArchivesApi:
+        await import_in_thread("pyconsul.server.archives")
+        from pyconsul.server.archives import Archives
+
+        return Archives(self.consensus, self._clock, time_slices)
 
     @property
     def operators(self) -> OperatorApi:
@@ -298,24 +304,23 @@ class MemberAgent(AgentOperations):
     def _cached_lookup(self, wanted: ParsedName, request: DnsRequest) -> Awaitable[LookupResult]:
         return cached_lookup(self.http.app.cache, self.datacenter, self.tokens.default, wanted, request)
 
+    @cached_property
+    def _app(self) -> App:
+        """The agent's one API. A server needs it for its server port, before HTTP starts."""
+        api = Api(self, self.config, self._events.buffer, self._clock, self._random, self.metrics)
+        api.logs, api.tokens = self.logs, self.tokens
+        if self.config.acl.enabled:
+            api.resolver = self._resolver()
+            api.prefetch = api.resolver.prefetch
+        return App(api, self._routes())
+
     def _make_http(self, config: RuntimeConfig) -> None:
-        self.http = AgentHttp(
-            self, self._routes(), self._events.buffer, config, self._clock, self._random, self.metrics, self._logger
-        )
-        self.http.api.logs = self.logs
-        self.http.api.tokens = self.tokens
+        """Raises StorageError."""
+        self.http = AgentHttp(self._app, self._logger)
         self._started.append(self.http.stop)
         if config.acl.enabled:
-            self._enable_acls()
-
-    def _enable_acls(self) -> AgentResolver:
-        """Enables ACLs for the HTTP API. Raises StorageError."""
-        resolver = AgentResolver(self._resolver(), self.node_name)
-        self.tokens.changed = resolver.take
-        for warning in self.tokens.load():
-            self._logger.error(warning)
-        self.http.api.resolver, self.http.api.prefetch = resolver, resolver.prefetch
-        return resolver
+            for warning in self.tokens.load():
+                self._logger.error(warning)
 
     async def leave(self) -> None:
         """Leaves the cluster gracefully. Returns when that is done; then the process exits.

@@ -17,8 +17,7 @@ from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.services import LocalServices
 from pyconsul.model.catalog import Coordinate
-from pyconsul.server.backend import KeyringResponse, MemberInfo
-from pyconsul.server.leaderless import Leaderless
+from pyconsul.server.backend import KeyringResponse, Leaderless, MemberInfo
 
 
 class AgentOperations(ABC):

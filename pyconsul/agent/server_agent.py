@@ -23,6 +23,7 @@ from pyconsul.agent.server_port import ServerPort
 from pyconsul.agent.settings import gossip_config, server_config
 from pyconsul.agent.wan import Wan
 from pyconsul.api.acl_filter import acl_filtered
+from pyconsul.api.publisher import Publisher
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.backend import CachedLookup, DnsBackend, LocalDnsBackend
@@ -41,19 +42,18 @@ from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.server.backend import KeyringResponse, ReadMode
-from pyconsul.server.ca import CaApi
+from pyconsul.server.backend import CaApi, KeyringResponse, Leaderless, ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.coordinates import PERIOD_SECONDS, CoordinateBatches
-from pyconsul.server.leaderless import Leaderless, explain
+from pyconsul.server.leaderless import explain
 from pyconsul.server.membership import Membership, view_of
 from pyconsul.server.operators import Operators
 from pyconsul.server.readiness import NO_LEADER, why_not_ready
-from pyconsul.server.secondary.own_data import keeps_own_data
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.tags import server_tags
 from pyconsul.server.tokens import TokenResolver
+from pyconsul.state.own_data import keeps_own_data
 from pyconsul.state.store import Store
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
@@ -155,7 +155,6 @@ class ServerAgent(MemberAgent):
         period = DEV_COORDINATE_SECONDS if self.config.dev else PERIOD_SECONDS
         self._coordinates = CoordinateBatches(server.consensus.write, self._part_logger, period)
         self._started.append(self._coordinates.stop)
-        resolver = self._token_resolver if self.config.acl.enabled else None
         clock, random = self._clock, self._random
         rpc = ClientRpc(ServerList(random), clock, random, self.config.rpc_hold_seconds, pool=connections.pool)
         rpc.sent = self.metrics.count(RPC_FORWARDED)
@@ -164,11 +163,7 @@ class ServerAgent(MemberAgent):
         self.local.sync.read = partial(
             read_own_or_leaders, server.consensus, at_leader, partial(self._forwarder.forwards, ReadMode.DEFAULT)
         )
-        self._port = ServerPort(
-            self, server, self.config, resolver, self._directory_for(str), self.wan_router, self._forwarder, clock,
-            random,
-        )  # fmt: skip
-        self._port.http.remote_datacenters = self.remote_datacenters
+        self._port = self._make_port()
         self._port.auto_encrypt.gossip_key = lambda: self.lan.primary_key
         self._started.append(self._port.stop)
         try:
@@ -296,23 +291,25 @@ class ServerAgent(MemberAgent):
             self._server.connections.redial()
             self.wan_router.redial()
 
-    def _make_http(self, config: RuntimeConfig) -> None:
-        super()._make_http(config)
-        self.http.app.serve = self._forwarder.serve
-        self.http.api.forward_dc = DatacenterForwarder(self.wan_router)
-        self.http.api.remote_datacenters = self.remote_datacenters
-        self.http.api.leader_resolver = resolver = RemoteResolver(
-            partial(query_leader, self.consensus), self._clock, config.acl.token_ttl_seconds, config.acl.down_policy,
-            default=config.acl.default_policy == "allow", metrics=Metrics(),
+    def _make_port(self) -> ServerPort:
+        """Adds what only a server has to the API, and serves it on the server port."""
+        app, api, acl = self._app, self._app.api, self.config.acl
+        publisher = Publisher(api)
+        app.serve = self._forwarder.serve
+        api.subscribe = publisher.subscribe
+        api.forward_dc = DatacenterForwarder(self.wan_router)
+        api.remote_datacenters = self.remote_datacenters
+        api.leader_resolver = resolver = RemoteResolver(
+            partial(query_leader, self.consensus), self._clock, acl.token_ttl_seconds, acl.down_policy,
+            default=acl.default_policy == "allow", metrics=Metrics(),
         )  # fmt: skip
         self._started.append(resolver.stop)
-        self.http.api.subscribe = self._port.http.publisher.subscribe
+        return ServerPort(app, publisher, self._server, self._directory_for(str), self.wan_router, self._forwarder)
 
     def datacenters(self) -> list[str]:
         return [self.datacenter] if self.wan is None else nearest_datacenters(self.wan, self.datacenter)
 
     def _configured(self, config: RuntimeConfig) -> None:
-        self._port.configure(config)
         self.wan_router.timeout_seconds = config.limits.rpc_client_timeout_seconds
         self._server.configure(server_config(config, self.node_id, self._data_dir))
 

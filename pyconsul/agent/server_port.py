@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.rpc_tls import configure_incoming_tls, trust_agent_roots
-from pyconsul.api.context import AgentBackend
+from pyconsul.api.app import App
+from pyconsul.api.publisher import Publisher
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import ca_certificates
 from pyconsul.dns.backend import DnsBackend
@@ -19,7 +19,6 @@ from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.consul.signing import certify_agent
 from pyconsul.rpc.consul.to_leader import SickServerRouter
-from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptHandlers
 from pyconsul.rpc.forwarding.anti_entropy import AntiEntropyHandlers
 from pyconsul.rpc.forwarding.ca import CaHandlers
@@ -33,35 +32,29 @@ from pyconsul.rpc.forwarding.tokens import TokenHandlers
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.tokens import forwarded_secret
-from pyconsul.system.clock import Clock, Random
 
 
 class ServerPort:
     """Serves pyconsul's client agents, Consul's agents, and remote datacenters.
 
-    ``resolver``: None while ACLs are disabled. ``directory``: where DNS questions of client agents are looked up.
-    ``http`` handles the requests that they forward.
+    ``app``, ``publisher``: the agent's. ``directory``: where DNS questions of client agents are looked up.
     """
 
     def __init__(
-        self, agent: AgentBackend, server: ConsensusServer, config: RuntimeConfig, resolver: Resolver | None,
-        directory: DnsBackend, wan_router: WanRouter, forwarder: LeaderForwarder, clock: Clock, random: Random,
+        self, app: App, publisher: Publisher, server: ConsensusServer, directory: DnsBackend, wan_router: WanRouter,
+        forwarder: LeaderForwarder,
     ) -> None:  # fmt: skip
+        config, resolver = app.api.config, app.api.resolver
         connections = server.connections
         rpc, listener = connections.rpc, connections.listener
         self._server = server
         self._own_roots = ""
         """The roots of the Connect CA, which signs for client agents."""
         self.auto_encrypt = AutoEncrypt()
-        self._certificates = AutoEncryptHandlers(
-            lambda node, request: certify_agent(self.http.api(listener.time_slices), node, request), resolver
-        )
+        self._certificates = AutoEncryptHandlers(partial(certify_agent, app.api), resolver)
         self._allow_certificates(config)
-        self.http = ForwardedHttp(agent, config, clock, random, server.metrics, resolver=resolver)
         if resolver is not None:
             wan_router.forwarded_secret = partial(forwarded_secret, resolver)
-        self.http.app.serve = forwarder.serve
-        self.http.forwarder = DatacenterForwarder(wan_router)
         clients = AntiEntropyHandlers(rpc, server.consensus, resolver)
         self._parts = (
             clients,
@@ -70,13 +63,12 @@ class ServerPort:
             TokenHandlers(rpc, server.consensus, resolver),
             ReadinessHandlers(rpc, server),
         )
-        self._translates = config.translate_wan_addrs
-        register_dns_handler(rpc, directory, lambda: self._translates)
-        http = HttpService(self.http.serve, listener.time_slices)
+        register_dns_handler(rpc, directory, lambda: app.api.config.translate_wan_addrs)
+        http = HttpService(ForwardedHttp(app).serve, listener.time_slices)
         http.register(rpc)
         FirstReleaseHandlers(rpc, http, clients)
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
-        endpoints = RpcEndpoints(self.http, config.datacenter, wan_router)
+        endpoints = RpcEndpoints(publisher, config.datacenter, wan_router)
         large = LargeReplies(lambda: listener.unread.bytes)
         self._calls = SickServerRouter(
             RpcDispatcher(endpoints, large), forwarder, connections.dialer, config.datacenter
@@ -89,11 +81,6 @@ class ServerPort:
         configure_incoming_tls(listener, config, self._own_roots)
         self._allow_certificates(config)
         listener.apply_rules()
-
-    def configure(self, config: RuntimeConfig) -> None:
-        """Applies all other settings."""
-        self.http.configure(config)
-        self._translates = config.translate_wan_addrs
 
     async def trust_connect_ca(self, checks: CheckTls) -> None:
         """Keeps the listener and the checks trusting the Connect CA's roots for client agents, as they are rotated."""

@@ -25,7 +25,7 @@ from pyconsul.local.check_runner import PROBES
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import reject_orphan_checks
 from pyconsul.logs.agent_log import facility_of
-from pyconsul.server.secondary.own_data import is_unconfirmed, what_is_at_stake
+from pyconsul.state.own_data import is_unconfirmed, what_is_at_stake
 
 NEEDS_FLAG = (
     "These files have script checks and do not allow them: the agent starts only with -enable-local-script-checks or "

@@ -31,11 +31,15 @@ from pyconsul.system.tasks import Tasks, errors_logged
 class _LocalResponse(Answer):
     """An in-process response of this agent, as the client library's type."""
 
-    __slots__ = ()
+    __slots__ = ("_index",)
 
     def __init__(self, response: Response) -> None:
-        lines = (line.partition(": ") for line in response.head.decode("latin-1").splitlines())
-        super().__init__(response.status, {name.lower(): value for name, _, value in lines}, response.body)
+        super().__init__(response.status, {}, response.body)
+        self._index = response.info.index or 0
+
+    @property
+    def index(self) -> int:
+        return self._index
 
     def json(self) -> object:
         """Decodes a list item by item, so that a thread can do it without holding the GIL for long."""

@@ -12,6 +12,7 @@ from itertools import repeat
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.config_entries import read_permission
@@ -20,6 +21,7 @@ from pyconsul.model.catalog import Check, Coordinate, Node, Service
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.prepared_query import HIDDEN, PreparedQuery
 from pyconsul.model.session import Session
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.config_entries import ConfigEntries
 from pyconsul.state.filtered_table import FilteredTable
@@ -30,13 +32,6 @@ from pyconsul.state.store import Store
 
 T = TypeVar("T")
 
-FILTERED_HEAD = b"X-Consul-Results-Filtered-By-Acls: true\r\n"
-
-
-def filtered_head(access: ResolvedToken, filtered_by_acls: bool) -> bytes:
-    """The header that reports filtered results. Anonymous requests do not get it."""
-    return FILTERED_HEAD if filtered_by_acls and access.accessor_id != ANONYMOUS_ID else b""
-
 
 class AclFilter:
     """The filter for one response.
@@ -46,10 +41,10 @@ class AclFilter:
 
     __slots__ = ("_decisions", "access", "allows_all", "filtered_by_acls")
 
-    def __init__(self, access: ResolvedToken) -> None:
+    def __init__(self, access: ResolvedToken, filtered_by_acls: bool = False) -> None:
         self.access = access
         self.allows_all = access.authorizer is MANAGE_ALL
-        self.filtered_by_acls = False
+        self.filtered_by_acls = filtered_by_acls
         self._decisions: dict[tuple[str, str | bytes], bool] = {}
         """Caches decisions: thousands of records may be on the same nodes."""
 
@@ -71,8 +66,13 @@ class AclFilter:
         return found
 
     @property
-    def head(self) -> bytes:
-        return filtered_head(self.access, self.filtered_by_acls)
+    def reports_filtering(self) -> bool:
+        """Whether the response says that results were removed. Anonymous requests are not told."""
+        return self.filtered_by_acls and self.access.accessor_id != ANONYMOUS_ID
+
+    def report(self, info: ResponseInfo = NO_INFO) -> ResponseInfo:
+        """The info of a response, with ``reports_filtering``."""
+        return replace(info, filtered_by_acls=True) if self.reports_filtering else info
 
     def rows(self, rows: Sequence[T]) -> list[T]:
         """The readable rows of a table, redacted where necessary."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import re
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import aclosing, suppress
@@ -18,9 +17,11 @@ from itertools import chain
 from typing import Any, NamedTuple, TypeVar, cast
 from urllib.parse import quote, urlencode
 
+from msgspec.structs import replace
+
 from pyconsul.api.blocking import Wake, buffered, response_of
 from pyconsul.api.cached import AGE_SECONDS_MAX, FILLS_CACHE, CacheControl
-from pyconsul.api.catalog.health_stream import STREAMING_HEAD, SUBSCRIBE, read_stream
+from pyconsul.api.catalog.health_stream import SUBSCRIBE, read_stream
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit
@@ -28,6 +29,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import NoLeaderError, RpcError
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
+from pyconsul.net.http.response_info import STREAMING, ResponseInfo
 from pyconsul.system.failures import call_each, reported_as
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
@@ -53,8 +55,6 @@ PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 8.0
 
 log = logging.getLogger("agent.cache")
 
-_INDEX = re.compile(rb"(?<=X-Consul-Index: )\d+")
-
 
 class CacheKey(NamedTuple):
     """A read. ``refreshes``: it supports blocking queries, which keep it fresh. ``client``: the address that the result
@@ -76,11 +76,10 @@ class CacheKey(NamedTuple):
 class CachedResult:
     """A successful response."""
 
-    __slots__ = ("_derived", "body", "head", "index")
+    __slots__ = ("_derived", "body", "head", "index", "info")
 
-    def __init__(self, body: bytes, head: bytes) -> None:
-        found = _INDEX.search(head)
-        self.body, self.head, self.index = body, head, int(found[0]) if found else 0
+    def __init__(self, body: bytes, head: bytes, info: ResponseInfo) -> None:
+        self.body, self.head, self.info, self.index = body, head, info, info.index or 0
         self._derived: dict[Hashable, asyncio.Future[Any]] = {}
 
     async def derived(self, name: Hashable, make: Callable[[bytes], Awaitable[T]]) -> T:
@@ -267,12 +266,13 @@ class AgentCache:
             entry.task.cancel()
             entry.task = None
 
-    def _store(self, entry: CacheEntry, body: bytes, head: bytes, *, streamed: bool) -> None:
-        if entry.result is None or (entry.result.body, entry.result.head) != (body, head):
-            entry.result = CachedResult(body, head)
+    def _store(self, entry: CacheEntry, result: CachedResult) -> None:
+        body = result.body
+        if entry.result is None or (entry.result.body, entry.result.info) != (body, result.info):
+            entry.result = result
         entry.error, entry.is_borrowed = None, False
         entry.valid_at = None if entry.key.refreshes else self._now()
-        entry.checked_at = None if streamed else self._now()
+        entry.checked_at = None if result.info.backend == STREAMING else self._now()
         if self._is_kept(entry):
             self._empty.pop(entry.key, None)
             if body in (b"[]", b"null"):
@@ -348,26 +348,25 @@ class AgentCache:
         if response.status != 200:
             self._fail(entry, await buffered(response))
             return 0
-        if isinstance(response, StreamedResponse) and STREAMING_HEAD in response.head:
+        if isinstance(response, StreamedResponse) and response.info.backend == STREAMING:
             entry.is_blocked = False
             try:
                 async with aclosing(response.pieces) as pieces:
                     async for at, body in read_stream(pieces):
-                        self._store(entry, body, _INDEX.sub(b"%d" % at, response.head), streamed=True)
+                        self._store(entry, CachedResult(body, response.head, replace(response.info, index=at)))
             finally:
                 self._start_aging(entry)  # the next stream may take long to begin
             return 0
-        body = (await buffered(response)).body
-        if entry.key.vital and entry.result is not None and _is_behind(CachedResult(body, response.head), entry.result):
+        result = CachedResult((await buffered(response)).body, response.head, response.info)
+        if entry.key.vital and entry.result is not None and _is_behind(result, entry.result):
             raise NoLeaderError
-        self._store(entry, body, response.head, streamed=False)
-        assert entry.result is not None
-        return max(1, entry.result.index)
+        self._store(entry, result)
+        return max(1, result.index)
 
 
 def _is_behind(new: CachedResult, old: CachedResult) -> bool:
     """Whether a server has missed a change. With a leader, a lower index means that the state was replaced."""
-    return new.index < old.index and b"X-Consul-Knownleader: false" in new.head
+    return new.index < old.index and new.info.known_leader is False
 
 
 def _request(key: CacheKey, index: int) -> Request:

@@ -6,16 +6,16 @@ import math
 import posixpath
 import re
 from collections.abc import Callable, Iterable
-from copy import copy
 from functools import partial
 from urllib.parse import quote
 
-import msgspec
+from msgspec.structs import replace
 
 from pyconsul.api.agent_cache import AgentCache
 from pyconsul.api.blocking import respond_after
 from pyconsul.api.cached_requests import serve_cached
 from pyconsul.api.call import Call, token_of
+from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api
 from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
@@ -23,6 +23,7 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit, blocked_paths, body_max, may_write, parse_networks
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, QueryCache
 from pyconsul.api.request_metrics import RequestMetrics
+from pyconsul.api.request_settings import RequestSettings
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.percent import PERCENT, unescape
@@ -32,6 +33,7 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import HTML_HEAD, TEXT_HEAD, Answer, Response, text_response
+from pyconsul.net.http.response_info import render_agent_settings
 from pyconsul.net.http.settings import ServerSettings
 from pyconsul.net.http.style import PLAIN, ResponseStyle, header_lines
 from pyconsul.system.limits import limit_reached
@@ -56,22 +58,22 @@ PATH_SAFE = "/$&+,:;=@~-._"
 _is_unclean = re.compile(rb"/[/.]").search
 """Whether a path may hold ``//``, ``.`` or ``..``."""
 
-Serve = Callable[[Endpoint, Api, Request, bytes, Query], Answer]
+Serve = Callable[[Endpoint, Caller, Request, bytes, Query], Answer]
 
 
-def _serve_here(endpoint: Endpoint, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
-    return endpoint.serve(api, request, argument, query)
+def _serve_here(endpoint: Endpoint, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
+    return endpoint.serve(caller, request, argument, query)
 
 
 class App:
-    """Shared by all connections of an agent. ``caches``: False for requests that another agent has received."""
+    """Shared by all connections of an agent. ``caller`` stands for its own clients."""
 
-    def __init__(self, api: Api, routes: Iterable[Route] = ROUTES, *, caches: bool = True) -> None:
+    def __init__(self, api: Api, routes: Iterable[Route] = ROUTES) -> None:
         self.api = api
+        self.caller = Caller(api, TimeSlices(api.clock), api.backend.node_name, is_local=True)
         self.cache = AgentCache(api, self._serve_for_cache)
         self.serve: Serve = _serve_here
         """Passes a request to its endpoint. A server replaces it, to forward requests while it is sick."""
-        self._caches = caches
         self.clock = api.clock
         self.encoder = ResponseEncoder(api.clock)
         self.measure = RequestMetrics(api.metrics).take
@@ -82,13 +84,14 @@ class App:
 
     @property
     def time_slices(self) -> TimeSlices:
-        return self.api.time_slices
+        return self.caller.time_slices
 
     def configure(self, settings: RuntimeConfig) -> None:
         """Applies a new configuration to all later requests. Raises ValueError for an invalid network."""
         http, limits = settings.http, settings.limits
         self._networks = parse_networks(http.allow_write_http_from)
         self.api.config = settings
+        self.caller.settings = RequestSettings.of(settings)
         self.settings = ServerSettings(
             max_header_bytes=http.max_header_bytes, http_max_conns_per_client=limits.http_max_conns_per_client
         )
@@ -103,10 +106,8 @@ class App:
         self.head_bytes_max = self.settings.head_bytes_max
         self.body_max = body_max(limits, self.api.other_body_max)
         always = header_lines(http.response_headers)
-        policy = settings.acl.policy_in_force.encode()
-        api_head = always + b"Vary: Accept-Encoding\r\nX-Consul-Default-Acl-Policy: %b\r\n" % policy
-        if settings.translate_wan_addrs:
-            api_head += b"X-Consul-Translate-Addresses: true\r\n"
+        own = render_agent_settings(settings.acl.policy_in_force, translates_addresses=settings.translate_wan_addrs)
+        api_head = always + b"Vary: Accept-Encoding\r\n" + own
         self._style, self._pretty = ResponseStyle(api_head, settings.dev), ResponseStyle(api_head, True)
         self._style_unrouted = ResponseStyle(always, settings.dev)
 
@@ -130,7 +131,32 @@ class App:
             endpoint = request.subject = route.endpoints.get(request.method)
             if endpoint is None or self._is_restricted or request.from_page or query.cached or endpoint.from_cache:
                 return self._restricted(request, path, route, endpoint, argument, query)
-            return self.serve(endpoint, self.api, request, argument, query)
+            return self.serve(endpoint, self.caller, request, argument, query)
+        except Exception as error:
+            return error_response(error)
+
+    def handle_forwarded(self, request: Request, caller: Caller) -> Answer:
+        """Like ``handle``, for a request that another agent has received.
+
+        That agent has applied its restrictions and its cache, and redirected an unclean path. Endpoints about this
+        agent are not served.
+        """
+        try:
+            path, _, raw_query = request.target.partition(b"?")
+            if PERCENT in path or not path.startswith(b"/"):
+                path = _decoded(path)
+                if _is_unprintable(path, caller):
+                    return Response(400)
+            found = self._router.find(path)
+            if found is None or found[0].agent_local:
+                return text_response(404, NO_ENDPOINT)
+            route, argument = found
+            request.style = self._style
+            query = self._query(request, raw_query) if raw_query else NO_QUERY
+            endpoint = request.subject = route.endpoints.get(request.method)
+            if endpoint is None:
+                return route.without_endpoint(request.method)
+            return self.serve(endpoint, caller, request, argument, query)
         except Exception as error:
             return error_response(error)
 
@@ -155,36 +181,43 @@ class App:
 
     def _serve(self, request: Request, path: bytes, endpoint: Endpoint, argument: bytes, query: Query) -> Answer:
         """Applies the settings and the cache of the agent that received the request."""
-        api, config = self.api, self.api.config
+        api, caller, config = self.api, self.caller, self.api.config
         if config.disable_coordinates and path.startswith(b"/v1/coordinate/"):
             return text_response(401, NO_COORDINATES)
         if endpoint.from_cache is not None:
             call = Call(
-                api, endpoint, argument, query, DEFAULT_OPTIONS, request.body, request.announced, request.headers
+                api,
+                caller,
+                endpoint,
+                argument,
+                query,
+                DEFAULT_OPTIONS,
+                request.body,
+                request.announced,
+                request.headers,
             )
-            return endpoint.from_cache(self.cache, call, partial(self.serve, endpoint, api, request, argument, query))
+            return endpoint.from_cache(
+                self.cache, call, partial(self.serve, endpoint, caller, request, argument, query)
+            )
         if query.cached and config.http.use_cache:
             is_remote = endpoint.forwarded_to_server or query.datacenter not in ("", api.backend.datacenter)
-            if self._caches and is_remote and "cached" in endpoint.parameters:
-                call = Call(api, endpoint, argument, query, headers=request.headers, peer=request.peer)
+            if is_remote and "cached" in endpoint.parameters:
+                call = Call(api, caller, endpoint, argument, query, headers=request.headers, peer=request.peer)
                 answer = serve_cached(self.cache, call, path, endpoint.parameters)
                 if answer is not None:
                     return answer
         elif config.discovery_max_stale_seconds > 0 and path.startswith(DISCOVERY) and MODES.isdisjoint(query.names):
             request.target += (b"&" if b"?" in request.target else b"?") + b"max_stale=" + self._max_stale
             query = Query([*query.pairs, (b"max_stale", self._max_stale)])
-        return self.serve(endpoint, api, request, argument, query)
+        return self.serve(endpoint, caller, request, argument, query)
 
     def _serve_for_cache(self, request: Request, translated: bool) -> Answer:
         """Handles a request of the cache, to which no restriction of HTTP clients applies."""
         path, _, raw_query = request.target.partition(b"?")
         found = self._router.find(unescape(path))
         assert found is not None
-        api = self.api
-        if translated != api.config.translate_wan_addrs:
-            api = copy(api)
-            api.config = msgspec.structs.replace(api.config, translate_wan_addrs=translated)
-        return self.serve(found[0].endpoints[b"GET"], api, request, found[1], Query.parse(raw_query))
+        caller = replace(self.caller, settings=replace(self.caller.settings, translate_wan_addrs=translated))
+        return self.serve(found[0].endpoints[b"GET"], caller, request, found[1], Query.parse(raw_query))
 
     # Access restrictions
 
@@ -206,11 +239,11 @@ class App:
         def check_and_serve() -> Answer:
             return self._cross_site_rejection(request, token) or self._rejection(request, endpoint) or serve()
 
-        prepare = self.api.prepare_token_resolution(token, None)
+        prepare = self.caller.prepare_token_resolution(token, None)
         return (
             check_and_serve()
             if prepare is None
-            else respond_after(prepare, self.time_slices, lambda _: check_and_serve(), endpoint.error_head)
+            else respond_after(prepare, self.time_slices, lambda _: check_and_serve(), endpoint.error_info)
         )
 
     def _rejection(self, request: Request, endpoint: Endpoint) -> Response | None:
@@ -219,13 +252,13 @@ class App:
         if self._rate is not None and not endpoint.agent_local and not self._rate.take(self.api.clock.monotonic()):
             limit_reached("limits.rpc_rate", self._rate.per_second, "further requests are refused")
             self._exceeded.total += 1
-            return Response(429, b"", endpoint.error_head)
+            return Response(429, info=endpoint.error_info)
         return None
 
     def _cross_site_rejection(self, request: Request, token: str) -> Response | None:
         refusal = (
             ""
-            if self.api.has_only_own_permissions(token)
+            if self.caller.has_only_own_permissions(token)
             else self._cross_site.refusal(request.method, request.headers)
         )
         return text_response(403, refusal) if refusal else None
@@ -237,10 +270,8 @@ class App:
         if request.target == b"*" and request.method == b"OPTIONS":  # a health check of load balancers
             request.style = self._style_unrouted
             return Response(200)
-        if not path.startswith(b"/"):
-            path = _path_of_absolute(path)
-        path = unescape(path)
-        if not self.api.config.disable_http_unprintable_char_filter and not to_text(path).isprintable():
+        path = _decoded(path)
+        if _is_unprintable(path, self.caller):
             return Response(400)
         if self._is_ui(path):  # before // is collapsed: keys may contain it, and paths of the UI contain keys
             return self._unrouted(request, path)
@@ -295,6 +326,14 @@ class App:
             and not path.startswith(b"/v1/")  # the UI may be at the root
             and self._ui_enabled()
         )
+
+
+def _decoded(path: bytes) -> bytes:
+    return unescape(path if path.startswith(b"/") else _path_of_absolute(path))
+
+
+def _is_unprintable(path: bytes, caller: Caller) -> bool:
+    return not caller.settings.disable_http_unprintable_char_filter and not to_text(path).isprintable()
 
 
 def _path_of_absolute(target: bytes) -> bytes:

@@ -16,6 +16,7 @@ from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.net.http.streaming import join_json
 from pyconsul.system.time_slices import TimeSlices
 
@@ -70,10 +71,10 @@ class BlockedRequest(Deferred):
 
     def _woken(self) -> None:
         # One change may wake thousands of watchers, so the responses are built in time slices.
-        self._call.api.time_slices.later(self._recheck)
+        self._call.caller.time_slices.later(self._recheck)
 
     def _expired(self) -> None:
-        self._call.api.time_slices.later(self._finish)
+        self._call.caller.time_slices.later(self._finish)
 
     def _recheck(self) -> None:
         if self._finished:
@@ -92,13 +93,13 @@ class BlockedRequest(Deferred):
         if self._finished:
             return
         self._stop_waiting()
-        api = self._call.api
+        caller = self._call.caller
         try:
-            prepare = api.prepare_token_resolution(self._call.token, None) if api.resolver is not None else None
+            prepare = caller.prepare_token_resolution(self._call.token, None)
             self.follow(
                 self._reauthorize()
                 if prepare is None
-                else respond_after(prepare, api.time_slices, lambda _: self._reauthorize())
+                else respond_after(prepare, caller.time_slices, lambda _: self._reauthorize())
             )
         except Exception as error:
             self.resolve(error_response(error))
@@ -140,7 +141,7 @@ class BeforeHandler(Deferred):
 
 
 def respond_after(
-    prepare: AsyncStep, time_slices: TimeSlices, respond: Callable[[Any], Answer], error_head: bytes = b"",
+    prepare: AsyncStep, time_slices: TimeSlices, respond: Callable[[Any], Answer], error_info: ResponseInfo = NO_INFO,
     kind: type[Deferred] = Deferred,
 ) -> Deferred:  # fmt: skip
     """Responds after an asynchronous step, such as fetching the read index from the leader.
@@ -165,7 +166,7 @@ def respond_after(
         if cancelled:
             return
         if isinstance(found, PyconsulError):
-            deferred.resolve(error_response(found, head=error_head))
+            deferred.resolve(error_response(found, info=error_info))
             return
         try:
             made = respond(found)
@@ -199,7 +200,8 @@ async def buffered(response: Response) -> Response:
         async for chunk in join_json(pieces, indented=False) if response.is_json else pieces:
             chunks.append(chunk)
             await asyncio.sleep(0)
-    return Response(response.status, await asyncio.to_thread(b"".join, chunks), response.head, response.is_json)
+    body = await asyncio.to_thread(b"".join, chunks)
+    return Response(response.status, body, response.head, response.is_json, response.info)
 
 
 def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:

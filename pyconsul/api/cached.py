@@ -85,8 +85,3 @@ class ResponseCache:
 
     def put(self, key: Hashable, version: Hashable, body: bytes, is_remote: bool) -> None:
         self._cache.put(key, version, (body, self._now(), is_remote), len(body) + len(repr(key)))
-
-
-def cache_head(hit: bool, age_ms: int) -> bytes:
-    """The headers ``X-Cache`` and ``Age``."""
-    return b"X-Cache: HIT\r\nAge: %d\r\n" % (age_ms // 1000) if hit else b"X-Cache: MISS\r\n"

@@ -11,13 +11,14 @@ import msgspec
 
 from pyconsul.api.agent_cache import AgentCache, CacheKey
 from pyconsul.api.blocking import in_task, respond_after
-from pyconsul.api.cached import CacheControl, cache_head
+from pyconsul.api.cached import CacheControl
 from pyconsul.api.cached_requests import cached_response
 from pyconsul.api.call import Call
 from pyconsul.api.mesh.authorize import AUTHORIZE, AUTHORIZE_BODY, DECISIONS, Decisions, connection_of
 from pyconsul.api.mesh.connect_ca import AGENT_ROOTS
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.net.http.response import Answer, Response, json_response
+from pyconsul.net.http.response_info import NO_INFO, with_cache_status
 from pyconsul.server.backend import ReadMode
 
 
@@ -48,13 +49,12 @@ def _authorize(cache: AgentCache, call: Call, forward: Callable[[], Answer]) -> 
             # An older server has no such path, and a token may be allowed to authorize but not to read intentions.
             return forward() if found.status < 500 else found
         known = await found.result.derived(Decisions, _decode)
-        head = cache_head(found.age is not None, int((found.age or 0) * 1000))
-        return json_response(known.decide(connection), head=head)
+        return json_response(known.decide(connection), info=with_cache_status(NO_INFO, found.age))
 
-    prepare = call.api.prepare_token_resolution(call.token, None)
+    prepare = call.caller.prepare_token_resolution(call.token, None)
     if prepare is None:
         return in_task(respond())
-    return respond_after(prepare, call.api.time_slices, lambda _: in_task(respond()))
+    return respond_after(prepare, call.caller.time_slices, lambda _: in_task(respond()))
 
 
 async def _decode(body: bytes) -> Decisions:

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import msgspec
+from msgspec.structs import replace
 
 from pyconsul.api.agent_cache import AgentCache, CachedResult, CacheKey, CacheWatch, Found
 from pyconsul.api.blocking import BlockedRequest, Wake, in_task, wait_seconds
-from pyconsul.api.cached import CacheControl, cache_head, parse_cache_control
+from pyconsul.api.cached import CacheControl, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.health import only_passing
 from pyconsul.api.catalog.prepared_queries import client_address
-from pyconsul.api.catalog.queries import consistency_head
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import ReadOptions
 from pyconsul.codec.json import raw_items
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import PASSING
 from pyconsul.net.http.response import Answer, Response
+from pyconsul.net.http.response_info import with_cache_status
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.tasks import in_steps
 
@@ -45,7 +46,7 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
     selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"passing")
     refreshes = "index" in parameters
     is_query = path.startswith(b"/v1/query/")  # it may fail over, and sort by the client's address
-    translated = call.api.config.translate_wan_addrs and (is_query or bool(call.datacenter))
+    translated = call.caller.settings.translate_wan_addrs and (is_query or bool(call.datacenter))
     client = client_address(call) if is_query else ""
     key = CacheKey(path, selectors, call.effective_token, refreshes, client, translated)
     return in_task(cached_response(cache, call, key, control, passing=passing))
@@ -91,11 +92,13 @@ class _BlockedOnCache:
 
 async def _response(result: CachedResult, age: float | None, mode: ReadMode, passing: bool) -> Response:
     """As in Consul, it names the consistency mode of the request, not that of the fetch."""
-    head = result.head.replace(consistency_head(ReadMode.STALE), consistency_head(mode))
+    info = result.info
+    if info.consistency == ReadMode.STALE.value:
+        info = replace(info, consistency=mode.value)
     body = await result.derived(PASSING, _passing_rows) if passing else result.body
     if body.startswith(b"{"):  # the result of a prepared query repeats it
         body = body.replace(_LEVEL % b"stale", _LEVEL % mode.value.encode())
-    return Response(200, body, head + cache_head(age is not None, int((age or 0) * 1000)), True)
+    return Response(200, body, result.head, True, with_cache_status(info, age))
 
 
 async def _passing_rows(body: bytes) -> bytes:

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
@@ -14,6 +14,7 @@ import msgspec
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.body_format import JSON, BodyFormat
+from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
@@ -21,6 +22,9 @@ from pyconsul.api.record_filter import RecordFilter
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response
+from pyconsul.net.http.response_info import NO_INFO
+from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.state.fsm.commands import Command, R
 
 T = TypeVar("T")
 
@@ -42,8 +46,8 @@ class AccessRules:
     skips_acl_filter = False
     """The permission is not per node, service or session, so the results need no ACL filter."""
 
-    error_head = b""
-    """Header lines for error responses."""
+    error_info = NO_INFO
+    """For error responses."""
 
     bounds_staleness = False
     """``max_stale`` is enforced; otherwise it just allows a stale read."""
@@ -63,6 +67,7 @@ class AccessRules:
 class Call(msgspec.Struct, eq=False):
     """One read or write.
 
+    - ``caller``: this agent, or the one that has forwarded the request.
     - ``argument``: the path parameter, percent-decoded; may hold any bytes.
     - ``query``: the query parameters. Those common to all reads are parsed into ``options``.
     - ``body``: None if it was too long to read. ``content_length``: None if the header was missing.
@@ -74,6 +79,7 @@ class Call(msgspec.Struct, eq=False):
     """
 
     api: Api
+    caller: Caller
     access_rules: AccessRules
     argument: bytes = b""
     query: Query = NO_QUERY
@@ -115,9 +121,9 @@ class Call(msgspec.Struct, eq=False):
 
     @property
     def near(self) -> str:
-        """The node from which distances are measured; ``_agent`` means this agent's node."""
+        """The node from which distances are measured; ``_agent`` means the caller's node."""
         near = self.query.get("near")
-        return self.api.backend.node_name if near == "_agent" else near
+        return self.caller.node if near == "_agent" else near
 
     @property
     def token(self) -> str:
@@ -129,7 +135,7 @@ class Call(msgspec.Struct, eq=False):
     @property
     def effective_token(self) -> str:
         """The secret that is resolved: the request's token, or else the agent's default token."""
-        return self.token or self.api.tokens.default
+        return self.caller.effective_token(self.token)
 
     def header(self, name: bytes) -> str:
         """The value of a header (name in lower case); empty if it is missing."""
@@ -148,11 +154,29 @@ class Call(msgspec.Struct, eq=False):
         """The records that match ``filter``. Raises CallerError if the expression is too expensive."""
         return records if self.record_filter is None else self.record_filter.apply(records)
 
+    # The replicated state
+
+    async def read(self, mode: ReadMode | None = None) -> ReadMeta:
+        """Waits until ``api.consensus.store`` is fresh enough for this mode; by default, for that of the request."""
+        return await self.at_server(self.api.consensus.read(mode or self.options.mode))
+
+    async def write(self, command: Command[R], by: bytes = b"") -> R:
+        """Replicates a command, and returns its result. ``by``: its author, for the key history."""
+        return await self.at_server(self.api.consensus.write(command, by))
+
+    async def at_server(self, operation: Awaitable[T]) -> T:
+        """Awaits an operation of the consensus. Its errors pass through ``Caller.from_server``."""
+        try:
+            return await operation
+        except PyconsulError as error:
+            self.caller.from_server(error)
+            raise
+
     # Authorization
 
     def resolve_token(self) -> ResolvedToken:
         """Resolves the effective token. Raises CallerError if it is unknown."""
-        return self.api.resolve_token(self.token)
+        return self.caller.resolve_token(self.token)
 
     def authorize(self) -> None:
         """Raises CallerError if the token lacks the permission."""
@@ -162,7 +186,7 @@ class Call(msgspec.Struct, eq=False):
     def failed(self, error: PyconsulError) -> Response:
         """The error response for this call."""
         error.forwarded = error.forwarded or self.forwarded
-        return error_response(error, head=self.access_rules.error_head)
+        return error_response(error, info=self.access_rules.error_info)
 
 
 def token_of(query: Query, headers: Mapping[bytes, bytes]) -> str:

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
+from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS, in_batches
 
@@ -44,24 +45,24 @@ def encode_readable(store: Store, rows: Callable[[Store], Sequence[T]], serializ
     yield from encode_rows(found, serialize)
 
 
-def chunked_response(chunks: Chunks, head: bytes, body_format: BodyFormat = JSON) -> Response:
-    """Streams the chunks, or responds at once if there is only one. ``head``: further header lines."""
+def chunked_response(chunks: Chunks, info: ResponseInfo, body_format: BodyFormat = JSON) -> Response:
+    """Streams the chunks, or responds at once if there is only one."""
     whole = next(chunks)
     if not whole:
-        return StreamedResponse(pieces=_stream(chunks), head=body_format.head + head, is_json=body_format.is_json)
+        return StreamedResponse(pieces=_stream(chunks), head=body_format.head, info=info, is_json=body_format.is_json)
     next(chunks, None)  # lets the generator finish, which may cache the body
-    return Response(200, whole, body_format.head + head, body_format.is_json)
+    return Response(200, whole, body_format.head, body_format.is_json, info)
 
 
-def chunked_object_response(frame: bytes, name: bytes, lists: Chunks, head: bytes) -> Response:
+def chunked_object_response(frame: bytes, name: bytes, lists: Chunks, info: ResponseInfo) -> Response:
     """Inserts a chunked list into ``frame``, an object whose field ``name`` is ``[]``. A long one ignores
     ``?pretty``.
     """
     before, field, after = frame.partition(b'"%b":[' % name)
     first = next(lists)
     if first:
-        return Response(200, before + field + first[1:-1] + after, JSON_HEAD + head, True)
-    return StreamedResponse(pieces=_stream(_framed(before + field, lists, after)), head=JSON_HEAD + head)
+        return Response(200, before + field + first[1:-1] + after, JSON_HEAD, True, info)
+    return StreamedResponse(pieces=_stream(_framed(before + field, lists, after)), head=JSON_HEAD, info=info)
 
 
 def _framed(begin: bytes, lists: Chunks, after: bytes) -> Chunks:

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
-from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
-from pyconsul.acl.resolver import ANONYMOUS_SECRET, ResolvedToken, Resolver
+from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.api.cached import ResponseCache, SeenRequests
 from pyconsul.api.history_queue import HistoryQueue
 from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.api.timeouts import Timeouts
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.errors import CallerError
 from pyconsul.local.agent_tokens import AgentTokenStore
 from pyconsul.local.events import EventBuffer
 from pyconsul.local.leaf_certificates import LeafCertificateCache
@@ -24,17 +22,12 @@ from pyconsul.local.services import LocalServices
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response
-from pyconsul.server.backend import Backend, ReadMode
-from pyconsul.server.ca import CaApi
-from pyconsul.server.remote_datacenters import RemoteDatacenters
-from pyconsul.server.secondary.own_data import is_blank, is_unconfirmed, primary_of
+from pyconsul.server.backend import Backend, RemoteDatacenters
 from pyconsul.state.cache import Cache
+from pyconsul.state.own_data import is_blank, is_unconfirmed, primary_of
 from pyconsul.system.clock import Clock, Random
-from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import BLOCKING_EVALUATED, BLOCKING_WOKEN
-
-E = TypeVar("E", bound=PyconsulError)
 
 AsyncStep = Callable[[Callable[[Any], None]], None]
 """An asynchronous step. It calls its argument with the result, or with an error."""
@@ -61,12 +54,9 @@ class AgentBackend(Backend, Protocol):
     @property
     def certificates(self) -> LeafCertificateCache: ...
 
-    @property
-    def ca(self) -> CaApi: ...
-
 
 class Api:
-    """The context that every handler gets.
+    """The context that every handler gets. An agent has one, for local and forwarded requests alike.
 
     A reload may replace ``config`` at any time. ``ui_handler`` serves the web UI: it gets a request and what follows
     ``ui_path`` in its path. ``ui_path`` begins and ends with a slash.
@@ -92,7 +82,6 @@ class Api:
         self.metrics = metrics or Metrics()
         self.woken = self.metrics.count(BLOCKING_WOKEN)
         self.evaluated = self.metrics.count(BLOCKING_EVALUATED)
-        self.time_slices = TimeSlices(clock)
         self.cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)
         """Encoded lists, cached until their data changes."""
         self.shared_results = SharedResults(clock)
@@ -120,59 +109,6 @@ class Api:
         """``Publisher.subscribe``; None in a client agent."""
         self.ui_handler: Callable[[Request, bytes], Response] | None = None
         self.ui_path = b"/ui/"
-
-    def resolve_token(self, token: str) -> ResolvedToken:
-        """Resolves a token, or the agent's default token if it is empty. Raises CallerError if it is unknown."""
-        assert self.resolver is not None
-        return self.resolver.resolve(token or self.tokens.default)
-
-    def has_only_own_permissions(self, token: str) -> bool:
-        """Whether the request has only the permissions of its own token, so a cross-site request gains nothing."""
-        if self.resolver is None:
-            return False
-        return token not in ("", ANONYMOUS_SECRET) or not self._allows_anonymous(self.resolver)
-
-    def _allows_anonymous(self, resolver: Resolver) -> bool:
-        """Whether anything is allowed without a token."""
-        if self.config.acl.policy_in_force == "allow" or self.tokens.default:
-            return True
-        try:
-            authorizer = resolver.resolve("").authorizer
-        except CallerError:  # a client agent that has not reached a server yet
-            return True
-        return authorizer in (ALLOW_ALL, MANAGE_ALL) or bool(authorizer.rules)
-
-    def prepare_token_resolution(self, token: str, mode: ReadMode | None) -> AsyncStep | None:
-        """The step to wait for before a token is resolved; None if there is none.
-
-        It fetches a remote token, or waits until the state is as fresh as ``mode`` requires.
-        """
-        if mode is not None and self.is_primary_unknown:
-            return partial(self._catch_up_and_fetch, token, mode)
-        if self.prefetch is not None:
-            prepare = self.prefetch(token or self.tokens.default)
-            if prepare is not None or mode is None:
-                return prepare
-        if mode is None:
-            return None
-        return None if self.consensus.read_now(mode) is not None else partial(self.consensus.read_then, mode)
-
-    def _catch_up_and_fetch(self, token: str, mode: ReadMode, done: Callable[[Any], None]) -> None:
-        def caught_up(result: Any) -> None:
-            prepare = None if isinstance(result, PyconsulError) else self.prepare_token_resolution(token, None)
-            if prepare is None:
-                done(result)
-            else:
-                prepare(done)
-
-        self.consensus.read_then(mode, caught_up)
-
-    def as_leader(self, error: E) -> E:
-        """Marks an error that was found locally as forwarded, so that it reads like Consul's, which the leader
-        returns.
-        """
-        error.forwarded = error.forwarded or not self.consensus.is_leader
-        return error
 
     @property
     def primary(self) -> str:

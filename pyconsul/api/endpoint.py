@@ -16,13 +16,13 @@ from pyconsul.api.blocking import BeforeHandler, in_task, respond_after
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
-from pyconsul.api.context import Api
+from pyconsul.api.caller import Caller
 from pyconsul.api.errors import error_response
 from pyconsul.api.guards import ResourceName, guard_for
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
-from pyconsul.api.state_query import FAILED_READ_HEAD, StateQuery, run_query
+from pyconsul.api.state_query import FAILED_READ, StateQuery, run_query
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.utf8 import to_text
@@ -146,18 +146,19 @@ class Endpoint(AccessRules):
         begin = cast(AsyncHandler, handler)
 
         def respond(call: Call) -> Answer:
-            call.api.time_slices.end()  # the task starts in the next time slice
+            call.caller.time_slices.end()  # the task starts in the next time slice
             return in_task(begin(call))
 
         return respond
 
     # The two entry points
 
-    def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+    def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
         """Handles an HTTP request. May raise any exception that ``error_response`` accepts."""
         return self.dispatch(
             Call(
-                api,
+                caller.api,
+                caller,
                 self,
                 argument,
                 query,
@@ -172,7 +173,7 @@ class Endpoint(AccessRules):
 
     def invoke(
         self,
-        api: Api,
+        caller: Caller,
         argument: bytes = b"",
         options: ReadOptions = DEFAULT_OPTIONS,
         *,
@@ -190,8 +191,8 @@ class Endpoint(AccessRules):
         named = [pair for pair in (("dc", datacenter), ("filter", filter), ("near", near)) if pair[1]]
         pairs = [(name.encode(), value.encode("utf-8", "surrogateescape")) for name, value in (*named, *more)]
         query = NO_QUERY if not pairs and options is DEFAULT_OPTIONS else Query(pairs, options)
-        call = Call(api, self, argument, query, options, body, len(body), peer=peer, stream=stream, secret=token)
-        call.body_format = body_format
+        call = Call(caller.api, caller, self, argument, query, options, body, len(body), peer=peer, stream=stream)
+        call.secret, call.body_format = token, body_format
         try:
             return self.dispatch(call)
         except Exception as error:
@@ -234,42 +235,46 @@ class Endpoint(AccessRules):
             try:
                 return call.api.forward(call, datacenter)
             except CallerError as error:
-                return error_response(error, head=self.error_head)
+                return error_response(call.caller.from_server(error), info=self.error_info)
         if self._filters is not None and call.filter:
             try:
                 call.record_filter = RecordFilter(self._filters.compile(call.filter))
             except DecodeError as error:
-                return self._rejection(call.api, CallerError(f"{BAD_FILTER}{error}", 500))
+                return self._rejection(call, CallerError(f"{BAD_FILTER}{error}", 500))
         return None
 
     def _prepare_and_authorize(self, call: Call) -> Answer:
         """Resolves the token against a state as fresh as the call, which a follower has to wait for."""
-        prepare = call.api.prepare_token_resolution(call.token, self.mode(call))
+        prepare = call.caller.prepare_token_resolution(call.token, self.mode(call))
         if prepare is None:
             return self._authorize_and_respond(call)
         return respond_after(
-            prepare, call.api.time_slices, lambda _: self._authorize_and_respond(call), self.error_head, BeforeHandler
+            prepare,
+            call.caller.time_slices,
+            lambda _: self._authorize_and_respond(call),
+            self.error_info,
+            BeforeHandler,
         )
 
     def _respond_once_fetched(self, call: Call) -> Answer:
         """Fetches the token first, so that it can be resolved at any later time without waiting."""
         mode = self.mode(call) if call.api.is_primary_unknown else None
-        prepare = call.api.prepare_token_resolution(call.token, mode)
+        prepare = call.caller.prepare_token_resolution(call.token, mode)
         return (
             self.respond(call)
             if prepare is None
-            else respond_after(prepare, call.api.time_slices, lambda _: self.respond(call))
+            else respond_after(prepare, call.caller.time_slices, lambda _: self.respond(call))
         )
 
     def _authorize_and_respond(self, call: Call) -> Answer:
         try:
             self.authorize(call)
         except CallerError as error:
-            return self._rejection(call.api, error)
+            return self._rejection(call, error)
         return self.respond(call)
 
-    def _rejection(self, api: Api, error: CallerError) -> Response:
-        return error_response(error if self.agent_local else api.as_leader(error), head=self.error_head)
+    def _rejection(self, call: Call, error: CallerError) -> Response:
+        return error_response(error if self.agent_local else call.caller.from_leader(error), info=self.error_info)
 
     def mode(self, call: Call) -> ReadMode | None:
         """The consistency mode for resolving the token; None: the local state will do."""
@@ -291,10 +296,11 @@ class PrimaryEndpoint(Endpoint):
         return self.owner(call) or super().datacenter(call)
 
     def dispatch(self, call: Call) -> Answer:
-        api = call.api
-        if api.is_primary_unknown:
-            prepare = partial(api.consensus.read_then, ReadMode.DEFAULT)
-            return respond_after(prepare, api.time_slices, lambda _: self._dispatch_at_owner(call), self.error_head)
+        if call.api.is_primary_unknown:
+            prepare = partial(call.caller.read_then, ReadMode.DEFAULT)
+            return respond_after(
+                prepare, call.caller.time_slices, lambda _: self._dispatch_at_owner(call), self.error_info
+            )
         return self._dispatch_at_owner(call)
 
     def _dispatch_at_owner(self, call: Call) -> Answer:
@@ -357,14 +363,14 @@ class LocalDatacenterRead(Read):
 class UiRead(Read):
     """A read for the web UI."""
 
-    error_head = FAILED_READ_HEAD
+    error_info = FAILED_READ
 
 
 class BlockingRead(Read):
     """A read that supports blocking queries. Its handler returns a ``StateQuery`` instead of a response."""
 
     PARAMETERS = f"{Read.PARAMETERS} index wait"
-    error_head = FAILED_READ_HEAD
+    error_info = FAILED_READ
     authorizes_late = True
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
@@ -379,7 +385,7 @@ class Route:
     suffix after the argument.
     """
 
-    __slots__ = ("allow", "argument", "ending", "endpoints", "path")
+    __slots__ = ("agent_local", "allow", "argument", "ending", "endpoints", "path")
 
     def __init__(self, path: str, **endpoints: Endpoint) -> None:
         beginning, _, rest = path.partition("{")
@@ -387,6 +393,7 @@ class Route:
         self.path = beginning.encode()
         self.ending = ending.encode()
         self.endpoints = {method.encode(): endpoint for method, endpoint in endpoints.items()}
+        self.agent_local = any(endpoint.agent_local for endpoint in endpoints.values())
         self.allow = b",".join([b"OPTIONS", *self.endpoints])
         for method, endpoint in endpoints.items():
             endpoint.metric_labels = (method, beginning[1:].replace("/", "_"))

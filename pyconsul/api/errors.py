@@ -16,6 +16,7 @@ from pyconsul.errors import (
     StorageError,
 )
 from pyconsul.net.http.response import Response, text_response
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.system.failures import INTERNAL
 
 log = logging.getLogger("agent.http")
@@ -37,16 +38,16 @@ STATUS: tuple[tuple[type[PyconsulError], int], ...] = (
 )
 
 
-def error_response(error: BaseException, apply_prefix: str = "", head: bytes = b"") -> Response:
+def error_response(error: BaseException, apply_prefix: str = "", info: ResponseInfo = NO_INFO) -> Response:
     """The response for an exception. ``apply_prefix`` precedes errors from the state machine."""
     if isinstance(error, CallerError):
-        return text_response(error.status, _with_forwarding(error, str(error)), head)
+        return text_response(error.status, _with_forwarding(error, str(error)), info=info)
     for kind, status in STATUS:
         if isinstance(error, kind):
             text = apply_prefix + str(error) if kind is ApplyError else str(error)
-            return text_response(status, _with_forwarding(error, text), head)
+            return text_response(status, _with_forwarding(error, text), info=info)
     log.error("Request failed: error=%r", error, exc_info=error)
-    return text_response(500, INTERNAL, head)
+    return text_response(500, INTERNAL, info=info)
 
 
 def _with_forwarding(error: PyconsulError, text: str) -> str:

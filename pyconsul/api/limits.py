@@ -9,6 +9,7 @@ from typing import Union
 
 import msgspec
 
+from pyconsul.api.request_settings import RequestSettings
 from pyconsul.codec.duration import HOUR, SECOND
 from pyconsul.config.sections import Limits
 
@@ -70,7 +71,7 @@ def body_max(limits: Limits, other_body_max: int) -> int:
     return max(txn_body_max(limits), other_body_max, UNREAD_BODY_MAX)
 
 
-def txn_body_max(limits: Limits) -> int:
+def txn_body_max(limits: Limits | RequestSettings) -> int:
     """The largest body of a transaction: the larger one of its two limits."""
     return max(limits.kv_max_value_size, limits.txn_max_req_len)
 

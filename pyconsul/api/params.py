@@ -61,7 +61,7 @@ def consistency(call: Call) -> ReadMode:
     stale = stale or max_stale_ns > 0
     if stale and consistent:
         raise CallerError(STALE_AND_CONSISTENT)
-    if consistent and call.api.config.http.use_cache and query.cached:
+    if consistent and call.caller.settings.use_cache and query.cached:
         raise CallerError(CACHED_AND_CONSISTENT)
     if stale and not (max_stale_ns > 0 and _is_too_stale(call, max_stale_ns)):
         return ReadMode.STALE
@@ -110,7 +110,7 @@ def reject_tenancy(call: Call) -> None:
 def agent_cache_key(call: Call) -> Hashable:
     """The cache key for ``?cached``. It ignores ``passing``. Client agents do not share entries."""
     selectors = frozenset(pair for pair in call.query.selectors if pair[0] != b"passing")
-    return call.api.backend.node_name, call.access_rules, call.argument, selectors
+    return call.caller.node, call.access_rules, call.argument, selectors
 
 
 def set_cached_mode(call: Call, *, hit: bool) -> None:

@@ -16,6 +16,7 @@ from typing import Any, cast
 from pyconsul.acl.authorizer import MANAGE_ALL
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import UNCHECKED
+from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.event_encoder import Encoded, EventEncoder
 from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
@@ -97,6 +98,8 @@ class Publisher:
         self.resumed, self.reset = api.metrics.count(FEED_RESUMED), api.metrics.count(FEED_RESET)
         self.acl_changes = 0
         self._time_slices = TimeSlices(api.clock)
+        self.caller = Caller(api, self._time_slices)
+        """Resolves the tokens of subscribers, to which no token of this agent applies."""
         self._queue: dict[Subscription, None] = {}
         self._turn: list[Subscription] = []
         """The part of the queue that is being served, last first."""
@@ -267,12 +270,14 @@ class Subscription(ABC):
         publisher, subject = self._publisher, self._subscriber.subject
         api = publisher.api
         if api.consensus.read_now(ReadMode.STALE) is None:
-            self._wait_for(partial(api.consensus.read_then, ReadMode.STALE), fetches=False)
+            self._wait_for(partial(publisher.caller.read_then, ReadMode.STALE), fetches=False)
             return
         if api.resolver is not None:
-            if not self._has_token(partial(api.prepare_token_resolution, self._subscriber.secret, ReadMode.STALE)):
+            if not self._has_token(
+                partial(publisher.caller.prepare_token_resolution, self._subscriber.secret, ReadMode.STALE)
+            ):
                 return
-            self._accept(api.resolve_token(self._subscriber.secret))
+            self._accept(publisher.caller.resolve_token(self._subscriber.secret))
             subject.authorize(self._access)
         self._scope = subject.scope(self._access)
         feed, self._topics = self._open_topics(api.consensus.store)
@@ -321,10 +326,10 @@ class Subscription(ABC):
             if api.consensus.store.acl.permissions_index(secret) == before.index:
                 self._acl_changes = publisher.acl_changes
                 return True
-        if not self._has_token(partial(api.prepare_token_resolution, secret, None)):
+        if not self._has_token(partial(publisher.caller.prepare_token_resolution, secret, None)):
             return False
         try:
-            access = api.resolve_token(secret)
+            access = publisher.caller.resolve_token(secret)
         except CallerError as error:
             raise ResetError(PERMISSIONS_CHANGED) from error
         # Permissions may have changed and changed back. An index from that time must not get these permissions' view.

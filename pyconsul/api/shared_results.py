@@ -27,7 +27,7 @@ COLLECTING_MAX = 8
 
 
 class SharedResult:
-    """``response``: without the headers of a read. Nobody may change it.
+    """``response``: without ``info``. Nobody may change it.
 
     It is None while ``collecting`` runs, and afterwards if the stream failed or was too long.
     """

@@ -11,25 +11,22 @@ from collections.abc import AsyncGenerator, Coroutine
 from functools import partial
 from typing import Any, Protocol
 
+from msgspec.structs import replace
+
 from pyconsul.acl.authorizer import MANAGE_ALL, Authorizer
-from pyconsul.api.acl_filter import AclFilter, FilteredStore, filtered_head
+from pyconsul.api.acl_filter import AclFilter, FilteredStore
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, in_task, respond_after, wait_seconds
 from pyconsul.api.call import Call
 from pyconsul.api.errors import error_response
 from pyconsul.api.shared_results import SharedResult
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
+from pyconsul.net.http.response_info import BLOCKING_QUERY, ResponseInfo
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
-FAILED_READ_HEAD = b"X-Consul-Index: 1\r\nX-Consul-Knownleader: false\r\nX-Consul-Lastcontact: 0\r\n"
-"""The headers of reads that fail during execution, except for KV reads."""
-
-HEAD_WITH_LEADER = (
-    b"X-Consul-Index: %d\r\nX-Consul-Knownleader: true\r\nX-Consul-Lastcontact: 0\r\n"
-    b"X-Consul-Query-Backend: blocking-query\r\n"
-)
-"""Nearly all reads are served by the leader, or right after contact with it."""
+FAILED_READ = ResponseInfo(index=1, known_leader=False)
+"""Of reads that fail during execution, except for KV reads."""
 
 
 class StateQuery(Protocol):
@@ -45,14 +42,10 @@ class StateQuery(Protocol):
         """The response. May raise ApplyError or CallerError."""
 
 
-def read_head(index: int, meta: ReadMeta) -> bytes:
-    """The headers that describe a read: its index, and whether there is a leader."""
-    if meta.known_leader and not meta.last_contact_ms:
-        return HEAD_WITH_LEADER % index
-    return (
-        b"X-Consul-Index: %d\r\nX-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n"
-        b"X-Consul-Query-Backend: blocking-query\r\n"
-        % (index, b"true" if meta.known_leader else b"false", meta.last_contact_ms)
+def read_info(index: int, meta: ReadMeta, mode: ReadMode | None = None) -> ResponseInfo:
+    """Describes a read: its index, whether there is a leader, and for some endpoints the consistency mode."""
+    return ResponseInfo(
+        index, meta.known_leader, meta.last_contact_ms, BLOCKING_QUERY, "" if mode is None else mode.value
     )
 
 
@@ -74,15 +67,15 @@ class SharedQuery:
 
     @abstractmethod
     def evaluate(self, store: Store) -> tuple[int, Response]:
-        """The index, and a new response without the headers of a read."""
+        """The index, and a new response without ``info``."""
 
-    def head(self, index: int, meta: ReadMeta) -> bytes:
-        """The headers of the read, which may differ between requests."""
-        return read_head(index, meta)
+    def info(self, index: int, meta: ReadMeta) -> ResponseInfo:
+        """Describes the read, which may differ between requests."""
+        return read_info(index, meta)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         index, response = self.evaluate(store)
-        response.head += self.head(index, meta)
+        response.info = self.info(index, meta)
         return response
 
 
@@ -96,7 +89,7 @@ def run_query(call: Call, query: StateQuery) -> Answer:
     reading = RunningQuery(call, query)
     if meta is None:
         return respond_after(
-            partial(api.consensus.read_then, mode), api.time_slices, reading.begin, call.access_rules.error_head
+            partial(call.caller.read_then, mode), call.caller.time_slices, reading.begin, call.access_rules.error_info
         )
     return reading.begin(meta)
 
@@ -118,7 +111,7 @@ class RunningQuery:
 
     def begin(self, meta: ReadMeta) -> Answer:
         """The response, or a ``BlockedRequest`` if the query has to block."""
-        self.meta, self.call.forwarded = meta, meta.forwarded
+        self.meta, self.call.forwarded = meta, self.call.caller.is_forwarded(meta)
         try:
             self.call.authorize()
         except PyconsulError as error:
@@ -149,8 +142,8 @@ class RunningQuery:
         now = self.api.consensus.read_now(ReadMode.STALE)
         mode = self.call.options.mode
         if now is None:  # the server was taken out of service meanwhile
-            read, head = partial(self.api.consensus.read_then, mode), self.call.access_rules.error_head
-            return respond_after(read, self.api.time_slices, self._respond_in_service, head)
+            read, info = partial(self.call.caller.read_then, mode), self.call.access_rules.error_info
+            return respond_after(read, self.call.caller.time_slices, self._respond_in_service, info)
         last_contact_ms = now.last_contact_ms if mode is ReadMode.STALE else 0
         self.meta = ReadMeta(now.known_leader, last_contact_ms, self.meta.forwarded)
         return self._answer()
@@ -185,12 +178,12 @@ class RunningQuery:
             elif query.collects_streams and results.may_collect:
                 result = results.collect(index, response, call.body_format, lambda: acl_filter.filtered_by_acls)
             else:
-                response.head += query.head(index, self.meta)
+                response.info = query.info(index, self.meta)
                 return in_task(self._start_stream(response, acl_filter))
             results.put(key, result)
         if result.collecting is not None:
             return respond_after(
-                result.collecting.add_done_callback, api.time_slices, lambda _: self._answer_with(query, result)
+                result.collecting.add_done_callback, call.caller.time_slices, lambda _: self._answer_with(query, result)
             )
         return self._answer_with(query, result)
 
@@ -198,10 +191,10 @@ class RunningQuery:
         shared = result.response
         if shared is None:
             return self._own_answer()
-        head = shared.head + query.head(result.index, self.meta)
+        info = query.info(result.index, self.meta)
         if result.filtered_by_acls:
-            head += filtered_head(self.call.access, True)
-        return Response(shared.status, shared.body, head, shared.is_json)
+            info = AclFilter(self.call.access, filtered_by_acls=True).report(info)
+        return replace(shared, info=info)
 
     def _own_answer(self) -> Answer:
         if self.call.options.index:
@@ -213,7 +206,7 @@ class RunningQuery:
         if not isinstance(response, Response):
             return in_task(self._await_response(response))
         if acl_filter.filtered_by_acls:
-            response.head += acl_filter.head
+            response.info = acl_filter.report(response.info)
         return response
 
     async def _await_response(self, pending: Coroutine[Any, Any, Response]) -> Response:
@@ -227,12 +220,12 @@ class RunningQuery:
         pieces, first = response.pieces, b""
         try:
             while not first:
-                await self.api.time_slices.next()
+                await self.call.caller.time_slices.next()
                 first = await anext(pieces)
         except PyconsulError as error:
-            return error_response(error, head=response.head.removeprefix(self.call.body_format.head))
+            return error_response(error, info=response.info)
         response.pieces = _with_first(first, pieces)
-        response.head += acl_filter.head
+        response.info = acl_filter.report(response.info)
         return response
 
     def _store(self, acl_filter: AclFilter) -> Store:

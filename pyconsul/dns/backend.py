@@ -18,8 +18,7 @@ from pyconsul.dns.zone import Reply, Zone
 from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Health, Service
 from pyconsul.model.prepared_query import Failover, PreparedQuery
-from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode, result_of
-from pyconsul.server.remote_datacenters import LookupResult, RemoteDatacenters
+from pyconsul.server.backend import ConsensusApi, LookupResult, ReadMeta, ReadMode, RemoteDatacenters, result_of
 from pyconsul.state.query_execution import QuerySource, candidates, matching_instances, sort_instances
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random

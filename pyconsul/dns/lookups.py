@@ -12,7 +12,7 @@ from typing import TypeVar
 from pyconsul.dns.names import QUERY, ParsedName
 from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Health
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import LookupResult
 from pyconsul.system.clock import Random
 from pyconsul.system.failures import error_for_caller
 from pyconsul.system.limits import limit_reached

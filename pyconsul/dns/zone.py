@@ -18,7 +18,7 @@ from pyconsul.dns.wire import Record
 from pyconsul.errors import PyconsulError
 from pyconsul.model.addresses import ANY_FAMILY, IPV4, IPV6, choose_address, wan_port
 from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, Health, Node, Service
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import LookupResult
 from pyconsul.system.clock import Random
 
 CNAMES_MAX = 3

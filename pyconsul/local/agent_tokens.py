@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -20,15 +19,12 @@ FOR_CALLERS = ("default", "agent_recovery")
 
 
 class AgentTokenStore:
-    """``folder``: where tokens set over HTTP are persisted; None: nowhere. ``changed`` is called with the new
-    tokens.
-    """
+    """``folder``: where tokens set over HTTP are persisted; None: nowhere."""
 
     def __init__(self, configured: AgentTokens | None = None, folder: Path | None = None) -> None:
         self.now = configured or AgentTokens()
         self._configured = self.now
         self._file = TextFile(folder / FILE) if folder is not None else None
-        self.changed: Callable[[AgentTokens], None] = lambda tokens: None
         self._set: dict[str, str] = {}
         self._withheld: dict[str, str] = {}
 
@@ -80,4 +76,3 @@ class AgentTokenStore:
         # A newer version may have set others.
         known = {name: secret for name, secret in self._set.items() if name in AgentTokens.__struct_fields__}
         self.now = msgspec.structs.replace(self._configured, **(self._withheld | known))
-        self.changed(self.now)

@@ -14,7 +14,8 @@ import msgspec
 
 from pyconsul.errors import PyconsulError
 from pyconsul.model.ca import Certificate
-from pyconsul.server.ca import CaApi, in_x509_thread
+from pyconsul.server.backend import CaApi
+from pyconsul.server.ca import in_x509_thread
 from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import reported_as

@@ -13,20 +13,20 @@ import weakref
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from typing import IO, Any, NamedTuple
+from typing import IO, Any
 
 from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.server.backend import ConsensusApi, ReadMeta, ReadMode
+from pyconsul.server.backend import ConsensusApi, ReadMode, SavedSnapshot
 from pyconsul.server.ca import new_ca
-from pyconsul.server.secondary.own_data import is_unconfirmed, keeps_own_data
 from pyconsul.state.acl import BOOTSTRAP
 from pyconsul.state.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter, Meta
 from pyconsul.state.archive.state_reader import Row, StateReader
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.fsm.commands import RestoreEnd, RestorePiece
 from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
+from pyconsul.state.own_data import is_unconfirmed, keeps_own_data
 from pyconsul.state.store import CA, INDEX_TABLE
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SyncingWriter, free
@@ -46,14 +46,6 @@ ROWS_MAX = 256
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
 
 _threads = WorkThread("snapshot_archives", 4)
-
-
-class SavedSnapshot(NamedTuple):
-    """``last_index``: the highest index in the state. ``pieces``: the archive."""
-
-    last_index: int
-    meta: ReadMeta
-    pieces: AsyncGenerator[bytes, None]
 
 
 def _scratch_file() -> IO[bytes]:

@@ -1,30 +1,36 @@
 """The interface between the HTTP API and the agent below it: reads, replicated writes, information about the cluster.
 
-``api/`` depends on these protocols only, not on Raft, disk or gossip. Tests use a small implementation in memory.
+``api/`` imports no other module of ``server/``, and nothing of Raft, disk or gossip; import-linter checks that.
+``testing/local_backend.py`` is an implementation in memory.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
+from pyconsul.acl.resolver import ResolvedToken, Resolver
+from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip.pool.keys import KeyOperation
+from pyconsul.gossip.pool.keys import KeyOperation as KeyOperation
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState
-from pyconsul.model.catalog import Coordinate
+from pyconsul.model.ca import Certificate
+from pyconsul.model.catalog import Coordinate, Health
+from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.server_health import HealthReport
 from pyconsul.model.session import Session
 from pyconsul.model.verification import Verification
-from pyconsul.server.leaderless import Leaderless
+from pyconsul.server.spiffe import SERVICE, Host
 from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.store import Store
+from pyconsul.system.time_slices import TimeSlices
 
 T = TypeVar("T")
 
@@ -98,6 +104,28 @@ class KeyringResponse(msgspec.Struct, frozen=True):
     nodes: int
     messages: dict[str, str]
     error: str
+
+
+class Leaderless(msgspec.Struct, frozen=True):
+    """Whole sentences, and the command that ``remedy`` refers to, if there is one.
+
+    Reading them needs no token: they reveal only the servers' addresses, as ``/v1/status/peers`` does.
+    """
+
+    cause: str
+    remedy: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.cause} {self.remedy}" + (f": {self.command}" if self.command else "")
+
+
+class SavedSnapshot(NamedTuple):
+    """``last_index``: the highest index in the state. ``pieces``: the archive."""
+
+    last_index: int
+    meta: ReadMeta
+    pieces: AsyncGenerator[bytes, None]
 
 
 class HealthApi(Protocol):
@@ -203,6 +231,14 @@ async def result_of(begin: Callable[[Callable[[T | PyconsulError], None]], None]
     return result
 
 
+async def resolve_token(resolver: Resolver, secret: str) -> ResolvedToken:
+    """``resolver.resolve``, after fetching the token if the resolver has not cached it."""
+    fetch = resolver.prefetch(secret) if resolver.prefetch is not None else None
+    if fetch is not None:
+        await result_of(fetch)
+    return resolver.resolve(secret)
+
+
 class OperatorApi(Protocol):
     """Operator actions, carried out by the leader.
 
@@ -293,6 +329,70 @@ class AgentApi(Protocol):
         """Accepts a node's network coordinate, which is written within seconds, in a batch."""
 
 
+class CaApi(Protocol):
+    """The CA, as agents use it. All methods raise CallerError and RetryError."""
+
+    async def begin(self) -> None:
+        """Initializes the CA with its first root, if there is none."""
+
+    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
+        """Signs a leaf certificate. ``request``: a CSR in PEM, of which only the public key is used."""
+
+    async def sign_intermediate(self, request: str) -> str:
+        """Signs an intermediate CA certificate for a secondary datacenter, in PEM."""
+
+    async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
+        """Replaces the configuration. If this changes the key, the root is rotated."""
+
+    async def wait_for_new_root(self, root_id: str) -> None:
+        """Waits until a root other than this one is active."""
+
+
+class LookupResult(NamedTuple):
+    """What a lookup found, and in which datacenter. The addresses are not translated.
+
+    ``service``, ``ttl``: of the prepared query, if one was executed; ``ttl`` is a duration, or empty for the service's
+    TTL. ``tried``: the number of datacenters that it failed over to.
+    """
+
+    instances: Collection[Health]
+    datacenter: str
+    service: str = ""
+    ttl: str = ""
+    tried: int = 0
+
+
+class RemoteDatacenters(Protocol):
+    """The remote datacenters. Each query raises PyconsulError."""
+
+    def knows(self, datacenter: str) -> bool: ...
+
+    async def node(self, datacenter: str, name: str, secret: str) -> LookupResult:
+        """The node, with an empty service; no instances if it does not exist."""
+
+    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> LookupResult: ...
+
+    async def execute(self, datacenter: str, name: str, secret: str) -> LookupResult:
+        """Executes the prepared query of this name there."""
+
+    async def keyring(self, operation: str, key: str, relay_factor: int, secret: str) -> list[KeyringResponse]:
+        """Lists or changes the gossip keys of each datacenter's LAN pool."""
+
+    async def usage(self, secret: str) -> dict[str, Any]:
+        """The usage counts of each datacenter."""
+
+    async def fail_over(self, query: PreparedQuery, secret: str, limit: int = 0) -> LookupResult | None:
+        """The result from the first failover datacenter that has instances. None: the query has no failover."""
+
+
+class ArchivesApi(Protocol):
+    """Snapshots in Consul's archive format (server/archives.py)."""
+
+    async def save(self, mode: ReadMode) -> SavedSnapshot: ...
+
+    async def restore(self, archive: AsyncIterator[bytes], config: RuntimeConfig) -> list[str]: ...
+
+
 class Backend(Protocol):
     """An agent, as the HTTP API sees it. ``datacenters``: all known ones, this one first."""
 
@@ -308,5 +408,10 @@ class Backend(Protocol):
 
     @property
     def agent(self) -> AgentApi: ...
+
+    @property
+    def ca(self) -> CaApi: ...
+
+    async def archives(self, time_slices: TimeSlices) -> ArchivesApi: ...
 
     def datacenters(self) -> list[str]: ...

@@ -9,7 +9,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
@@ -38,25 +38,6 @@ CHECK_SECONDS = 3600.0
 """How often the leader checks for roots to rotate or prune."""
 DUE_SECONDS = 3000.0
 """How long a root must be due before it is rotated or pruned: the clock may be wrong for a while after a start."""
-
-
-class CaApi(Protocol):
-    """The CA, as agents use it. All methods raise CallerError and RetryError."""
-
-    async def begin(self) -> None:
-        """Initializes the CA with its first root, if there is none."""
-
-    async def certify(self, name: str, request: str, kind: str = SERVICE, hosts: Sequence[Host] = ()) -> Certificate:
-        """Signs a leaf certificate. ``request``: a CSR in PEM, of which only the public key is used."""
-
-    async def sign_intermediate(self, request: str) -> str:
-        """Signs an intermediate CA certificate for a secondary datacenter, in PEM."""
-
-    async def configure(self, provider: str, config: Mapping[str, Any]) -> None:
-        """Replaces the configuration. If this changes the key, the root is rotated."""
-
-    async def wait_for_new_root(self, root_id: str) -> None:
-        """Waits until a root other than this one is active."""
 
 
 class CertificateAuthority:

@@ -42,7 +42,6 @@ from pyconsul.server.replication.startup import open_stored
 from pyconsul.server.replication.withheld_votes import WithheldVotes
 from pyconsul.server.role_log import LeaderChanges, format_configuration, log_role
 from pyconsul.server.secondary.ca import SecondaryCa
-from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
 from pyconsul.server.secondary.own_data_duties import SECONDARY, is_founding
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replication import SecondaryReplication
@@ -50,6 +49,7 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.server.verification.repair import Repair
 from pyconsul.server.verification.verifier import Verifier
 from pyconsul.state.effects import RestoreAborted, StateReplaced
+from pyconsul.state.own_data import keeps_own_data, not_in_force
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import Clock, Random

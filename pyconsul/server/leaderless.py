@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-import msgspec
-
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.quorum import majority
+from pyconsul.server.backend import Leaderless
 from pyconsul.server.tags import ServerInfo
 
 SERVER_PORT = 8300
@@ -22,20 +21,6 @@ JOIN = "Run this on each of them"
 LOCAL = "Only servers on the same machine reach {}: for others, start this one with another -bind."
 LOOPBACK = ("127.", "::1", "[::1]")
 UNREACHED = f"If that lasts, they do not reach each other at port {SERVER_PORT}: their logs tell why."
-
-
-class Leaderless(msgspec.Struct, frozen=True):
-    """Whole sentences, and the command that ``remedy`` refers to, if there is one.
-
-    Reading them needs no token: they reveal only the servers' addresses, as ``/v1/status/peers`` does.
-    """
-
-    cause: str
-    remedy: str
-    command: str = ""
-
-    def __str__(self) -> str:
-        return f"{self.cause} {self.remedy}" + (f": {self.command}" if self.command else "")
 
 
 def explain(

@@ -23,7 +23,6 @@ from pyconsul.acl.rules import rules_of
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import Policy, Token
-from pyconsul.server.backend import result_of
 from pyconsul.state.acl import ACL
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock
@@ -56,14 +55,6 @@ def forwarded_secret(resolver: Resolver, secret: str) -> str:
         return "" if resolver.resolve(secret).local else secret
     except CallerError:  # the other datacenter may know it
         return secret
-
-
-async def resolve_token(resolver: Resolver, secret: str) -> ResolvedToken:
-    """``resolver.resolve``, after fetching the token if the resolver has not cached it."""
-    fetch = resolver.prefetch(secret) if resolver.prefetch is not None else None
-    if fetch is not None:
-        await result_of(fetch)
-    return resolver.resolve(secret)
 
 
 class TokenResolver:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any
 
+from msgspec.structs import replace
+
 from pyconsul.api import blocking
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
@@ -13,6 +15,7 @@ from pyconsul.codec import json
 from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response
+from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.testing.config import Settings, apply_settings, config_of
 from pyconsul.testing.local_backend import LocalBackend
@@ -35,8 +38,11 @@ class LocalApi:
             apply_settings(self.app, settings)
 
     async def respond(self, method: str, target: str, body: bytes = b"", token: str = "") -> Response:
+        """The response as it would be written: ``head`` has all header lines."""
         headers = {b"x-consul-token": token.encode("utf-8", "surrogateescape")} if token else {}
-        return await response_of(self.app.handle(Request(method.encode(), target.encode(), headers, body, len(body))))
+        request = Request(method.encode(), target.encode(), headers, body, len(body))
+        response = await response_of(self.app.handle(request))
+        return replace(response, head=response.render_head(), info=NO_INFO)
 
     async def ask(self, method: str, target: str, body: Any = None, status: int = 200, token: str = "") -> Any:
         """Sends and returns JSON; a plain text is returned as it is. Raises AssertionError for another status."""

@@ -17,7 +17,6 @@ from typing import Any, cast
 
 import msgspec
 
-from pyconsul.acl.agent_tokens import AgentResolver
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.limits import HttpSettings
@@ -50,8 +49,10 @@ from pyconsul.net.http.server import HttpServer
 from pyconsul.net.loop import loop_factory
 from pyconsul.server.backend import (
     AlwaysHealthy,
+    ArchivesApi,
     HealthApi,
     KeyringResponse,
+    Leaderless,
     MemberInfo,
     RaftPeer,
     ReadMeta,
@@ -59,7 +60,6 @@ from pyconsul.server.backend import (
     result_of,
 )
 from pyconsul.server.ca import CertificateAuthority
-from pyconsul.server.leaderless import Leaderless
 from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.server.leadership.lock_delays import LockDelays
 from pyconsul.server.leadership.session_timers import SessionTimers
@@ -78,6 +78,8 @@ from pyconsul.state.fsm.commands import (
 )
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, SystemClock, random_uuid, system_random
+from pyconsul.system.lazy_import import import_in_thread
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.config import Settings, agent_config, apply_settings, config_of
 from pyconsul.version import CONSUL_API_VERSION
 
@@ -412,6 +414,12 @@ class LocalBackend:
         self.consensus.apply(AutopilotConfigSet(DEFAULTS, 0))
         self.consensus.apply(CoordinateBatch([(node_name, [0.0] * 8, 1.5, 0.0, 1.0e-5)]))
 
+    async def archives(self, time_slices: TimeSlices) -> ArchivesApi:
+        await import_in_thread("pyconsul.server.archives")
+        from pyconsul.server.archives import Archives
+
+        return Archives(self.consensus, SystemClock(), time_slices)
+
     def datacenters(self) -> list[str]:
         return [self.datacenter]
 
@@ -456,9 +464,7 @@ async def local_server(
     api.subscribe = Publisher(api).subscribe
     if backend.management_secret is not None:
         allowed = api.config.acl.policy_in_force == "allow"
-        known = await tokens_of(backend, backend.management_secret, default=allowed)
-        api.resolver = resolver = AgentResolver(known, backend.node_name)
-        api.tokens.changed = resolver.take
+        api.resolver = await tokens_of(backend, backend.management_secret, default=allowed)
     backend.agent.deliver = lambda name, payload, time: api.events.receive(
         name, payload, time, backend.node_name, backend.local.state.tags_by_service()
     )

@@ -16,7 +16,7 @@ from pyconsul.errors import ApplyError, CallerError
 from pyconsul.model.acl import Token
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.net.http.response import Response, json_response
-from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
+from pyconsul.state.own_data import keeps_own_data, not_in_force
 from pyconsul.system.clock import random_uuid
 
 _NEVER_NS = -62135596800 * SECOND

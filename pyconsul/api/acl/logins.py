@@ -17,6 +17,8 @@ from pyconsul.api.acl.as_json import (
     serialize_listed_auth_method,
     serialize_token,
 )
+from pyconsul.api.acl.auth_method_keys import check_issuer
+from pyconsul.api.acl.bearer_tokens import identify
 from pyconsul.api.acl.shared import (
     AclListQuery,
     AclQuery,
@@ -39,8 +41,6 @@ from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import AUTH_METHOD, BINDING_RULE, LOGIN, AuthMethod, BindingRule, Token
 from pyconsul.net.http.response import Answer, Response, json_response
-from pyconsul.server.auth_method_keys import check_issuer
-from pyconsul.server.logins import identify
 from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, TOKENS, AclTables
 from pyconsul.system.clock import random_uuid
 
@@ -51,11 +51,11 @@ _method_name = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
 async def login(call: Call) -> Response:
-    acl, name = await tables(call.api), call.fields.get("auth_method", "")
+    acl, name = await tables(call), call.fields.get("auth_method", "")
     method = acl.auth_methods.get(name) or _method_ignoring_case(acl, name)
     name, now = method.name, call.api.clock.wall()
     facts = await identify(method, call.fields.get("bearer", ""), now)
-    acl = await tables(call.api)
+    acl = await tables(call)
     try:
         bindings = evaluate_bindings(acl.binding_rules.find("auth_method", name), facts, call.api.backend.datacenter)
     except DecodeError as error:  # the method was changed after its rules
@@ -76,7 +76,7 @@ async def login(call: Call) -> Response:
         created_ns=int(now * SECOND),
         expires_ns=int(now * SECOND) + method.ttl_ns if method.ttl_ns else 0,
     )
-    saved = await save(call.api, token)
+    saved = await save(call, token)
     return json_response(serialize_token(call.api.consensus.store.acl, saved))
 
 
@@ -92,12 +92,12 @@ async def logout(call: Call) -> Answer:
     if not call.token:
         raise CallerError("Supplied token does not exist", 401)
     accessor = call.resolve_token().accessor_id
-    token = (await tables(call.api)).token(accessor)
+    token = (await tables(call)).token(accessor)
     if token is None or not token.auth_method:
         raise CallerError("Permission denied: token wasn't created via login", 403)
     if call.api.primary and not token.local:
         return call.api.forward(call, call.api.primary)
-    await delete(call.api, TOKENS, token.secret)
+    await delete(call, TOKENS, token.secret)
     return Response(200)
 
 
@@ -125,7 +125,7 @@ async def write_method(call: Call) -> Response:
     name, given = call.argument_text, _nonempty_fields(call, "name", "kind")
     if name and given.get("name", name) != name:
         raise CallerError("Auth method name in URL and payload do not match")
-    known = (await tables(call.api)).auth_methods.get(name)
+    known = (await tables(call)).auth_methods.get(name)
     method = msgspec.structs.replace(AuthMethod(name, known.kind if known else ""), **given)
     if not method.name:
         raise invalid_method("no Name is set")
@@ -138,14 +138,14 @@ async def write_method(call: Call) -> Response:
     await asyncio.to_thread(check_issuer, _config(method))
     if method.ttl_ns < 0:
         raise invalid_method("MaxTokenTTL should be > 0")
-    old = (await tables(call.api)).auth_methods.get(method.name)
+    old = (await tables(call)).auth_methods.get(method.name)
     if name and old is None:
         raise server_error(f"Cannot find auth method {quote(name)}")
     if old is not None and old.kind != method.kind:
         raise server_error(
             f"Changing an auth method's Type from {quote(old.kind)} to {quote(method.kind)} is not permitted"
         )
-    return json_response(serialize_auth_method(await save(call.api, method)))
+    return json_response(serialize_auth_method(await save(call, method)))
 
 
 def _nonempty_fields(call: Call, *names: str) -> dict[str, Any]:
@@ -174,9 +174,9 @@ def _selectable_attributes(method: AuthMethod) -> IdentityAttributes:
 
 async def delete_method(call: Call) -> Response:
     """Also deletes its binding rules and tokens."""
-    if call.argument_text not in (await tables(call.api)).auth_methods:
+    if call.argument_text not in (await tables(call)).auth_methods:
         raise CallerError("Cannot find auth method to delete", 404)
-    return await delete(call.api, AUTH_METHODS, call.argument_text)
+    return await delete(call, AUTH_METHODS, call.argument_text)
 
 
 # Binding rules
@@ -209,7 +209,7 @@ async def write_rule(call: Call) -> Response:
         raise CallerError("Binding rule ID in URL and payload do not match")
     if id_:
         check_uuid(id_, "Binding Rule ID invalid UUID")
-    acl = await tables(call.api)
+    acl = await tables(call)
     old = acl.binding_rules.get(id_)
     if id_ and old is None:
         raise server_error(f"cannot find binding rule {id_}")
@@ -222,7 +222,7 @@ async def write_rule(call: Call) -> Response:
     if method is None:
         raise server_error(f"cannot find auth method with name {quote(rule.auth_method)}")
     _check_rule(rule, method)
-    return json_response(serialize_binding_rule(await save(call.api, rule)))
+    return json_response(serialize_binding_rule(await save(call, rule)))
 
 
 def _check_rule(rule: BindingRule, method: AuthMethod) -> None:
@@ -242,9 +242,9 @@ def _check_rule(rule: BindingRule, method: AuthMethod) -> None:
 
 
 async def delete_rule(call: Call) -> Response:
-    if call.argument_text not in (await tables(call.api)).binding_rules:
+    if call.argument_text not in (await tables(call)).binding_rules:
         raise CallerError("Cannot find binding rule to delete", 404)
-    return await delete(call.api, BINDING_RULES, call.argument_text)
+    return await delete(call, BINDING_RULES, call.argument_text)
 
 
 _METHOD, _RULE = body("AuthMethod", AUTH_METHOD), body("BindingRule", BINDING_RULE)

@@ -22,10 +22,9 @@ from pyconsul.api.acl.shared import (
     tables,
 )
 from pyconsul.api.call import Call
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.api.warning_head import warning_head
+from pyconsul.api.warnings import logged_warnings
 from pyconsul.codec.percent import unescape
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
@@ -75,8 +74,8 @@ async def create(call: Call) -> Response:
     if call.fields.get("id"):
         raise CallerError("Cannot specify the ID when creating a new policy")
     policy, warnings = await _policy(call, random_uuid())
-    _check_name(await tables(call.api), policy, "Policy with Name")
-    return await _saved(call.api, policy, warnings)
+    _check_name(await tables(call), policy, "Policy with Name")
+    return await _saved(call, policy, warnings)
 
 
 async def update(call: Call) -> Response:
@@ -86,29 +85,29 @@ async def update(call: Call) -> Response:
     if not id_:
         return await create(call)
     check_uuid(id_, "Policy ID invalid UUID")
-    acl = await tables(call.api)
+    acl = await tables(call)
     if id_ not in acl.policies:
         raise server_error(f"cannot find policy {id_}")
     policy, warnings = await _policy(call, id_)
     _check_name(acl, policy, "policy with name")
     _check_built_in(policy)
-    return await _saved(call.api, policy, warnings)
+    return await _saved(call, policy, warnings)
 
 
-async def _saved(api: Api, policy: Policy, warnings: list[str]) -> Response:
-    serialized = serialize_policy(await save(api, policy))
-    return json_response(serialized, head=warning_head(f"ACL policy {quote(policy.name)}", warnings))
+async def _saved(call: Call, policy: Policy, warnings: list[str]) -> Response:
+    serialized = serialize_policy(await save(call, policy))
+    return json_response(serialized, info=logged_warnings(f"ACL policy {quote(policy.name)}", warnings))
 
 
 async def remove(call: Call) -> Response:
     id_ = call.argument_text
     check_id("policy", id_)
-    if id_ not in (await tables(call.api)).policies:
+    if id_ not in (await tables(call)).policies:
         raise CallerError("Cannot find policy to delete", 404)
     for built_in in BUILT_IN:
         if id_ == built_in.id:
             raise server_error(f"Delete operation not permitted on the builtin {built_in.name} policy")
-    return await delete(call.api, POLICIES, id_)
+    return await delete(call, POLICIES, id_)
 
 
 async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:

@@ -72,22 +72,22 @@ async def write(call: Call) -> Response:
         raise CallerError("Role ID in URL and payload do not match")
     if id_:
         check_uuid(id_, "Role ID invalid UUID")
-    acl = await tables(call.api)
+    acl = await tables(call)
     if id_ and id_ not in acl.roles:
         raise server_error(f"cannot find role {id_}")
     role = _role(acl, call, id_ or random_uuid())
     if any(other.id != role.id for other in acl.roles.find("name", role.name.lower())):
         what = "role with name" if id_ else "Role with Name"
         raise server_error(f"Invalid Role: A {what} {quote(role.name)} already exists")
-    saved = await save(call.api, role)
+    saved = await save(call, role)
     return json_response(serialize_role(call.api.consensus.store.acl, saved))
 
 
 async def remove(call: Call) -> Response:
     check_id("role", call.argument_text)
-    if call.argument_text not in (await tables(call.api)).roles:
+    if call.argument_text not in (await tables(call)).roles:
         raise CallerError("Cannot find role to delete", 404)
-    return await delete(call.api, ROLES, call.argument_text)
+    return await delete(call, ROLES, call.argument_text)
 
 
 def _role(acl: AclTables, call: Call, id_: str) -> Role:

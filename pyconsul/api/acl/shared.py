@@ -10,16 +10,16 @@ from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_response, encode_rows
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Endpoint, PrimaryEndpoint, PrimaryWrite, Write
 from pyconsul.api.errors import error_response
-from pyconsul.api.state_query import FAILED_READ_HEAD, read_head
+from pyconsul.api.state_query import FAILED_READ, read_info
 from pyconsul.codec import json
 from pyconsul.codec.fields import Field, Reader
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import AclRecord
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_bytes, text_response
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.acl import AclTables
 from pyconsul.state.fsm.commands import AclDelete, AclSet
@@ -104,14 +104,14 @@ class AclQuery:
         return store.watches.table(self._table, wake)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
-        head = read_head(self.index(store), meta)
+        info = read_info(self.index(store), meta)
         try:
-            return self._response(store.acl, head)
+            return self._response(store.acl, info)
         except CallerError as error:
-            return error_response(error, head=b"" if error.status == 404 else FAILED_READ_HEAD)
+            return error_response(error, info=NO_INFO if error.status == 404 else FAILED_READ)
 
-    def _response(self, acl: AclTables, head: bytes) -> Response:
-        return json_bytes(json.encode(self._find(acl)), head)
+    def _response(self, acl: AclTables, info: ResponseInfo) -> Response:
+        return json_bytes(json.encode(self._find(acl)), info=info)
 
 
 class AclListQuery(AclQuery):
@@ -123,8 +123,8 @@ class AclListQuery(AclQuery):
         super().__init__(table, find)
         self._serialize = serialize
 
-    def _response(self, acl: AclTables, head: bytes) -> Response:
-        return chunked_response(encode_rows(self._find(acl), partial(self._serialize, acl)), head)
+    def _response(self, acl: AclTables, info: ResponseInfo) -> Response:
+        return chunked_response(encode_rows(self._find(acl), partial(self._serialize, acl)), info)
 
 
 def server_error(text: str) -> CallerError:
@@ -143,16 +143,16 @@ def check_uuid(text: str, error: str) -> None:
         raise server_error(error)
 
 
-async def tables(api: Api) -> AclTables:
+async def tables(call: Call) -> AclTables:
     """The ACL tables, at least as fresh as the request."""
-    await api.consensus.read(ReadMode.DEFAULT)
-    return api.consensus.store.acl
+    await call.read(ReadMode.DEFAULT)
+    return call.api.consensus.store.acl
 
 
-async def save(api: Api, record: T) -> T:
+async def save(call: Call, record: T) -> T:
     """Returns the record with its indexes."""
-    return cast(T, await api.consensus.write(AclSet(record)))
+    return cast(T, await call.write(AclSet(record)))
 
 
-async def delete(api: Api, table: str, key: str) -> Response:
-    return Response(200, json.encode(await api.consensus.write(AclDelete(table, [key]))), JSON_HEAD, True)
+async def delete(call: Call, table: str, key: str) -> Response:
+    return Response(200, json.encode(await call.write(AclDelete(table, [key]))), JSON_HEAD, True)

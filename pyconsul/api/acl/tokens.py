@@ -77,14 +77,14 @@ def read_self(call: Call) -> AclQuery:
 def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool) -> dict[str, Any]:
     serialized = serialize_token(acl, existing(token, _now_ns(call.api)), secret=secret)
     if token is not None and "expanded" in call.query:
-        serialized |= expansions(call.api, acl, token)
+        serialized |= expansions(call, acl, token)
     return serialized
 
 
-def expansions(api: Api, acl: AclTables, token: Token) -> dict[str, Any]:
+def expansions(call: Call, acl: AclTables, token: Token) -> dict[str, Any]:
     """What ``expanded`` adds. An RPC call names no agent, so the server names itself."""
-    agent = api.backend.node_name or api.config.node_name
-    return {**serialize_expanded(acl, token, api.config.acl), "ResolvedByAgent": agent}
+    agent = call.caller.node or call.api.config.node_name
+    return {**serialize_expanded(acl, token, call.api.config.acl), "ResolvedByAgent": agent}
 
 
 def existing(token: Token | None, now_ns: int) -> Token:
@@ -116,7 +116,7 @@ class TokenSet(TokenWrite):
 
 async def write(call: Call) -> Answer:
     """Creates a token, or updates or clones the one in the path."""
-    acl, given, now_ns = await tables(call.api), call.fields, _now_ns(call.api)
+    acl, given, now_ns = await tables(call), call.fields, _now_ns(call.api)
     accessor = call.argument_text
     if not accessor:
         token = new_token(acl, given, now_ns)
@@ -133,7 +133,7 @@ async def write(call: Call) -> Answer:
         )
     else:
         token = _updated(acl, accessor, given, now_ns)
-    saved = await save(call.api, token)
+    saved = await save(call, token)
     return json_response(serialize_token(call.api.consensus.store.acl, saved))
 
 
@@ -142,14 +142,14 @@ async def remove(call: Call) -> Answer:
     check_uuid(accessor, "Accessor ID is missing or an invalid UUID")
     if accessor == ANONYMOUS_ID:
         raise server_error("Delete operation not permitted on the anonymous token")
-    token = (await tables(call.api)).token(accessor)
+    token = (await tables(call)).token(accessor)
     if call.api.primary and (token is None or not token.local):
         return call.api.forward(call, call.api.primary)
     if token is None:
         raise CallerError("Cannot find token to delete", 404)
     if accessor == call.access.accessor_id:
         raise server_error("Deletion of the request's authorization token is not permitted")
-    return await delete(call.api, TOKENS, token.secret)
+    return await delete(call, TOKENS, token.secret)
 
 
 def new_token(acl: AclTables, given: Mapping[str, Any], now_ns: int) -> Token:

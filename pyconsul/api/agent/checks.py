@@ -158,7 +158,7 @@ def list_all(call: Call) -> Response:
         if _is_readable(call.api, acl_filter, check.record)
     ]
     serialized = {check.check_id: serialize_check(check) for check in call.apply_filter(checks)}
-    return json_response(a_map(serialized), head=acl_filter.head)
+    return json_response(a_map(serialized), info=acl_filter.report())
 
 
 def _is_readable(api: Api, acl_filter: AclFilter, check: Check) -> bool:

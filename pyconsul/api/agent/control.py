@@ -10,7 +10,7 @@ from pyconsul.api.chunked_json import chunked_response, encode_rows
 from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.guards import filtered
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.warning_head import warning_head
+from pyconsul.api.warnings import logged_warnings
 from pyconsul.codec.fields import response_schema, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError, ConfigError
@@ -44,13 +44,13 @@ async def members(call: Call) -> Response:
     while batch := list(islice(rest, BATCH_ROWS)):
         found += call.apply_filter(acl_filter.only(batch, "node:read", lambda member: member.name))
         if len(batch) == BATCH_ROWS:
-            await call.api.time_slices.next()
-    return chunked_response(encode_rows(found, serialize_member), acl_filter.head)
+            await call.caller.time_slices.next()
+    return chunked_response(encode_rows(found, serialize_member), acl_filter.report())
 
 
 async def join(call: Call) -> Response:
     warnings = await call.api.backend.agent.join(call.argument_text, bool(call.query.get("wan")))
-    return Response(200, head=warning_head("join", warnings))
+    return Response(200, info=logged_warnings("join", warnings))
 
 
 async def leave(call: Call) -> Response:

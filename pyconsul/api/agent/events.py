@@ -11,13 +11,13 @@ from pyconsul.api.endpoint import BYTES, AgentEndpoint, Route, Write
 from pyconsul.api.guards import filtered
 from pyconsul.api.params import blocking_options
 from pyconsul.api.schemas import list_of, ref
-from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.pattern import Pattern
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.local.events import EventBuffer, events_index
 from pyconsul.model.user_event import EVENT, EVENT_PREFIX, UserEvent, encode_user_event
-from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response
+from pyconsul.net.http.response import Answer, Response, json_response
+from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.clock import random_uuid
 
@@ -78,7 +78,7 @@ async def fire(call: Call) -> Response:
     """Sends an event to all agents of the datacenter."""
     event = event_of(call)
     if call.api.consensus.read_now(ReadMode.DEFAULT) is None:
-        await call.api.consensus.read(ReadMode.DEFAULT)  # firing requires a leader
+        await call.read(ReadMode.DEFAULT)  # firing requires a leader
     serf_name, data = EVENT_PREFIX + event.name, encode_user_event(event)
     check_size(serf_name, data)
     call.api.backend.agent.fire_event(serf_name, data)
@@ -115,8 +115,8 @@ class EventsQuery:
     def respond(self) -> Response:
         acl_filter = AclFilter(self._call.access)
         events = self._readable(acl_filter)
-        head = JSON_HEAD + b"X-Consul-Index: %d\r\n" % events_index(events) + acl_filter.head
-        return Response(200, json.encode([serialize_event(event) for event in events]), head, True)
+        info = acl_filter.report(ResponseInfo(events_index(events)))
+        return json_response([serialize_event(event) for event in events], info=info)
 
     def _readable(self, acl_filter: AclFilter) -> list[UserEvent]:
         return acl_filter.only(self._events.named(self._name), "event:read", lambda event: event.name)

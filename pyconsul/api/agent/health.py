@@ -18,7 +18,8 @@ from pyconsul.codec.fields import as_dict
 from pyconsul.local.definitions import LocalCheck
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
 from pyconsul.model.check_definition import NO_DEFINITION
-from pyconsul.net.http.response import Response, json_response, reason_head
+from pyconsul.net.http.response import Response, json_response
+from pyconsul.net.http.response_info import ResponseInfo
 
 PLAIN_HEAD = b"Content-Type: text/plain\r\n"
 MAINTENANCE = "maintenance"
@@ -34,7 +35,7 @@ def by_id(call: Call) -> Response:
         if _as_text(call):
             return _text(404, reason)
         missing = {"AggregatedStatus": CRITICAL, "Service": None, "Checks": None}
-        return json_response(missing, 404, reason_head(reason))
+        return json_response(missing, 404, info=ResponseInfo(reason=reason))
     health = _health(call.api, service)
     return _response(call, health["AggregatedStatus"], health)
 
@@ -48,7 +49,7 @@ def by_name(call: Call) -> Response:
         reason = f"ServiceName {name} Not Found"
         if _as_text(call):
             return _text(404, reason)
-        return json_response([], 404, reason_head(reason))
+        return json_response([], 404, info=ResponseInfo(reason=reason))
     return _response(call, _worst([health["AggregatedStatus"] for health in found]), found)
 
 
@@ -75,12 +76,12 @@ def _worst(statuses: list[str]) -> str:
 
 
 def _response(call: Call, status: str, body: Any) -> Response:
-    code, head = STATUS_CODES[status], reason_head(status)
-    return _text(code, status) if _as_text(call) else json_response(body, code, head)
+    code = STATUS_CODES[status]
+    return _text(code, status) if _as_text(call) else json_response(body, code, info=ResponseInfo(reason=status))
 
 
 def _text(code: int, text: str) -> Response:
-    return Response(code, text.encode(), PLAIN_HEAD + reason_head(text))
+    return Response(code, text.encode(), PLAIN_HEAD, info=ResponseInfo(reason=text))
 
 
 def _as_text(call: Call) -> bool:

@@ -11,8 +11,9 @@ from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.errors import CallerError, NoLeaderError
-from pyconsul.net.http.response import JSON_HEAD, Answer, Response, StreamedResponse, json_response, reason_head
-from pyconsul.server.tokens import resolve_token
+from pyconsul.net.http.response import JSON_HEAD, Answer, Response, StreamedResponse, json_response
+from pyconsul.net.http.response_info import ResponseInfo
+from pyconsul.server.backend import resolve_token
 from pyconsul.telemetry.formats import as_objects, as_prometheus
 from pyconsul.telemetry.metrics import Metrics
 
@@ -30,13 +31,13 @@ class MetricsEndpoint(AgentEndpoint):
         except NoLeaderError:
             return in_task(self._authorize_at_leader(call))
         except CallerError as error:
-            return self._rejection(call.api, error)
+            return self._rejection(call, error)
         return self.respond(call)
 
     async def _authorize_at_leader(self, call: Call) -> Answer:
         api = call.api
         assert api.leader_resolver is not None and self.guard is not None
-        call.access = await resolve_token(api.leader_resolver, call.token or api.tokens.default)
+        call.access = await resolve_token(api.leader_resolver, call.effective_token)
         self.guard(call)
         return self.respond(call)
 
@@ -48,7 +49,7 @@ def metrics(call: Call) -> Response:
     wanted = any(each.startswith((_OPENMETRICS, _PROMETHEUS_TEXT)) for each in accepted)
     if wanted or call.query.get("format") == "prometheus":
         if found.retention_seconds <= 0:
-            return Response(200, head=reason_head(PROMETHEUS_OFF))  # Consul means to send 415, but does not
+            return Response(200, info=ResponseInfo(reason=PROMETHEUS_OFF))  # Consul means to send 415, but does not
         return Response(200, as_prometheus(found).encode(), PROMETHEUS_HEAD)
     return json_response(as_objects(found.last or found.interval(call.api.clock.wall()), found.naming))
 

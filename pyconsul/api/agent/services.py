@@ -33,6 +33,7 @@ from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import UNKNOWN_SERVICE
 from pyconsul.model.catalog import LOCAL_SERVICE, SERVICE, Service, read_service
 from pyconsul.net.http.response import EMPTY, Answer, Response, json_response, text_response
+from pyconsul.net.http.response_info import ResponseInfo
 
 _serialize = serializer("LocalService", LOCAL_SERVICE)
 
@@ -88,7 +89,7 @@ def list_all(call: Call) -> Response:
     acl_filter = AclFilter(call.access)
     found = acl_filter.only(call.api.local.state.services.values(), "service:read", lambda service: service.service)
     serialized = {service.id: service_fields(call.api, service) for service in call.apply_filter(found)}
-    return json_response(a_map(serialized), head=acl_filter.head)
+    return json_response(a_map(serialized), info=acl_filter.report())
 
 
 def service_fields(api: Api, service: Service) -> dict[str, Any]:
@@ -152,8 +153,7 @@ class ServiceHashQuery:
             return text_response(404, f"unknown service ID: {self._id}")
         fields = service_fields(self._api, service)
         digest = content_hash(fields)
-        head = b"X-Consul-Contenthash: %b\r\n" % digest.encode()
-        return json_response(_in_order(fields | {"ContentHash": digest}), head=head)
+        return json_response(_in_order(fields | {"ContentHash": digest}), info=ResponseInfo(content_hash=digest))
 
 
 NO_SERVICE = {404: "The agent has no such service"}

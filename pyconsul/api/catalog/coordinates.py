@@ -14,7 +14,7 @@ from pyconsul.api.chunked_json import chunked_response, encode_readable
 from pyconsul.api.endpoint import BlockingRead, GlobalEndpoint, Route, Write
 from pyconsul.api.guards import argument, body_field
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.fields import Field, Reader, properties
@@ -49,7 +49,7 @@ class CoordinatesQuery:
         def rows(store: Store) -> list[Coordinate]:
             return [] if self.segment else store.catalog.coordinates()
 
-        return chunked_response(encode_readable(store, rows, node_fields), read_head(self.index(store), meta))
+        return chunked_response(encode_readable(store, rows, node_fields), read_info(self.index(store), meta))
 
 
 class NodeCoordinateQuery(CoordinatesQuery):
@@ -62,12 +62,12 @@ class NodeCoordinateQuery(CoordinatesQuery):
         self.node = node
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
-        head = read_head(self.index(store), meta)
+        info = read_info(self.index(store), meta)
         found = store.catalog.coordinate(self.node)
         if found is None or self.segment:
-            return Response(404, b"", head)
+            return Response(404, info=info)
         as_written = msgspec.structs.replace(found, node=self.node)
-        return Response(200, json.encode([node_fields(as_written)]), JSON_HEAD + head, True)
+        return Response(200, json.encode([node_fields(as_written)]), JSON_HEAD, True, info)
 
 
 def nodes(call: Call) -> CoordinatesQuery:

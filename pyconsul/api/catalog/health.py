@@ -28,6 +28,7 @@ from pyconsul.codec.numbers import parse_bool
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.catalog import CHECK, HEALTH, PASSING, Check, Health, Service
 from pyconsul.model.config_entry import INGRESS
+from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.state.store import Store
 
 
@@ -197,7 +198,7 @@ def only_passing(call: Call) -> bool:
 class InstancesRead(CachedRead):
     """Instances of a service. Unlike other reads, its error responses have no index."""
 
-    error_head = b""
+    error_info = NO_INFO
 
 
 CHECKS = list_of(ref("Check"))

@@ -12,6 +12,7 @@ from functools import partial
 
 import msgpack
 import msgspec
+from msgspec.structs import replace
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
@@ -25,13 +26,12 @@ from pyconsul.codec import json
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError
 from pyconsul.model.catalog import Health
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
+from pyconsul.net.http.response_info import STREAMING
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
 SUBSCRIBE = b"Subscribe"
 """The names of an HTTP client's headers are in lower case, so none can send it. Older servers ignore it."""
-STREAMING_HEAD = b"X-Consul-Query-Backend: streaming\r\n"
-"""Marks a response whose body is such a stream."""
 EVENT_BYTES_MAX = 4 * 1024 * 1024
 
 _pack = msgspec.msgpack.Encoder().encode
@@ -91,7 +91,7 @@ class StreamQuery:
 
     def __init__(self, call: Call, plain: CatalogQuery, *, connect: bool) -> None:
         call.options = msgspec.structs.replace(call.options, index=0)
-        self.index, self.watch, self._head = plain.index, plain.watch, plain.head
+        self.index, self.watch, self._info = plain.index, plain.watch, plain.info
         self._call = call
         self._subject = _TaggedSubject(call.argument, connect, tags=frozenset() if connect else tag_filter(call))
 
@@ -102,13 +102,13 @@ class StreamQuery:
             catalog, name = store.catalog, self._call.argument_text
             for instance in catalog.connect_instances(name) if self._subject.connect else catalog.instances(name):
                 catalog.node(instance.node)
-        head = self._head(0, meta).replace(b"X-Consul-Query-Backend: blocking-query\r\n", STREAMING_HEAD)
-        return StreamedResponse(200, head=JSON_HEAD + head, pieces=self._pieces())
+        info = replace(self._info(0, meta), backend=STREAMING)
+        return StreamedResponse(200, head=JSON_HEAD, info=info, pieces=self._pieces())
 
     async def _pieces(self) -> AsyncGenerator[bytes, None]:
         call, stream, began = self._call, BufferedStream(), False
         assert call.api.subscribe is not None
-        subscription = call.api.subscribe(Subscriber(self._subject, ROWS, call.token, 0, stream, stream.end))
+        subscription = call.api.subscribe(Subscriber(self._subject, ROWS, call.effective_token, 0, stream, stream.end))
         expire = partial(stream.end, ResetError("the wait time is over"))
         due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), expire)
         try:

@@ -13,10 +13,9 @@ from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
-from pyconsul.api.cached import FILLS_CACHE, cache_head, parse_cache_control
+from pyconsul.api.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
-from pyconsul.api.catalog.queries import consistency_head
 from pyconsul.api.chunked_json import (
     Chunks,
     chunked_object_response,
@@ -31,7 +30,7 @@ from pyconsul.api.guards import by_handler, filtered
 from pyconsul.api.keys.txn import serialize_stored_service
 from pyconsul.api.params import agent_cache_key, set_cached_mode
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, list_of, ref
-from pyconsul.api.state_query import read_head, run_query
+from pyconsul.api.state_query import read_info, run_query
 from pyconsul.codec import json
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.fields import Reader
@@ -43,10 +42,9 @@ from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.addresses import translated
 from pyconsul.model.catalog import HEALTH, Health
 from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
-from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_response, text_response
-from pyconsul.server.backend import ReadMeta
-from pyconsul.server.remote_datacenters import LookupResult
-from pyconsul.server.tokens import resolve_token
+from pyconsul.net.http.response import Answer, Response, json_bytes, json_response, text_response
+from pyconsul.net.http.response_info import ResponseInfo, with_cache_status
+from pyconsul.server.backend import LookupResult, ReadMeta, resolve_token
 from pyconsul.state.fsm.commands import PreparedQueryDelete, PreparedQuerySet
 from pyconsul.state.metadata import meta_filter_error
 from pyconsul.state.prepared_queries import PREPARED_QUERIES
@@ -77,9 +75,9 @@ async def create(call: Call) -> Response:
             raise CallerError("ID must be empty when creating a new prepared query", 500)
         _check(query)
         query = msgspec.structs.replace(query, id=random_uuid())
-        await call.api.consensus.write(PreparedQuerySet(query, is_new=True))
+        await call.write(PreparedQuerySet(query, is_new=True))
     except PyconsulError as error:
-        return error_response(call.api.as_leader(error), RAFT_PREFIX)
+        return error_response(call.caller.from_leader(error), RAFT_PREFIX)
     return json_response({"ID": query.id})
 
 
@@ -89,20 +87,20 @@ async def update(call: Call) -> Response:
         _may_write(call.access, query)
         _may_change(call)
         _check(query)
-        if not await call.api.consensus.write(PreparedQuerySet(query, is_new=False)):
+        if not await call.write(PreparedQuerySet(query, is_new=False)):
             raise _missing(call)
     except PyconsulError as error:
-        return error_response(call.api.as_leader(error), RAFT_PREFIX)
+        return error_response(call.caller.from_leader(error), RAFT_PREFIX)
     return Response(200)
 
 
 async def delete(call: Call) -> Response:
     try:
         _may_change(call)
-        if not await call.api.consensus.write(PreparedQueryDelete(call.argument_text)):
+        if not await call.write(PreparedQueryDelete(call.argument_text)):
             raise _missing(call)
     except PyconsulError as error:
-        return error_response(call.api.as_leader(error), RAFT_PREFIX)
+        return error_response(call.caller.from_leader(error), RAFT_PREFIX)
     return Response(200)
 
 
@@ -178,10 +176,10 @@ class ListQuery:
         return store.watches.table(PREPARED_QUERIES, wake)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
-        return chunked_response(self._chunks(store), self._head(store, meta))
+        return chunked_response(self._chunks(store), self._info(store, meta))
 
-    def _head(self, store: Store, meta: ReadMeta) -> bytes:
-        return read_head(self.index(store), meta) + consistency_head(self._consistency)
+    def _info(self, store: Store, meta: ReadMeta) -> ResponseInfo:
+        return read_info(self.index(store), meta, self._consistency)
 
     def _chunks(self, store: Store) -> Chunks:
         return encode_readable(store, lambda store: store.prepared_queries.list(), lambda query: query)
@@ -233,7 +231,7 @@ class ExplainQuery(ListQuery):
 
     async def _response(self, store: Store, meta: ReadMeta) -> Response:
         body = {"Query": self._readable(self._resolved()), **self._query_meta(meta, filtered_by_acls=False)}
-        return json_response(body, head=self._head(store, meta))
+        return json_response(body, info=self._info(store, meta))
 
     def _resolved(self) -> PreparedQuery | None:
         return self._api.consensus.store.prepared_queries.resolve(self._call.argument_text)
@@ -263,38 +261,38 @@ class ExecuteQuery(ExplainQuery):
         self._connect = parse_connect(call.query.get("connect"))
 
     async def _response(self, store: Store, meta: ReadMeta) -> Response:
-        call, kept, head = self._call, self._api.response_cache, self._head(store, meta)
+        call, kept, info = self._call, self._api.response_cache, self._info(store, meta)
         query, access = self._resolved(), call.access
         if query is None:
             raise CallerError(NOT_FOUND, 404)
         if query.token and self._api.resolver is not None:
             access = await resolve_token(self._api.resolver, query.token)
-        if not call.query.cached or not self._api.config.http.use_cache:
-            return (await self._execute(query, access, meta, head))[0]
+        if not call.query.cached or not call.caller.settings.use_cache:
+            return (await self._execute(query, access, meta, info))[0]
         key = agent_cache_key(call), call.access.authorizer
         version = self._api.consensus.store.epoch, access.authorizer
         body, age, is_remote = kept.find(key, version) or (b"", math.inf, False)
         control = parse_cache_control(call.header(b"cache-control"))
-        hit = Response(200, body, JSON_HEAD + head + cache_head(True, int(age * 1000) if body else 0), True)
+        hit = json_bytes(body, info=with_cache_status(info, age if body else 0))
         # A change of permissions in a remote datacenter shows only when it is asked again.
         is_due = is_remote and self._api.resolver is not None and age >= self._api.config.acl.token_ttl_seconds
         if age < control.max_age and not is_due:
             return hit
-        response, remote = await self._execute(query, access, meta, head + cache_head(False, 0))
+        response, remote = await self._execute(query, access, meta, with_cache_status(info, None))
         if remote is not None and not remote.datacenter:  # none has replied
             return hit if is_remote and age < max(control.max_age, control.stale_if_error) else response
         kept.put(key, version, response.body, remote is not None)
         return response
 
     async def _execute(
-        self, query: PreparedQuery, access: ResolvedToken, meta: ReadMeta, head: bytes
+        self, query: PreparedQuery, access: ResolvedToken, meta: ReadMeta, info: ResponseInfo
     ) -> tuple[Response, LookupResult | None]:
         """Executes the query with these permissions. Also returns the result of its failover, if there was one."""
         api, call, store = self._api, self._call, self._api.consensus.store
         acl_filter = AclFilter(access)
         visible = store if acl_filter.allows_all else FilteredStore(store, acl_filter)
         near = call.query.get("near") or query.service.near
-        asker = QuerySource(api.backend.node_name, client_address(call))
+        asker = QuerySource(call.caller.node, client_address(call))
         wanted = msgspec.structs.replace(query.service, near=near, connect=self._connect or query.service.connect)
         catalog, found = visible.catalog, list[Health]()
         for _ in scan(
@@ -302,16 +300,16 @@ class ExecuteQuery(ExplainQuery):
             lambda store: candidates(store.catalog, wanted),
             lambda part: found.extend(call.apply_filter(matching_instances(catalog, wanted, part))),
         ):
-            await api.time_slices.next()
+            await call.caller.time_slices.next()
         if len(found) > BATCH_ROWS:
-            await api.time_slices.next()
+            await call.caller.time_slices.next()
         found = sort_instances(catalog, wanted, asker, api.random.random, found)
         datacenter, failovers, remote = api.backend.datacenter, 0, None
         if not found and self._may_fail_over and api.remote_datacenters is not None:
             failover_query = msgspec.structs.replace(query, service=wanted)
             remote = await api.remote_datacenters.fail_over(failover_query, call.effective_token, self._limit)
             if remote is not None:
-                datacenter, failovers, wan = remote.datacenter, remote.tried, api.config.translate_wan_addrs
+                datacenter, failovers, wan = remote.datacenter, remote.tried, call.caller.settings.translate_wan_addrs
                 found = [translated(each) if wan else each async for each in in_steps(remote.instances)]
         if self._limit > 0:
             del found[self._limit :]
@@ -322,10 +320,10 @@ class ExecuteQuery(ExplainQuery):
             "Datacenter": datacenter,
             "PeerName": "",
             "Failovers": failovers,
-            **self._query_meta(meta, filtered_by_acls=bool(acl_filter.head)),
+            **self._query_meta(meta, filtered_by_acls=acl_filter.reports_filtering),
         }
         return chunked_object_response(
-            json.encode(result), b"Nodes", encode_rows(found, _serialize), head + acl_filter.head
+            json.encode(result), b"Nodes", encode_rows(found, _serialize), acl_filter.report(info)
         ), remote
 
 
@@ -383,7 +381,7 @@ class PreparedRead(BlockingRead):
         def respond(call: Call) -> Answer:
             query = handler(call)
             call.options = msgspec.structs.replace(call.options, index=0)
-            if (call.query.cached and call.api.config.http.use_cache) or FILLS_CACHE in call.headers:
+            if (call.query.cached and call.caller.settings.use_cache) or FILLS_CACHE in call.headers:
                 set_cached_mode(call, hit=False)
             return run_query(call, query)
 

@@ -9,17 +9,18 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import JSON, BodyFormat, Forms
-from pyconsul.api.cached import FILLS_CACHE, cache_head
+from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
 from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody
 from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler
 from pyconsul.api.errors import error_response
 from pyconsul.api.params import agent_cache_key, set_cached_mode
-from pyconsul.api.state_query import SharedQuery, read_head, run_query
+from pyconsul.api.state_query import SharedQuery, read_info, run_query
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Node, Service
 from pyconsul.net.http.response import Answer, Response
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_cache_status
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.cache import SHARE_MAX
 from pyconsul.state.distance import nearest_first
@@ -65,10 +66,6 @@ def watch_tables(*names: str) -> Callable[[Store, Wake], WatchHandle]:
     return watch
 
 
-def consistency_head(mode: ReadMode) -> bytes:
-    return b"X-Consul-Effective-Consistency: %b\r\n" % mode.value.encode()
-
-
 class CatalogQuery:
     """A ``StateQuery`` made of three functions: index, watch and body.
 
@@ -86,25 +83,25 @@ class CatalogQuery:
         body_format: BodyFormat = JSON,
     ) -> None:
         self._format = body_format
-        self._consistency = consistency_head(mode) if mode is not None else b""
+        self._consistency = mode
         self.hit: bool | None = None
         self.index = index
         self.watch = watch
         self._body = body
 
-    def head(self, index: int, meta: ReadMeta) -> bytes:
-        head = read_head(index, meta) + self._consistency
-        return head if self.hit is None else head + cache_head(self.hit, meta.last_contact_ms)
+    def info(self, index: int, meta: ReadMeta) -> ResponseInfo:
+        info = read_info(index, meta, self._consistency)
+        return info if self.hit is None else with_cache_status(info, meta.last_contact_ms / 1000 if self.hit else None)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
-        return self._response(store, self.head(self.index(store), meta))
+        return self._response(store, self.info(self.index(store), meta))
 
-    def _response(self, store: Store, head: bytes) -> Response:
+    def _response(self, store: Store, info: ResponseInfo) -> Response:
         try:
             body = self._body(store)
-            return chunked_response(iter((body,)) if isinstance(body, bytes) else body, head, self._format)
+            return chunked_response(iter((body,)) if isinstance(body, bytes) else body, info, self._format)
         except CallerError as error:
-            return error_response(error, head=head)
+            return error_response(error, info=info)
 
 
 class SharedCatalogQuery(CatalogQuery, SharedQuery):
@@ -118,7 +115,7 @@ class SharedCatalogQuery(CatalogQuery, SharedQuery):
         return authorizer.reads_catalog
 
     def evaluate(self, store: Store) -> tuple[int, Response]:
-        return self.index(store), self._response(store, b"")
+        return self.index(store), self._response(store, NO_INFO)
 
 
 def records_query(
@@ -194,7 +191,7 @@ class CachedRead(BlockingRead):
 
         def respond(call: Call) -> Answer:
             query = make_query(call)
-            if call.query.cached and call.api.config.http.use_cache:
+            if call.query.cached and call.caller.settings.use_cache:
                 query.hit = call.api.seen_requests.is_repeated(agent_cache_key(call))
                 set_cached_mode(call, hit=query.hit)
             elif FILLS_CACHE in call.headers:

@@ -70,29 +70,29 @@ async def register(call: Call) -> Response:
     try:
         command = registration_of(call.api, call.fields)
     except CallerError as error:
-        raise call.api.as_leader(error)  # noqa: B904 - the same error
+        raise call.caller.from_leader(error)  # noqa: B904 - the same error
     if call.access is not UNCHECKED:
         may_register(call.access, call.api.consensus.store.catalog, command)
     too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
     if too_much:
-        raise call.api.as_leader(CallerError(too_much[0].what, 500))
-    return await write(call.api, command)
+        raise call.caller.from_leader(CallerError(too_much[0].what, 500))
+    return await write(call, command)
 
 
 async def deregister(call: Call) -> Response:
     given = call.fields
     if not given.get("node"):
-        raise call.api.as_leader(CallerError("Must provide node", 500))
+        raise call.caller.from_leader(CallerError("Must provide node", 500))
     command = Deregister(given["node"], given.get("service_id", ""), given.get("check_id", ""))
     if call.access is not UNCHECKED:
         may_deregister(call.access, call.api.consensus.store.catalog, command)
-    return await write(call.api, command)
+    return await write(call, command)
 
 
-async def write(api: Api, command: Command[bool]) -> Response:
+async def write(call: Call, command: Command[bool]) -> Response:
     """Replicates a command and responds with ``true``."""
     try:
-        await api.consensus.write(command)
+        await call.write(command)
     except PyconsulError as error:
         return error_response(error)
     return TRUE

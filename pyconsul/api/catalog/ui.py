@@ -34,6 +34,7 @@ from pyconsul.model.catalog import (
     Service,
 )
 from pyconsul.net.http.response import Response, text_response
+from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.catalog import CONNECT_PROXY, Catalog
 from pyconsul.state.store import Store
@@ -255,8 +256,8 @@ def summarize(
 
 async def overview(call: Call) -> Response:
     """Counts nodes, instances and checks by status. A node or instance has the status of its own worst check."""
-    await call.api.consensus.read(call.options.mode)
-    return chunked_response(_overview(call.api.consensus.store.catalog), b"")
+    await call.read()
+    return chunked_response(_overview(call.api.consensus.store.catalog), NO_INFO)
 
 
 def _overview(catalog: Catalog) -> Chunks:

@@ -20,7 +20,7 @@ from pyconsul.api.catalog.queries import watch_tables
 from pyconsul.api.chunked_json import Chunks, chunked_object_response, encode_rows
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.codec.timeline import NO_TIMELINE
@@ -76,7 +76,7 @@ class ChangesQuery:
         rows = _all_rows(catalog) if changed is None else [_current(catalog, acl_filter, name) for name in changed]
         frame = {"Cursor": f"{index}-{view}", "Reset": changed is None, "Partial": scope != WHOLE_CATALOG, "Rows": []}
         chunks = _encode(rows, catalog, acl_filter)
-        return chunked_object_response(json.encode(frame), b"Rows", chunks, read_head(index, meta))
+        return chunked_object_response(json.encode(frame), b"Rows", chunks, read_info(index, meta))
 
 
 def _scope(authorizer: Authorizer) -> str:

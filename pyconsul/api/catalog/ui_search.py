@@ -14,7 +14,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.guards import filtered
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Service
@@ -60,7 +60,7 @@ def _check_words(call: Call) -> None:
 
 
 def search(call: Call) -> Deferred:
-    call.api.time_slices.end()  # the task starts in the next time slice
+    call.caller.time_slices.end()  # the task starts in the next time slice
     running = _RunningSearch()
     running.follow(in_task(_search(call)))
     return running
@@ -69,7 +69,7 @@ def search(call: Call) -> Deferred:
 async def _search(call: Call) -> Response:
     """Matches ID, address with port, and tags, ignoring case."""
     wanted, unwanted = ([word.lower() for word in call.query.all(name)] for name in ("has", "lacks"))
-    meta = await call.api.consensus.read(call.options.mode)
+    meta = await call.read()
     catalog, acl_filter = call.api.consensus.store.catalog, AclFilter(call.access)
     best: list[SearchHit] = []
     total = 0
@@ -91,13 +91,13 @@ async def _search(call: Call) -> Response:
         del best[RESULTS_MAX:]
 
     for _ in in_batches(catalog.services(), find):
-        await call.api.time_slices.next()
+        await call.caller.time_slices.next()
     instances = [
         {"ID": each.id, "Service": each.service, "Node": each.node, "Address": each.address, "Tags": list(each.tags)}
         for each in best
     ]
-    head = read_head(catalog.node_services_index, meta) + acl_filter.head
-    return json_response({"Total": total, "Instances": instances}, head=head)
+    info = acl_filter.report(read_info(catalog.node_services_index, meta))
+    return json_response({"Total": total, "Instances": instances}, info=info)
 
 
 ROUTES = (

@@ -7,12 +7,12 @@ from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.queries import consistency_head, watch_tables
+from pyconsul.api.catalog.queries import watch_tables
 from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
 from pyconsul.model.catalog import CONSUL_SERVICE, Service
 from pyconsul.net.http.response import Response, json_response
@@ -38,8 +38,8 @@ class UsageQuery:
         return max(store.catalog.nodes_index, store.catalog.services_index)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
-        head = read_head(self.index(store), meta) + consistency_head(self._mode)
-        return chunked_response(self._counted(store, meta), head)
+        info = read_info(self.index(store), meta, self._mode)
+        return chunked_response(self._counted(store, meta), info)
 
     def _counted(self, store: Store, meta: ReadMeta) -> Chunks:
         index, counts = self.index(store), Counts()
@@ -73,11 +73,11 @@ class GlobalUsageQuery(UsageQuery):
         api, parts = self._call.api, list[bytes]()
         for part in self._counted(store, meta):
             parts.append(part)
-            await api.time_slices.next()
+            await self._call.caller.time_slices.next()
         found = json.decode(b"".join(parts))
         if api.remote_datacenters is not None:
             found["Usage"] |= await api.remote_datacenters.usage(self._call.effective_token)
-        return json_response(found, head=read_head(self.index(store), meta) + consistency_head(self._mode))
+        return json_response(found, info=read_info(self.index(store), meta, self._mode))
 
 
 def usage(call: Call) -> UsageQuery:

@@ -9,10 +9,9 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from pyconsul.api.call import Call
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec.duration import SECOND
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode
@@ -40,20 +39,20 @@ async def damages(call: Call) -> Response:
 
     options = call.options
     root = _prefix(call) + NETWORK_KEYS
-    before, meta = await _read_networks(call.api, options.mode, root)
+    before, meta = await _read_networks(call, options.mode, root)
     found = await _scanning.run(find_damages, before, before)
     if found:
         await asyncio.sleep(options.wait_ns / SECOND or SCAN_INTERVAL_SECONDS)
-        now, meta = await _read_networks(call.api, options.mode, root)
+        now, meta = await _read_networks(call, options.mode, root)
         found = await _scanning.run(find_damages, before, now)
-    return json_response(found, head=read_head(call.api.consensus.store.kv.index_of_prefix(root.encode()), meta))
+    return json_response(found, info=read_info(call.api.consensus.store.kv.index_of_prefix(root.encode()), meta))
 
 
-async def _read_networks(api: Api, mode: ReadMode, root: str) -> tuple[Scan, ReadMeta]:
+async def _read_networks(call: Call, mode: ReadMode, root: str) -> tuple[Scan, ReadMeta]:
     from pyconsul.docker.scan import Scan
 
-    meta = await api.consensus.read(mode)
-    return await _scanning.run(Scan, root, api.consensus.store.kv.under(root.encode())), meta
+    meta = await call.read(mode)
+    return await _scanning.run(Scan, root, call.api.consensus.store.kv.under(root.encode())), meta
 
 
 ROUTES = (

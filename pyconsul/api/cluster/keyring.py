@@ -14,9 +14,8 @@ from pyconsul.codec.fields import ANY, TEXT, UNSIGNED, Field, Reader, a_map
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.net.http.response import EMPTY, Response, json_response
-from pyconsul.server.backend import KeyringResponse
+from pyconsul.server.backend import KeyOperation, KeyringResponse
 
 RELAY_FACTOR_MAX = 5
 _is_number = re.compile(r"[+-]?[0-9]{1,18}").fullmatch

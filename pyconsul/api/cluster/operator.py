@@ -8,7 +8,6 @@ from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route, Write
 from pyconsul.api.schemas import ANY_OBJECT, DONE, ref
-from pyconsul.api.warning_head import unlogged_head
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.numbers import parse_uint
@@ -17,9 +16,10 @@ from pyconsul.errors import ApplyError, CallerError, DecodeError
 from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer, AutopilotState
 from pyconsul.model.verification import Verification
 from pyconsul.net.http.response import Response, json_response
+from pyconsul.net.http.response_info import NO_INFO, with_warnings
 from pyconsul.server.backend import ReadMode
-from pyconsul.server.secondary.own_data import keeps_own_data, not_in_force
 from pyconsul.state.fsm.commands import AutopilotConfigSet
+from pyconsul.state.own_data import keeps_own_data, not_in_force
 
 NEITHER = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove"
 BOTH = "Must specify only one of ?id or ?address"
@@ -32,7 +32,7 @@ NO_STATE = "Failed to get autopilot state: no state found"
 
 async def raft_configuration(call: Call) -> Response:
     """The Raft peers. With ``stale``, this server's own copy, which also works without a leader."""
-    peers, _ = await call.api.consensus.raft_configuration(call.options.mode is ReadMode.STALE)
+    peers, _ = await call.at_server(call.api.consensus.raft_configuration(call.options.mode is ReadMode.STALE))
     servers = [
         {
             "ID": peer.id,
@@ -48,7 +48,9 @@ async def raft_configuration(call: Call) -> Response:
     config = call.api.config
     warnings = [not_in_force(config)] if keeps_own_data(config, call.api.consensus.store) else []
     warnings += call.api.backend.agent.gossip_warnings()
-    return json_response({"Servers": servers, "Index": 0}, head=unlogged_head(warnings))  # Consul reports no index
+    return json_response(
+        {"Servers": servers, "Index": 0}, info=with_warnings(NO_INFO, warnings)
+    )  # Consul reports no index
 
 
 def _one_peer(call: Call) -> None:
@@ -106,11 +108,11 @@ def _verification(result: Verification) -> Response:
 
 
 async def autopilot_configuration(call: Call) -> Response:
-    meta = await call.api.consensus.read(call.options.mode)
+    meta = await call.read()
     stored = call.api.consensus.store.autopilot.config
     if stored is None:
         missing = CallerError(NOT_INITIALIZED, 500)
-        missing.forwarded = meta.forwarded
+        missing.forwarded = call.caller.is_forwarded(meta)
         raise missing
     return json_response(stored.serialize())
 
@@ -126,7 +128,7 @@ async def set_autopilot_configuration(call: Call) -> Response:
     """Replaces the configuration. With ``cas``, only if its ModifyIndex matches. Returns ``true`` or ``false``."""
     cas_index = parse_cas(call.query.get("cas")) if "cas" in call.query else -1
     try:
-        written = await call.api.consensus.write(AutopilotConfigSet({**DEFAULTS, **call.fields}, cas_index))
+        written = await call.write(AutopilotConfigSet({**DEFAULTS, **call.fields}, cas_index))
     except ApplyError as error:
         raise CallerError(str(error), 500) from error
     return json_response(written)

@@ -2,43 +2,34 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from pyconsul.api.call import Call
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import STREAM, Read, Route, Write
-from pyconsul.api.state_query import read_head
-from pyconsul.api.warning_head import warning_head
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.api.errors import error_response
+from pyconsul.api.state_query import read_info
+from pyconsul.api.warnings import logged_warnings
+from pyconsul.errors import ApplyError, CallerError, DecodeError, RetryError
 from pyconsul.net.http.response import Response, StreamedResponse
-from pyconsul.system.lazy_import import import_in_thread
-
-if TYPE_CHECKING:
-    from pyconsul.server.archives import Archives
 
 HEAD = b"Content-Type: application/x-gzip\r\n"
 
 
-async def _archives(api: Api) -> Archives:
-    await import_in_thread("pyconsul.server.archives")
-    from pyconsul.server.archives import Archives
-
-    return Archives(api.consensus, api.clock, api.time_slices)
-
-
 async def save(call: Call) -> Response:
-    saved = await (await _archives(call.api)).save(call.options.mode)
-    return StreamedResponse(pieces=saved.pieces, head=HEAD + read_head(saved.last_index, saved.meta))
+    archives = await call.api.backend.archives(call.caller.time_slices)
+    saved = await call.at_server(archives.save(call.options.mode))
+    return StreamedResponse(pieces=saved.pieces, head=HEAD, info=read_info(saved.last_index, saved.meta))
 
 
 async def restore(call: Call) -> Response:
     if "stale" in call.query:
         raise CallerError("stale not allowed for restore", 500)
+    archives = await call.api.backend.archives(call.caller.time_slices)
     try:
-        warnings = await (await _archives(call.api)).restore(call.pieces(), call.api.config)
+        warnings = await archives.restore(call.pieces(), call.api.config)
     except DecodeError as error:
         raise CallerError(str(error), 500) from error
-    return Response(200, head=warning_head("the restored snapshot", warnings))
+    except (ApplyError, RetryError) as error:
+        return error_response(call.caller.from_server(error))
+    return Response(200, info=logged_warnings("the restored snapshot", warnings))
 
 
 ROUTES = (

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.api.cached import cache_head, parse_cache_control
+from pyconsul.api.cached import parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AgentEndpoint, GlobalEndpoint, Read, Route
 from pyconsul.api.params import agent_cache_key, consistency
@@ -10,7 +10,8 @@ from pyconsul.api.schemas import ANY_OBJECT, TEXT, TEXTS
 from pyconsul.codec import json
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import Response, json_bytes, json_response, text_response
-from pyconsul.server.leaderless import Leaderless
+from pyconsul.net.http.response_info import ResponseInfo
+from pyconsul.server.backend import Leaderless
 
 
 def leader(call: Call) -> Response:
@@ -47,10 +48,10 @@ def datacenters(call: Call) -> Response:
         must_fetch = parse_cache_control(control).max_age <= 0
     except CallerError as error:
         return text_response(error.status, str(error) + names.decode())
-    if not call.query.cached or not call.api.config.http.use_cache:
+    if not call.query.cached or not call.caller.settings.use_cache:
         return json_bytes(names)
     hit = call.api.seen_requests.is_repeated(agent_cache_key(call)) and not must_fetch
-    return json_bytes(names, cache_head(hit, 0))
+    return json_bytes(names, info=ResponseInfo(cache_hit=hit))
 
 
 ROUTES = (

@@ -23,8 +23,7 @@ from pyconsul.api.keys.audit import BY_KEY, BY_UNDO, audit_header
 from pyconsul.api.keys.kv import delete_command, may_change, may_list
 from pyconsul.api.keys.point_in_time import index_of
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
-from pyconsul.api.state_query import read_head
-from pyconsul.api.warning_head import WARNINGS_MAX, unlogged_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
@@ -34,6 +33,7 @@ from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.history import Author
 from pyconsul.model.kv import KVEntry, encode_entries
 from pyconsul.net.http.response import FALSE, JSON_HEAD, RAW_HEAD, TRUE, Response, StreamedResponse
+from pyconsul.net.http.response_info import NO_INFO, WARNINGS_MAX, ResponseInfo, with_warnings
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import HistoryForget, KVOp, Txn
@@ -78,7 +78,7 @@ _author_of = msgspec.msgpack.Decoder(Author).decode
 
 async def _require_history(call: Call) -> ReadMeta:
     """Waits as the consistency mode requires. Raises CallerError if the history is disabled."""
-    meta = await call.api.consensus.read(call.options.mode)
+    meta = await call.read()
     if not call.api.consensus.store.history.on:
         raise CallerError(OFF, 404)
     return meta
@@ -113,11 +113,11 @@ async def _search(call: Call, work: Callable[[Call, HistoryReader, ReadMeta], T]
             raise CallerError(str(error), 404) from error
 
 
-def _warnings_head(unknown: list[tuple[bytes, str]], count: int) -> bytes:
+def _with_gaps(info: ResponseInfo, unknown: list[tuple[bytes, str]], count: int) -> ResponseInfo:
     """``unknown``: the first of ``count`` keys or prefixes that a response lacks, and why."""
     named = WARNINGS_MAX if count <= WARNINGS_MAX else WARNINGS_MAX - 1
     more = [f"and {count - named} more whose values are not kept"] if count > named else []
-    return unlogged_head([*(f"{quote(key)}: {why}" for key, why in unknown[:named]), *more])
+    return with_warnings(info, [*(f"{quote(key)}: {why}" for key, why in unknown[:named]), *more])
 
 
 # Reads
@@ -148,11 +148,13 @@ def _changes(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
     following = "" if cursor is None else f"{cursor.at}+{cursor.shown}"
     frame = json.encode({"Since": since, "Next": following, "Changes": []})
     gaps = past.gaps()
-    head = read_head(past.index, meta) + _warnings_head(gaps, len(gaps))
-    return _with_changes(frame, found, lambda each: _serialize_change(each, with_values), head)
+    info = _with_gaps(read_info(past.index, meta), gaps, len(gaps))
+    return _with_changes(frame, found, lambda each: _serialize_change(each, with_values), info)
 
 
-def _with_changes(frame: bytes, items: list[T], serialize: Callable[[T], dict[str, Any]], head: bytes) -> Response:
+def _with_changes(
+    frame: bytes, items: list[T], serialize: Callable[[T], dict[str, Any]], info: ResponseInfo
+) -> Response:
     """A response that inserts the items into the frame's ``Changes``. It frees them one by one, as it is sent."""
 
     def value_bytes(change: dict[str, Any]) -> int:
@@ -168,7 +170,7 @@ def _with_changes(frame: bytes, items: list[T], serialize: Callable[[T], dict[st
             yield b""
             yield from map(json.encode, chain(first, parts))
 
-    return chunked_object_response(frame, b"Changes", lists(), head)
+    return chunked_object_response(frame, b"Changes", lists(), info)
 
 
 def _limit(call: Call, default: int) -> int:
@@ -242,16 +244,16 @@ def _entries_at(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
             unknown.append((key, was if isinstance(was, str) else TOO_LARGE))
     if "recurse" not in call.query and unknown:
         raise NotRetainedError(f"{quote(unknown[0][0])}: {unknown[0][1]}")
-    head = read_head(past.index, meta) + _warnings_head(unknown, count)
+    info = _with_gaps(read_info(past.index, meta), unknown, count)
     if not entries:
-        return Response(404, b"", head)
+        return Response(404, info=info)
     if "raw" in call.query and "recurse" not in call.query:
-        return Response(200, entries[0].value, RAW_HEAD + head)
+        return Response(200, entries[0].value, RAW_HEAD, info=info)
     parts = in_parts(entries, lambda entry: len(entry.value))
     first = next(parts)
     if len(first) == len(entries):
-        return Response(200, encode_entries(first), JSON_HEAD + head, True)
-    return StreamedResponse(pieces=_stream(first, parts), head=JSON_HEAD + head, is_json=True)
+        return Response(200, encode_entries(first), JSON_HEAD, True, info)
+    return StreamedResponse(pieces=_stream(first, parts), head=JSON_HEAD, info=info, is_json=True)
 
 
 async def _stream(first: list[KVEntry], others: Iterable[list[KVEntry]]) -> AsyncGenerator[bytes, None]:
@@ -268,7 +270,7 @@ def _plan(call: Call, past: HistoryReader, with_values: bool = True) -> PlannedU
     return past.undo(index_of(to, past, call.api.clock.wall()) if to else past.last_change(), with_values)
 
 
-def _undo_response(call: Call, undo: PlannedUndo, index: int, head: bytes = b"") -> Response:
+def _undo_response(call: Call, undo: PlannedUndo, index: int, info: ResponseInfo = NO_INFO) -> Response:
     """It empties the plan."""
     with_values = "facts" not in call.query
 
@@ -278,11 +280,11 @@ def _undo_response(call: Call, undo: PlannedUndo, index: int, head: bytes = b"")
 
     left = b",".join([json.encode({"Key": to_text(key), "Why": why}) for key, why in undo.left])
     frame = b'{"To":%d,"Index":%d,"Changes":[],"Left":[%b]}' % (undo.to, index, left)
-    return _with_changes(frame, undo.changes, serialize, head)
+    return _with_changes(frame, undo.changes, serialize, info)
 
 
 def _preview(call: Call, past: HistoryReader, meta: ReadMeta) -> Response:
-    return _undo_response(call, _plan(call, past, "facts" not in call.query), past.index, read_head(past.index, meta))
+    return _undo_response(call, _plan(call, past, "facts" not in call.query), past.index, read_info(past.index, meta))
 
 
 async def preview_undo(call: Call) -> Response:
@@ -304,9 +306,7 @@ async def undo(call: Call) -> Response:
     found, index = await _search(call, _checked_plan)
     done = 0
     for part in _batches(found.changes):
-        result = await call.api.consensus.write(
-            Txn([_operation(change) for change in part]), audit_header(call, BY_UNDO)
-        )
+        result = await call.write(Txn([_operation(change) for change in part]), audit_header(call, BY_UNDO))
         if result.errors:
             so_far = f" ({done} keys were brought back before)" if done else ""
             raise CallerError(f"nothing was undone{so_far}, somebody was faster: {result.errors[0].what}", 409)
@@ -348,7 +348,7 @@ async def forget(call: Call) -> Response:
 
 async def _forget(call: Call) -> None:
     recurse, access = "recurse" in call.query, call.access
-    await call.api.consensus.write(HistoryForget(call.argument, recurse))
+    await call.write(HistoryForget(call.argument, recurse))
     log.info(
         "former values of keys are forgotten",
         extra=pairs(
@@ -363,11 +363,11 @@ async def erase(call: Call) -> Response:
     command, consensus = delete_command(call), call.api.consensus
 
     async def delete_and_forget() -> Response:
-        if not await consensus.write(command, audit_header(call, BY_KEY)):
+        if not await call.write(command, audit_header(call, BY_KEY)):
             return FALSE
         try:
             if not consensus.store.history.on:
-                await consensus.read(ReadMode.CONSISTENT)  # a follower may be behind
+                await call.read(ReadMode.CONSISTENT)  # a follower may be behind
             if consensus.store.history.on:
                 await _forget(call)
         except PyconsulError as error:

@@ -8,6 +8,7 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import BodyFormat
 from pyconsul.api.call import Call
+from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import BYTES, KeyWrite, Read, Route
 from pyconsul.api.errors import RAFT_PREFIX, error_response
 from pyconsul.api.guards import argument
@@ -17,7 +18,7 @@ from pyconsul.api.keys.kv_pages import PageQuery, is_paged
 from pyconsul.api.limits import SEE_LIMIT
 from pyconsul.api.query import NO_QUERY
 from pyconsul.api.schemas import DONE, TEXTS, list_of, ref
-from pyconsul.api.state_query import SharedQuery, StateQuery, read_head, run_query
+from pyconsul.api.state_query import SharedQuery, StateQuery, read_info, run_query
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import FALSE, RAW_HEAD, TRUE, Answer, Deferred, Response
@@ -65,14 +66,14 @@ def _plain(call: Call, meta: ReadMeta) -> Response:
         try:
             call.authorize()
         except PyconsulError as error:
-            call.forwarded = meta.forwarded
+            call.forwarded = call.caller.is_forwarded(meta)
             return call.failed(error)
     keys, body_format = call.api.consensus.store.kv, call.body_format
     entry = keys.get(call.argument)
     if entry is None:
-        return Response(404, b"", read_head(keys.index, meta))
+        return Response(404, info=read_info(keys.index, meta))
     body = body_format.encode((body_format.form(ENTRY_FORMS)(entry),))
-    return Response(200, body, body_format.head + read_head(entry.modify_index, meta), body_format.is_json)
+    return Response(200, body, body_format.head, body_format.is_json, read_info(entry.modify_index, meta))
 
 
 class DeferredRead(Deferred):
@@ -86,14 +87,17 @@ class DeferredRead(Deferred):
         call.api.consensus.read_then(call.options.mode, self._readable)
 
     def _readable(self, meta: ReadMeta | PyconsulError) -> None:
-        time_slices = self._call.api.time_slices
+        time_slices = self._call.caller.time_slices
         if time_slices.is_over():  # thousands may be released together
             time_slices.later(partial(self._respond_now, meta))
         else:
             self._respond_now(meta)
 
     def _respond_now(self, meta: ReadMeta | PyconsulError) -> None:
-        self.resolve(error_response(meta) if isinstance(meta, PyconsulError) else _plain(self._call, meta))
+        if isinstance(meta, PyconsulError):
+            self.resolve(error_response(self._call.caller.from_server(meta)))
+        else:
+            self.resolve(_plain(self._call, meta))
 
 
 def _one_or_list(call: Call) -> None:
@@ -209,24 +213,26 @@ def delete_command(call: Call) -> Command[bool]:
 class DeferredWrite(Deferred):
     """The response to a write in progress."""
 
-    __slots__ = ()
+    __slots__ = ("caller",)
+    caller: Caller
 
     def done(self, result: bool | PyconsulError) -> None:
         if isinstance(result, PyconsulError):
-            self.resolve(error_response(result, RAFT_PREFIX))
+            self.resolve(error_response(self.caller.from_server(result), RAFT_PREFIX))
         else:
             self.resolve(TRUE if result else FALSE)
 
 
 def _write(call: Call, command: Command[bool]) -> Deferred:
     answer = DeferredWrite()
+    answer.caller = call.caller  # faster than an __init__
     call.api.consensus.submit(command, answer.done, audit_header(call, BY_KEY))
     return answer
 
 
 def value_of(call: Call) -> bytes:
     """The request body. Raises CallerError (413) if it is too large."""
-    limit = call.api.config.limits.kv_max_value_size
+    limit = call.caller.settings.kv_max_value_size
     if call.content_length is not None and call.content_length > limit:
         raise CallerError(TOO_LARGE.format(f"({call.content_length} bytes)", limit), 413)
     if call.body is None or len(call.body) > limit:

@@ -8,20 +8,22 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncGenerator, Coroutine, Iterable
 from typing import Any
-from urllib.parse import quote_from_bytes
 
-from pyconsul.api.acl_filter import filtered_head
+from msgspec.structs import replace
+
+from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
 from pyconsul.api.keys.kv_lists import UNSTREAMED_BYTES_MAX, UNSTREAMED_ENTRIES_MAX, Body, entries_body, separator_of
 from pyconsul.api.query import Query
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.kv_pages import KeyPage, Range, has_key_outside
@@ -45,11 +47,6 @@ def parse_page_size(text: str) -> int:
     return size
 
 
-def next_head(last: bytes) -> bytes:
-    """The header of a page that ends with this name, if more follow."""
-    return b"X-Consul-Next-After: %b\r\n" % quote_from_bytes(last).encode()
-
-
 class PageQuery:
     """A ``StateQuery``. Its index, its watch and the header about ACLs are those of the whole list."""
 
@@ -70,40 +67,40 @@ class PageQuery:
 
     def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
         call, rows = self._call, store.kv.rows
-        prefix, query, head = call.argument, call.query, read_head(self.index(store), meta)
+        prefix, query, info = call.argument, call.query, read_info(self.index(store), meta)
         ranges: list[Range] = [(prefix, None)]
         if not call.access.allows("key_prefix:read", prefix):
             ranges = call.access.authorizer.readable(prefix)
-            head += filtered_head(call.access, has_key_outside(rows, prefix, ranges))
+            info = AclFilter(call.access, filtered_by_acls=has_key_outside(rows, prefix, ranges)).report(info)
         page = KeyPage(prefix, separator_of(query) if "keys" in query else b"", query.raw("after"), self._size, ranges)
         now = call.api.clock.monotonic
         deadline = now() + SLICE_SECONDS
         for count in page.steps(rows):
             if count > UNSTREAMED_ENTRIES_MAX or now() > deadline:
-                return self._respond_in_slices(page, rows.copy(), head)
-        return self._response(page, rows, head)
+                return self._respond_in_slices(page, rows.copy(), info)
+        return self._response(page, rows, info)
 
-    async def _respond_in_slices(self, page: KeyPage, rows: SortedMap[KVEntry], head: bytes) -> Response:
+    async def _respond_in_slices(self, page: KeyPage, rows: SortedMap[KVEntry], info: ResponseInfo) -> Response:
         """For a page that is large, or slow to find. It starts again on ``rows``, a copy that no write changes."""
         api, deadline = self._call.api, -math.inf
         for _ in page.steps(rows):
             if api.clock.monotonic() > deadline:
-                await api.time_slices.next()
+                await self._call.caller.time_slices.next()
                 deadline = api.clock.monotonic() + SLICE_SECONDS
-        return self._response(page, rows, head)
+        return self._response(page, rows, info)
 
-    def _response(self, page: KeyPage, rows: SortedMap[KVEntry], head: bytes) -> Response:
+    def _response(self, page: KeyPage, rows: SortedMap[KVEntry], info: ResponseInfo) -> Response:
         call, body_format = self._call, self._call.body_format
         if page.more:
-            head += next_head(page.parts[-1][-1])
+            info = replace(info, next_after=page.parts[-1][-1])
         count, names = sum(map(len, page.parts)), page.take()
         if "keys" in call.query:
             body = self._names_body(names, count) if count or not call.argument else b""
         else:
             body = entries_body(filter(None, map(rows.get, names)), count, body_format)
         if not isinstance(body, bytes):
-            return StreamedResponse(pieces=body, head=body_format.head + head, is_json=body_format.is_json)
-        return Response(200, body, body_format.head + head, body_format.is_json) if body else Response(404, b"", head)
+            return StreamedResponse(pieces=body, head=body_format.head, info=info, is_json=body_format.is_json)
+        return Response(200, body, body_format.head, body_format.is_json, info) if body else Response(404, info=info)
 
     def _names_body(self, names: Iterable[bytes], count: int) -> Body:
         if count <= UNSTREAMED_ENTRIES_MAX:

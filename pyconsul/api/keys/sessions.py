@@ -8,13 +8,12 @@ from pyconsul.api.blocking import Wake, WatchHandle, in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_response, encode_readable
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Read, Route, Write, require_argument
 from pyconsul.api.errors import APPLY_PREFIX, error_response
 from pyconsul.api.keys.audit import BY_SESSION, audit_header
 from pyconsul.api.limits import SESSION_TTL_MAX_NS
 from pyconsul.api.schemas import DONE, TEXT, list_of, ref
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.fields import Reader
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
@@ -50,7 +49,7 @@ class SessionsQuery:
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         return chunked_response(
-            encode_readable(store, self.sessions, serialize_session), read_head(self.index(store), meta)
+            encode_readable(store, self.sessions, serialize_session), read_info(self.index(store), meta)
         )
 
 
@@ -86,7 +85,7 @@ class NodeSessionsQuery(SessionsQuery):
 
 
 def _node_of_new(call: Call) -> str | None:
-    return call.fields.get("node", call.api.backend.node_name) or None
+    return call.fields.get("node", call.caller.node) or None
 
 
 def _node(call: Call) -> str | None:
@@ -114,7 +113,7 @@ def renew(call: Call) -> Answer:
 
 
 async def _renew(call: Call, began: float) -> Response:
-    return _renewed(call, began, await call.api.consensus.renew_session(call.argument_text))
+    return _renewed(call, began, await call.at_server(call.api.consensus.renew_session(call.argument_text)))
 
 
 def _renewed(call: Call, began: float, session: Session | None) -> Response:
@@ -126,20 +125,20 @@ def _renewed(call: Call, began: float, session: Session | None) -> Response:
 
 async def destroy(call: Call) -> Response:
     try:
-        await call.api.consensus.write(SessionDestroy(call.argument_text), audit_header(call, BY_SESSION))
+        await call.write(SessionDestroy(call.argument_text), audit_header(call, BY_SESSION))
     except PyconsulError as error:
         return error_response(error, APPLY_PREFIX)
     return TRUE
 
 
 async def create(call: Call) -> Response:
-    session = session_of(call.api, call.fields)
+    session = session_of(call, call.fields)
     try:
         _check(session, int(call.api.config.session_ttl_min_seconds * SECOND))
     except CallerError as error:
-        raise call.api.as_leader(error)  # noqa: B904 - the same error
+        raise call.caller.from_leader(error)  # noqa: B904 - the same error
     try:
-        session_id = await call.api.consensus.write(SessionCreate(session))
+        session_id = await call.write(SessionCreate(session))
     except PyconsulError as error:
         return error_response(error, APPLY_PREFIX)
     return json_response({"ID": session_id})
@@ -167,7 +166,7 @@ def check_ttl(ttl: str, minimum_ns: int) -> None:
         raise CallerError(f"Invalid Session TTL '{ttl_ns}', must be between {bounds}", 500)
 
 
-def session_of(api: Api, given: dict[str, Any]) -> Session:
+def session_of(call: Call, given: dict[str, Any]) -> Session:
     """The session described by a request body."""
     node_checks = given.get("node_checks", [SERF_CHECK_ID])
     checks = given.get("checks", [SERF_CHECK_ID])
@@ -175,7 +174,7 @@ def session_of(api: Api, given: dict[str, Any]) -> Session:
         node_checks, checks = [], []
     elif checks == [SERF_CHECK_ID] or not node_checks:
         checks = []
-    defaults = {"name": "", "node": api.backend.node_name, "lock_delay_ns": LOCK_DELAY_DEFAULT_NS, "ttl": ""}
+    defaults = {"name": "", "node": call.caller.node, "lock_delay_ns": LOCK_DELAY_DEFAULT_NS, "ttl": ""}
     return Session(
         **{
             **defaults,

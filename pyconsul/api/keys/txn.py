@@ -36,6 +36,7 @@ from pyconsul.model.common import NAMESPACE, PARTITION
 from pyconsul.model.kv import serialize_entry
 from pyconsul.model.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
 from pyconsul.net.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.fsm.commands import CheckOp, KVOp, NodeOp, ServiceOp, Txn, TxnOp
@@ -113,7 +114,7 @@ def transaction(call: Call) -> Answer:
             return _read(call.api, given, access, meta)
 
         async def later() -> Response:
-            return _read(call.api, given, access, await call.api.consensus.read(options.mode))
+            return _read(call.api, given, access, await call.read())
 
         return in_task(later())
     store = call.api.consensus.store
@@ -121,8 +122,8 @@ def transaction(call: Call) -> Answer:
     if not (refused or is_plain(given)):
         refused = _service_errors(given) or limit_errors(store, given)
     if refused:
-        return _response(TxnResult([], refused), b"", b"")
-    answer = DeferredTxn(access)
+        return _response(TxnResult([], refused), b"", NO_INFO)
+    answer = DeferredTxn(call)
     call.api.consensus.submit(Txn(given), answer.done, audit_header(call, BY_TXN))
     return answer
 
@@ -136,18 +137,18 @@ def _service_errors(ops: list[TxnOp]) -> list[OpError]:
 class DeferredTxn(Deferred):
     """The response to a transaction in progress."""
 
-    __slots__ = ("_access",)
+    __slots__ = ("_access", "_caller")
 
-    def __init__(self, access: ResolvedToken) -> None:
+    def __init__(self, call: Call) -> None:
         super().__init__()
-        self._access = access
+        self._access, self._caller = call.access, call.caller
 
     def done(self, result: TxnResult | PyconsulError) -> None:
         if isinstance(result, PyconsulError):
-            self.resolve(error_response(result, RAFT_PREFIX))
+            self.resolve(error_response(self._caller.from_server(result), RAFT_PREFIX))
         else:
             visible = filter_results(AclFilter(self._access), result.results)
-            self.resolve(_response(TxnResult(visible, result.errors), b"", b""))
+            self.resolve(_response(TxnResult(visible, result.errors), b"", NO_INFO))
 
 
 def _read(api: Api, ops: list[TxnOp], access: ResolvedToken, meta: ReadMeta) -> Response:
@@ -161,22 +162,22 @@ def _read(api: Api, ops: list[TxnOp], access: ResolvedToken, meta: ReadMeta) -> 
     more = (
         b',"Index":%d,"LastContact":%d,"KnownLeader":%b,"ConsistencyLevel":"","NotModified":false,"Backend":0,'
         b'"ResultsFilteredByACLs":%b'
-        % (index, meta.last_contact_ms * 1_000_000, known, b"true" if acl_filter.head else b"false")
+        % (index, meta.last_contact_ms * 1_000_000, known, b"true" if acl_filter.reports_filtering else b"false")
     )
-    head = b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, meta.last_contact_ms)
-    return _response(result, more, head)
+    info = ResponseInfo(known_leader=meta.known_leader, last_contact_ms=meta.last_contact_ms)
+    return _response(result, more, info)
 
 
-def _response(result: TxnResult, more: bytes, head: bytes) -> Response:
+def _response(result: TxnResult, more: bytes, info: ResponseInfo) -> Response:
     if result.errors:
         errors = json.encode([{"OpIndex": error.op_index, "What": error.what} for error in result.errors])
-        return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD + head, True)
+        return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD, True, info)
     parts = in_parts(result.results, _size)
     first = _encoded(next(parts, []))
     second = next(parts, None)
     if second is not None:
-        return StreamedResponse(pieces=_stream(first, chain([second], parts), more), head=JSON_HEAD + head)
-    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (first, more), JSON_HEAD + head, True)
+        return StreamedResponse(pieces=_stream(first, chain([second], parts), more), head=JSON_HEAD, info=info)
+    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (first, more), JSON_HEAD, True, info)
 
 
 def _size(result: OpResult) -> int:
@@ -208,7 +209,7 @@ def _serialize(result: OpResult) -> dict[str, object]:
 
 def _decode(call: Call) -> list[TxnOp | None]:
     """The operations; None for empty ones. Raises CallerError (413 or 400)."""
-    limits = call.api.config.limits
+    limits = call.caller.settings
     limit = txn_body_max(limits)
     if call.content_length is not None and call.content_length > limit:
         size = f"({call.content_length} bytes)"
@@ -299,7 +300,7 @@ _MAKE: dict[str, Callable[[dict[str, Any], str], TxnOp]] = {
 
 
 def _check_sizes(call: Call, ops: list[TxnOp]) -> None:
-    limit = call.api.config.limits.kv_max_value_size
+    limit = call.caller.settings.kv_max_value_size
     if len(call.body or b"") <= limit:  # no value is longer than its JSON
         return
     for op in ops:

@@ -15,7 +15,7 @@ from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.guards import filtered
 from pyconsul.api.keys.sessions import serialize_session
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec.fields import as_dict
 from pyconsul.codec.utf8 import to_text
 from pyconsul.model.session import Session
@@ -30,7 +30,7 @@ HELD_KEYS_MAX = 100
 async def sessions(call: Call) -> Response:
     """A stale, non-blocking read. ``ExpiresInMs`` is null for sessions without a TTL, and while there is no leader."""
     times = await call.api.consensus.session_times()
-    meta = await call.api.consensus.read(ReadMode.STALE)
+    meta = await call.read(ReadMode.STALE)
     store, acl_filter = call.api.consensus.store, AclFilter(call.access)
     found: list[Any] = []
 
@@ -46,8 +46,8 @@ async def sessions(call: Call) -> Response:
         found.extend(map(serialize, acl_filter.only(some, "session:read", lambda session: session.node)))
 
     for _ in in_batches(store.sessions.list(), find):
-        await call.api.time_slices.next()
-    return chunked_response(encode_rows(found, dict), read_head(store.sessions.index, meta) + acl_filter.head)
+        await call.caller.time_slices.next()
+    return chunked_response(encode_rows(found, dict), acl_filter.report(read_info(store.sessions.index, meta)))
 
 
 ROUTES = (

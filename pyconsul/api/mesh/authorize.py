@@ -77,7 +77,7 @@ def _decisions(api: Api, target: str) -> Decisions:
 
 async def authorize(call: Call) -> Response:
     connection = connection_of(call)
-    await call.api.consensus.read(call.options.mode)
+    await call.read()
     return json_response(_decisions(call.api, connection.target).decide(connection))
 
 

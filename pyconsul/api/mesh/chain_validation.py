@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from pyconsul.api.context import Api
+from pyconsul.api.call import Call
 from pyconsul.api.mesh.chain_compiler import RESOLVER, ROUTER, SPLITTER, ChainError, CompileRequest, compile_chain
 from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
 from pyconsul.api.mesh.lookup import Fields, Find, find_in
@@ -17,17 +17,17 @@ OF_SERVICES = ("service-defaults", *RULES)
 PROXY_DEFAULTS = "proxy-defaults"
 
 
-async def check_chains(api: Api, kind: str, name: str, fields: Fields | None) -> None:
+async def check_chains(call: Call, kind: str, name: str, fields: Fields | None) -> None:
     """Raises CallerError if the change introduces an error. ``fields``: None if the entry is deleted."""
-    entries = api.consensus.store.config_entries
+    entries = call.api.consensus.store.config_entries
     before = find_in(entries)
 
     def after(wanted: str, of: str) -> Fields | None:
         return fields if (wanted, of.lower()) == (kind, name.lower()) else before(wanted, of)
 
     for check, service in _affected(entries, kind, name, fields):
-        if api.time_slices.is_over():
-            await api.time_slices.next()
+        if call.caller.time_slices.is_over():
+            await call.caller.time_slices.next()
         error = _error(check, after, service)
         if error is not None and str(error) != str(_error(check, before, service)):
             raise error

@@ -83,10 +83,10 @@ def _named(call: Call) -> tuple[str, str]:
 
 async def write(call: Call) -> Response:
     command = ConfigEntrySet(entry_of(call.fields["entry"]), _cas_index(call))
-    await call.api.consensus.read(ReadMode.DEFAULT)
+    await call.read(ReadMode.DEFAULT)
     raise_first(write_conflicts(call.api.consensus.store.config_entries, command.entry))
-    await check_chains(call.api, command.entry.kind, command.entry.name, command.entry.fields)
-    return json_response(await call.api.consensus.write(command))
+    await check_chains(call, command.entry.kind, command.entry.name, command.entry.fields)
+    return json_response(await call.write(command))
 
 
 def check_named(call: Call) -> None:
@@ -98,10 +98,10 @@ async def delete(call: Call) -> Response:
     check_named(call)
     kind, name = _named(call)
     cas_index = _cas_index(call)
-    await call.api.consensus.read(ReadMode.DEFAULT)
+    await call.read(ReadMode.DEFAULT)
     raise_first(delete_conflicts(call.api.consensus.store.config_entries, kind, name))
-    await check_chains(call.api, kind, name, None)
-    deleted = await call.api.consensus.write(ConfigEntryDelete(kind, name, cas_index))
+    await check_chains(call, kind, name, None)
+    deleted = await call.write(ConfigEntryDelete(kind, name, cas_index))
     return json_response({} if cas_index < 0 else deleted)
 
 

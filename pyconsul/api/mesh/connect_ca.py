@@ -13,7 +13,7 @@ from pyconsul.api.guards import argument
 from pyconsul.api.mesh.vital_reads import VitalRead
 from pyconsul.api.params import blocking_options
 from pyconsul.api.schemas import ANY_OBJECT
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.fields import FLAG, OBJECT, TEXT, Field, Reader, as_dict
@@ -41,7 +41,7 @@ class RootRead(BlockingRead):
             try:
                 await call.api.backend.ca.begin()
             except PyconsulError as error:
-                return error_response(error, head=self.error_head)
+                return error_response(error, info=self.error_info)
             return read(call)
 
         def respond(call: Call) -> Answer:
@@ -76,7 +76,7 @@ class PemQuery(CatalogQuery):
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         authority = store.ca.current
         certificates = "".join(root.certificate for root in authority.roots) if authority else ""
-        return Response(200, certificates.encode(), PEM_HEAD + read_head(self.index(store), meta))
+        return Response(200, certificates.encode(), PEM_HEAD, info=read_info(self.index(store), meta))
 
 
 def roots_or_pem(call: Call) -> CatalogQuery:
@@ -108,7 +108,7 @@ def _roots(store: Store) -> bytes:
 
 async def configuration(call: Call) -> Response:
     check_enabled(call.api)
-    await call.api.consensus.read(call.options.mode)
+    await call.read()
     while (authority := call.api.consensus.store.ca.current) is None:
         await call.api.backend.ca.begin()
     config = dict(authority.config)
@@ -183,7 +183,7 @@ def _leaf(service: str, cached: LeafCertificate) -> Response:
         "CreateIndex": cached.index,
         "ModifyIndex": cached.index,
     }
-    return json_response(fields, head=read_head(cached.index, ReadMeta(True, 0, False)))
+    return json_response(fields, info=read_info(cached.index, ReadMeta(True, 0, False)))
 
 
 CONFIGURATION = Reader(

@@ -241,7 +241,7 @@ async def create(call: Call) -> Response:
         now = _now(call.api)
         return [*sources, _source(source, given, LegacyID=new_id, LegacyCreateTime=now, LegacyUpdateTime=now)]
 
-    await _change(call.api, destination, add)
+    await _change(call, destination, add)
     return json_response({"ID": new_id})
 
 
@@ -269,16 +269,16 @@ async def update(call: Call) -> Response:
         new = _source(source, given, **(kept if "LegacyID" in old else {}))
         return [new if each is old else each for each in sources]
 
-    await _change(call.api, destination, replace)
+    await _change(call, destination, replace)
     return json_response({"ID": wanted})
 
 
 async def delete_by_id(call: Call) -> Response:
     wanted = _uuid(call)
-    await call.api.consensus.read(call.options.mode)
+    await call.read()
     for entry, source in list(all_intentions(call.api.consensus.store)):
         if legacy_id(entry.name, source) == wanted:
-            await _change(call.api, entry.name, _without(source["Name"]))
+            await _change(call, entry.name, _without(source["Name"]))
     return json_response(True)
 
 
@@ -294,13 +294,13 @@ async def upsert(call: Call) -> Response:
             new.pop("LegacyMeta", None)  # the entry's metadata, sent back as it was read
         return list(({each["Name"]: each for each in sources} | {source: new}).values())
 
-    await _change(call.api, destination, replace)
+    await _change(call, destination, replace)
     return json_response(True)
 
 
 async def delete_exact(call: Call) -> Response:
     source, destination = service_named(call, "source"), service_named(call, "destination")
-    await _change(call.api, destination, _without(source))
+    await _change(call, destination, _without(source))
     return json_response(True)
 
 
@@ -332,13 +332,13 @@ def _now(api: Api) -> str:
     return datetime.fromtimestamp(api.clock.wall(), UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-async def _change(api: Api, destination: str, change: SourcesEdit) -> None:
+async def _change(call: Call, destination: str, change: SourcesEdit) -> None:
     """Updates a destination's entry with check-and-set, retrying on conflict. An entry without sources is deleted."""
-    check_enabled(api)
+    check_enabled(call.api)
     written = False
     while not written:
-        await api.consensus.read(ReadMode.DEFAULT)
-        entries = api.consensus.store.config_entries
+        await call.read(ReadMode.DEFAULT)
+        entries = call.api.consensus.store.config_entries
         old = entries.get(INTENTIONS, destination)
         fields = {} if old is None else from_record(INTENTIONS, old.fields)  # drops fields that older versions stored
         stored = [each for each in fields.get("Sources", ()) if "Peer" not in each]
@@ -354,12 +354,12 @@ async def _change(api: Api, destination: str, change: SourcesEdit) -> None:
             else:
                 new = validated_entry(INTENTIONS, name, fields)
                 raise_first(write_conflicts(entries, new))
-                await check_chains(api, INTENTIONS, name, new.fields)
+                await check_chains(call, INTENTIONS, name, new.fields)
             if peered:  # validation refuses them, but they stay
                 new.fields["Sources"] = sorted([*new.fields["Sources"], *peered], key=lambda each: -each["Precedence"])
-            written = await api.consensus.write(ConfigEntrySet(new, cas_index))
+            written = await call.write(ConfigEntrySet(new, cas_index))
         else:
-            written = await api.consensus.write(ConfigEntryDelete(INTENTIONS, destination, cas_index))
+            written = await call.write(ConfigEntryDelete(INTENTIONS, destination, cas_index))
 
 
 _BODY = Body(INTENTION)

@@ -37,6 +37,6 @@ async def _catches_up(call: Call) -> bool:
     if call.api.consensus.leader_address():
         with suppress(TimeoutError, NoLeaderError):
             async with asyncio.timeout(LEADER_SECONDS_MAX):
-                await call.api.consensus.read(ReadMode.DEFAULT)
+                await call.read(ReadMode.DEFAULT)
             return True
     return False

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from types import MappingProxyType
 
 from pyconsul.api.call import Call
-from pyconsul.api.context import Api
+from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Read, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import Query
@@ -126,10 +126,10 @@ def _last_index(call: Call) -> int | None:
 
 async def stream(call: Call) -> StreamedResponse:
     index, consensus = _last_index(call), call.api.consensus
-    await consensus.read(call.options.mode)
+    await call.read()
     store, timeline = consensus.store, call.query.get("timeline")
     if index and (index > store.state_index or (timeline and not store.timeline.includes(timeline, index))):
-        await consensus.read(ReadMode.CONSISTENT)  # the previous server may have been ahead of this one
+        await call.read(ReadMode.CONSISTENT)  # the previous server may have been ahead of this one
     changes = ChangeStream(call, index)
     return StreamedResponse(head=events.HEAD, pieces=changes.pieces(), hurry=changes.stop)
 
@@ -148,9 +148,9 @@ class StreamRead(Read):
     )
     headers = MappingProxyType({"Last-Event-ID": (NUMBER, "As index, and takes precedence")})
 
-    def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+    def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
         try:
-            answer = super().serve(api, request, argument, query)
+            answer = super().serve(caller, request, argument, query)
         except PyconsulError as error:
             answer = error_response(error)
         return for_client_later(request.headers, answer)

@@ -8,6 +8,7 @@ from pyconsul.codec import json
 from pyconsul.net.http.date import DateLine
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.net.http.streaming import GZIP_LEVEL, compressed, in_pieces, join_json
 from pyconsul.system.clock import Clock
 
@@ -35,10 +36,11 @@ class ResponseEncoder:
             and request.method != b"HEAD"
         ):
             # The hot path: no special case applies.
-            start = style.starts[status]
-            return b"%b%b%bContent-Length: %d\r\n\r\n%b" % (start, response.head, self._date.line(), len(body), body)
+            info = b"" if response.info is NO_INFO else response.info.render()
+            length = b"Content-Length: %d\r\n\r\n" % len(body)
+            return b"".join((style.starts[status], response.head, info, self._date.line(), length, body))
         body = _rendered_body(request, response)
-        headers = response.head
+        headers = response.render_head()
         if len(body) >= GZIP_BODY_MIN and _may_compress(request, response):
             body = gzip.compress(body, GZIP_LEVEL, mtime=0)
             headers += GZIPPED
@@ -54,7 +56,7 @@ class ResponseEncoder:
             length = b"Content-Length: %d\r\n" % response.size
         elif not http_1_0:
             length = b"Transfer-Encoding: chunked\r\n"
-        return self._head(request, response.status, response.head, keep_alive, http_1_0) + length + b"\r\n"
+        return self._head(request, response.status, response.render_head(), keep_alive, http_1_0) + length + b"\r\n"
 
     def _head(self, request: Request, status: int, headers: bytes, keep_alive: bool, http_1_0: bool) -> bytes:
         """The status line and all headers except the length."""
@@ -77,8 +79,10 @@ def as_stream(request: Request, response: Response) -> StreamedResponse:
     else:
         return response
     if _may_compress(request, response):
-        return StreamedResponse(response.status, head=response.head + GZIPPED, pieces=compressed(pieces))
-    return StreamedResponse(response.status, head=response.head, pieces=pieces, size=size)
+        return StreamedResponse(
+            response.status, head=response.head + GZIPPED, info=response.info, pieces=compressed(pieces)
+        )
+    return StreamedResponse(response.status, head=response.head, info=response.info, pieces=pieces, size=size)
 
 
 def _rendered_body(request: Request, response: Response) -> bytes:

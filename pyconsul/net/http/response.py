@@ -8,6 +8,7 @@ from typing import Union
 import msgspec
 
 from pyconsul.codec import json
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 
 JSON_HEAD = b"Content-Type: application/json\r\n"
 TEXT_HEAD = b"Content-Type: text/plain; charset=utf-8\r\n"
@@ -19,16 +20,22 @@ RAW_HEAD = b"Content-Type: text/plain\r\nX-Content-Type-Options: nosniff\r\nCont
 class Response(msgspec.Struct, eq=False):
     """A complete response.
 
-    ``head``: extra header lines, each ending in CR LF. ``is_json``: it may be pretty-printed.
+    ``head``: the header lines that ``info`` has no field for, each ending in CR LF. ``is_json``: it may be
+    pretty-printed.
     """
 
     status: int = 200
     body: bytes = b""
     head: bytes = b""
     is_json: bool = False
+    info: ResponseInfo = NO_INFO
+
+    def render_head(self) -> bytes:
+        """All header lines, to write them to a client or send them to another agent."""
+        return self.head + self.info.render()
 
     def __repr__(self) -> str:
-        return f"Response({self.status}, {self.body[:80]!r}, {self.head!r})"
+        return f"Response({self.status}, {self.body[:80]!r}, {self.render_head()!r})"
 
 
 class Deferred:
@@ -118,26 +125,21 @@ class StreamedResponse(Response, eq=False, kw_only=True):
 Answer = Union[Response, Deferred]  # noqa: UP007
 
 
-def json_response(value: object, status: int = 200, head: bytes = b"") -> Response:
+def json_response(value: object, status: int = 200, head: bytes = b"", info: ResponseInfo = NO_INFO) -> Response:
     """Encodes dicts and lists as JSON."""
-    return Response(status, json.encode(value), JSON_HEAD + head, True)
+    return Response(status, json.encode(value), JSON_HEAD + head, True, info)
 
 
-def json_bytes(body: bytes, head: bytes = b"") -> Response:
+def json_bytes(body: bytes, head: bytes = b"", info: ResponseInfo = NO_INFO) -> Response:
     """A response with a body that is JSON already."""
-    return Response(200, body, JSON_HEAD + head, True)
+    return Response(200, body, JSON_HEAD + head, True, info)
 
 
-def text_response(status: int, text: str, head: bytes = b"") -> Response:
+def text_response(status: int, text: str, head: bytes = b"", info: ResponseInfo = NO_INFO) -> Response:
     """A plain-text response. Without text there is no Content-Type either."""
     if not text:
-        return Response(status, b"", head)
-    return Response(status, text.encode("utf-8", "replace"), TEXT_HEAD + head)
-
-
-def reason_head(text: str) -> bytes:
-    """The ``X-Consul-Reason`` header line."""
-    return b"X-Consul-Reason: %b\r\n" % text.replace("\r", " ").replace("\n", " ").encode("utf-8", "replace")
+        return Response(status, b"", head, info=info)
+    return Response(status, text.encode("utf-8", "replace"), TEXT_HEAD + head, info=info)
 
 
 EMPTY = Response(200)

@@ -36,7 +36,7 @@ PLAIN = ResponseStyle()
 
 def header_lines(headers: Mapping[str, str]) -> bytes:
     """Configured headers as lines, without characters that would break a response."""
-    return b"".join(b"%b: %b\r\n" % (_name(name), _value(value)) for name, value in headers.items())
+    return b"".join(b"%b: %b\r\n" % (_name(name), header_value(value)) for name, value in headers.items())
 
 
 def _name(name: str) -> bytes:
@@ -45,5 +45,5 @@ def _name(name: str) -> bytes:
     return "-".join(part[:1].upper() + part[1:].lower() for part in valid.split("-")).encode()
 
 
-def _value(value: str) -> bytes:
+def header_value(value: str) -> bytes:
     return value.replace("\r", " ").replace("\n", " ").encode("utf-8", "replace")

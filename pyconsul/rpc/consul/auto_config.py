@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from pyconsul.api.acl.shared import save
+from pyconsul.api.acl.bearer_tokens import identify
 from pyconsul.api.context import Api
 from pyconsul.codec.duration import SECOND, format_seconds
 from pyconsul.codec.host_port import join_host_port
@@ -19,8 +19,8 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.acl import NodeIdentity, Token
 from pyconsul.rpc.consul.signing import certify, parse_csr
-from pyconsul.server.logins import identify
 from pyconsul.server.spiffe import AGENT
+from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.clock import random_uuid
 
 DISABLED = "Auto Config is disabled"
@@ -120,7 +120,8 @@ async def _acl_config(api: Api, config: RuntimeConfig, node: str) -> dict[str, A
             local=True,
             created_ns=int(api.clock.wall() * SECOND),
         )
-        found["Tokens"] = {"Agent": (await save(api, token)).secret}
+        await api.consensus.write(AclSet(token))
+        found["Tokens"] = {"Agent": token.secret}
     return found
 
 

@@ -60,12 +60,12 @@ class InsecureHandlers:
         return reply_later(call, work, time_slices, done)
 
     async def _configure(self, given: AutoConfigRequest, time_slices: TimeSlices) -> bytes:
-        settings, api = self._settings, self._endpoints.api(time_slices)
+        settings, api = self._settings, self._endpoints.api
         authority = await self._roots(time_slices) if api.config.connect.enabled else None
         return await initial_configuration(api, given, settings.gossip_key, authority, settings.roots)
 
     async def _sign(self, given: Argument, time_slices: TimeSlices) -> Any:
-        settings, api = self._settings, self._endpoints.api(time_slices)
+        settings, api = self._settings, self._endpoints.api
         if not settings.allowed:
             raise CallerError(NOT_ALLOWED, 500)
         theirs, ours = given.text("Datacenter"), api.backend.datacenter

@@ -46,24 +46,19 @@ class RpcDispatcher:
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         try:
             argument = argument_of(call.argument)
-            if call.method in _TOKEN_METHODS and (primary := self._endpoints.api(time_slices).primary_of_tokens):
+            if call.method in _TOKEN_METHODS and (primary := self._endpoints.api.primary_of_tokens):
                 argument = Argument(
                     {**argument.fields, "Datacenter": primary, **hops.next_hop(argument.number(hops.FIELD))}
                 )
                 call = call._replace(argument=argument.fields)
             datacenter, router = argument.text("Datacenter"), self._endpoints.router
-            if call.method == "ACL.TokenList" and self._endpoints.api(time_slices).primary_of_tokens not in (
-                "",
-                datacenter,
-            ):
+            if call.method == "ACL.TokenList" and self._endpoints.api.primary_of_tokens not in ("", datacenter):
                 datacenter = ""  # the endpoint forwards to the primary, whichever datacenter is named
             if router is not None and datacenter not in ("", router.datacenter):
                 return self._forward(router, datacenter, call, argument, time_slices, done)
-            handler = handler_for(call.method, argument)
+            handler = handler_for(call.method, argument, time_slices)
             if handler is not None:
-                return reply_later(
-                    call, partial(handler, self._endpoints.api(time_slices), argument), time_slices, done
-                )
+                return reply_later(call, partial(handler, self._endpoints.api, argument), time_slices, done)
             binding = METHODS.serving(call.method, argument)
             request = binding.decode_request(argument)
             if argument.number(hops.FIELD):

@@ -11,15 +11,17 @@ from typing import Any, NamedTuple
 import msgspec
 
 from pyconsul.api.body_format import JSON, BodyFormat
-from pyconsul.api.context import Api
+from pyconsul.api.caller import Caller
 from pyconsul.api.errors import FORWARDED_PREFIX
+from pyconsul.api.publisher import Publisher
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
+from pyconsul.codec.duration import MILLISECOND
 from pyconsul.codec.json import encode, raw_items
-from pyconsul.codec.percent import unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
-from pyconsul.net.http.response import JSON_HEAD, Deferred, Response, StreamedResponse
+from pyconsul.net.http.response import Deferred, Response, StreamedResponse
+from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.rpc.consul import (
     legacy_intentions,
     mesh_reads,
@@ -29,7 +31,6 @@ from pyconsul.rpc.consul import (
     token_resolution,
 )
 from pyconsul.rpc.consul.large_replies import Pause
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import as_bytes
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.system.time_slices import BATCH_ROWS, TimeSlices
@@ -50,12 +51,8 @@ ENDPOINTS = {
     for method, endpoint in route.endpoints.items()
 }
 
-_META_HEADER = re.compile(
-    rb"X-Consul-(Index|Knownleader|Lastcontact|Results-Filtered-By-Acls|Next-After): (\S+)\r\n", re.IGNORECASE
-)
 _NOTHING_TO_DELETE = re.compile(r"Cannot find (.+) to delete")
 """The text of a 404 over HTTP. Over RPC, Consul's agents expect another."""
-_MS = 1_000_000
 
 
 class EndpointRequest(NamedTuple):
@@ -76,18 +73,15 @@ class EndpointRequest(NamedTuple):
 class RpcEndpoints:
     """The endpoints of a server."""
 
-    def __init__(self, http: ForwardedHttp, datacenter: str, router: WanRouter | None = None) -> None:
+    def __init__(self, publisher: Publisher, datacenter: str, router: WanRouter | None = None) -> None:
         self.router = router
         """Forwards calls for remote datacenters."""
-        self._http = http
+        self.api = publisher.api
         self._datacenter = datacenter.encode()
-        self.publisher = http.publisher
+        self.publisher = publisher
 
     def is_local(self, datacenter: bytes) -> bool:
         return datacenter in (b"", self._datacenter)
-
-    def api(self, time_slices: TimeSlices) -> Api:
-        return self._http.api(time_slices)
 
     def request(
         self,
@@ -103,7 +97,7 @@ class RpcEndpoints:
         Raises DecodeError if the body cannot be encoded as JSON.
         """
         return ENDPOINTS[request.endpoint].invoke(
-            self._http.api(time_slices, request.node),
+            Caller(self.api, time_slices, request.node),
             request.argument,
             request.options,
             datacenter="" if datacenter == self._datacenter else to_text(datacenter),
@@ -161,7 +155,7 @@ async def joined_body(response: Response, time_slices: TimeSlices) -> bytes:
 
 def has_value(response: Response) -> bool:
     """Some errors come as a JSON value, such as those of a transaction."""
-    return response.status < 400 or JSON_HEAD in response.head
+    return response.status < 400 or response.is_json
 
 
 def error_of(response: Response) -> str:
@@ -172,13 +166,12 @@ def error_of(response: Response) -> str:
     return text or f"status {response.status}"
 
 
-def query_meta(head: bytes) -> dict[str, Any]:
-    """Consul's ``QueryMeta``, from the headers of a response. A page of keys may add ``NextAfter``."""
-    found = {name.lower(): value for name, value in _META_HEADER.findall(head)}
+def query_meta(info: ResponseInfo) -> dict[str, Any]:
+    """Consul's ``QueryMeta``. A page of keys may add ``NextAfter``."""
     return {
-        "Index": int(found.get(b"index", 0)),
-        "KnownLeader": found.get(b"knownleader", b"true") == b"true",
-        "LastContact": int(found.get(b"lastcontact", 0)) * _MS,
-        "ResultsFilteredByACLs": b"results-filtered-by-acls" in found,
-        **({"NextAfter": unescape(found[b"next-after"])} if b"next-after" in found else {}),
+        "Index": info.index or 0,
+        "KnownLeader": info.known_leader is not False,
+        "LastContact": info.last_contact_ms * MILLISECOND,
+        "ResultsFilteredByACLs": info.filtered_by_acls,
+        **({"NextAfter": info.next_after} if info.next_after else {}),
     }

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, get_args
 
 from pyconsul.api.agent.events import check_size
 from pyconsul.api.blocking import response_of
+from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api
 from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.api.stream.handler import StreamRead
@@ -18,8 +20,8 @@ from pyconsul.rpc.consul.legacy_acl import get_policy
 from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.server.backend import ReadMode
-from pyconsul.server.tokens import resolve_token
+from pyconsul.server.backend import ReadMode, resolve_token
+from pyconsul.system.time_slices import TimeSlices
 
 Handler = Callable[[Api, Argument], Awaitable[Any]]
 """Returns the result. Raises PyconsulError."""
@@ -80,25 +82,24 @@ async def local_keyring(api: Api, argument: Argument) -> Any:
     }  # fmt: skip
 
 
-async def whole_request(api: Api, argument: Argument) -> Any:
+async def whole_request(time_slices: TimeSlices, api: Api, argument: Argument) -> Any:
     """A request to an endpoint for which Consul has no method, from a server of another datacenter."""
     endpoint = ENDPOINTS.get(argument.text("Endpoint"))
     if endpoint is None or endpoint.agent_local or isinstance(endpoint, StreamRead):
         raise CallerError("this server is too old for it", 501)
     query = argument.texts("Query")
     answer = endpoint.invoke(
-        api, argument.data("Argument"), read_options(argument), token=argument.token, body=argument.data("Body"),
-        more=zip(query[::2], query[1::2], strict=False),
+        Caller(api, time_slices), argument.data("Argument"), read_options(argument), token=argument.token,
+        body=argument.data("Body"), more=zip(query[::2], query[1::2], strict=False),
     )  # fmt: skip
     response = await response_of(answer)
-    body = await joined_body(response, api.time_slices)
-    return {"Status": response.status, "Head": response.head, "IsJson": response.is_json, "Body": body}
+    body = await joined_body(response, time_slices)
+    return {"Status": response.status, "Head": response.render_head(), "IsJson": response.is_json, "Body": body}
 
 
 REQUEST = "Pyconsul.Request"
 
 _HANDLERS: dict[str, Handler] = {
-    REQUEST: whole_request,
     "Status.Ping": ping,
     "ACL.GetPolicy": get_policy,
     "Internal.EventFire": fire_event,
@@ -107,8 +108,10 @@ _HANDLERS: dict[str, Handler] = {
 }
 
 
-def handler_for(method: str, argument: Argument) -> Handler | None:
+def handler_for(method: str, argument: Argument, time_slices: TimeSlices) -> Handler | None:
     """None: the method table has it."""
+    if method == REQUEST:
+        return partial(whole_request, time_slices)
     if method == "Internal.KeyringOperation" and argument.flag("Forwarded"):
         return local_keyring
     if method == "Intention.List" and argument.flag("Legacy"):

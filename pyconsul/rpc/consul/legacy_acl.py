@@ -12,7 +12,7 @@ from pyconsul.api.context import Api
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.server.tokens import resolve_token
+from pyconsul.server.backend import resolve_token
 from pyconsul.system.tasks import in_steps
 
 _LISTS = {

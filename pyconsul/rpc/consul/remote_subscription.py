@@ -20,7 +20,6 @@ from pyconsul.rpc.consul.endpoints import (
     chunks_of,
     error_of,
     has_value,
-    query_meta,
     rows_in,
 )
 from pyconsul.rpc.consul.subscription_messages import (
@@ -130,7 +129,7 @@ class _Poller:
         )
         if not has_value(response):
             raise GrpcStatusError(UNKNOWN, error_of(response))
-        return response, max(1, query_meta(response.head)["Index"])
+        return response, response.info.index or 1
 
     async def _changes(self, response: Response, index: int) -> AsyncIterator[list[bytes]]:
         """The changes since the last response, in batches."""

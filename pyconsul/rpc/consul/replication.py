@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from msgspec.structs import replace
+
 from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
 from pyconsul.api.acl.shared import AclListQuery, AclRead
-from pyconsul.api.acl_filter import FILTERED_HEAD, FilteredStore
+from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
@@ -84,7 +86,8 @@ class EntriesRead(CatalogQuery):
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         response = super().respond(store, meta)
-        response.head += FILTERED_HEAD if isinstance(store, FilteredStore) and store.filtered_by_acls else b""
+        if isinstance(store, FilteredStore) and store.filtered_by_acls:
+            response.info = replace(response.info, filtered_by_acls=True)
         return response
 
 

@@ -15,6 +15,7 @@ import msgspec
 
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.net.http.response import Response
+from pyconsul.net.http.response_info import ResponseInfo
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.rpc.consul.endpoints import chunks_of, has_value, query_meta, rows_in
 from pyconsul.rpc.consul.large_replies import Pause
@@ -57,30 +58,30 @@ def format_for(binding: RpcBinding) -> BodyFormat:
 
 def encode_result(binding: RpcBinding, response: Response) -> bytes:
     """All at once, for a small response."""
-    if response.head.startswith(MSGPACK.head):
-        return _prefix(response.head, binding.field) + response.body
+    if response.head == MSGPACK.head:
+        return _prefix(response.info, binding.field) + response.body
     value = response.body if has_value(response) and response.body else b"null"  # a few responses have no body
     if binding.join is not None:
-        return pack(binding.join(_decode(value), query_meta(response.head)))
+        return pack(binding.join(_decode(value), query_meta(response.info)))
     if binding.field is None:
         return pack(binding.shape(_decode(value)))
     if not binding.field:
-        return pack({**query_meta(response.head), **(binding.shape(_decode(value)) or {})})
+        return pack({**query_meta(response.info), **(binding.shape(_decode(value)) or {})})
     if not value.startswith(b"["):
-        return _prefix(response.head, binding.field) + pack(binding.shape(_decode(value)))
-    return _prefix(response.head, binding.field) + pack([binding.shape(row) for row in _decode(value)])
+        return _prefix(response.info, binding.field) + pack(binding.shape(_decode(value)))
+    return _prefix(response.info, binding.field) + pack([binding.shape(row) for row in _decode(value)])
 
 
 async def append_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
     """The same in time slices: a list row by row. A value of another kind is collected as JSON first."""
-    if response.head.startswith(MSGPACK.head):
-        reply += _prefix(response.head, binding.field)
+    if response.head == MSGPACK.head:
+        reply += _prefix(response.info, binding.field)
         await _append_packed(response, reply, pause)
         return
     begin, head, count = len(reply), 0, 0
     async for piece in chunks_of(response, pause):
         if len(reply) == begin and binding.field and piece.startswith(b"["):
-            reply += _prefix(response.head, binding.field) + bytes(_LIST.size)
+            reply += _prefix(response.info, binding.field) + bytes(_LIST.size)
             head = len(reply) - _LIST.size
         if not head:
             reply += piece
@@ -91,7 +92,8 @@ async def append_result(binding: RpcBinding, response: Response, reply: bytearra
     if head:
         _LIST.pack_into(reply, head, 0xDD, count)
     else:
-        reply[begin:] = encode_result(binding, Response(response.status, bytes(reply[begin:]), response.head))
+        whole = Response(response.status, bytes(reply[begin:]), response.head, response.is_json, response.info)
+        reply[begin:] = encode_result(binding, whole)
 
 
 async def _append_packed(response: Response, reply: bytearray, pause: Pause) -> None:
@@ -134,8 +136,8 @@ async def _append_items(items: Iterable[Any], reply: bytearray, pause: Pause) ->
 
 
 @lru_cache(maxsize=256)
-def _prefix(head: bytes, field: str) -> bytes:
+def _prefix(info: ResponseInfo, field: str) -> bytes:
     """The query meta, and the name of the field with the value. Most reads between two writes have the same."""
-    meta = query_meta(head)
+    meta = query_meta(info)
     fields = pack(meta)[1:]  # the first byte is the size of the map, which has one field more
     return pack_map_head(len(meta) + 1) + fields + pack(field)

@@ -13,7 +13,6 @@ from contextlib import aclosing, suppress
 from typing import cast
 
 from pyconsul.api.blocking import response_of
-from pyconsul.api.warning_head import warnings_in
 from pyconsul.errors import DecodeError
 from pyconsul.net.connection import USER_TIMEOUT_SECONDS
 from pyconsul.net.http.response import Response, StreamedResponse
@@ -131,8 +130,8 @@ class SnapshotConnection(asyncio.Protocol):
                 self._endpoints.request(self._time_slices, asked, secret, datacenter, stream=self._chunks())
             )
             error = "" if has_value(response) else error_of(response)
-            meta = query_meta(response.head)
-            warnings = warnings_in(response.head)  # Consul ignores them
+            meta = query_meta(response.info)
+            warnings = response.info.warnings  # Consul ignores them
             self._transport.write(pack({"Error": error, **meta, **({"Warnings": warnings} if warnings else {})}))
             if not error:
                 await self._send(response)

@@ -29,7 +29,7 @@ def _token_of(call: Call, acl: AclTables, secret: str) -> Token:
 def _token(call: Call) -> AclQuery:
     def find(acl: AclTables) -> dict[str, Any]:
         token = _token_of(call, acl, call.argument_text)
-        expanded = expansions(call.api, acl, token) if "expanded" in call.query else {}
+        expanded = expansions(call, acl, token) if "expanded" in call.query else {}
         return {**serialize_token(acl, token), **expanded, "SourceDatacenter": call.api.backend.datacenter}
 
     return AclQuery(TOKENS, find)

@@ -11,6 +11,7 @@ from pyconsul.api.endpoint import BlockingRead
 from pyconsul.api.errors import error_response
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response
+from pyconsul.net.http.response_info import parse_head
 from pyconsul.rpc.consul import responses
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.handlers import REQUEST
@@ -82,7 +83,8 @@ def _whole_request(endpoint: str) -> RpcBinding:
         }
 
     def respond(call: Call, value: Any, reply: Fields) -> Response:
-        return Response(reply["Status"], as_bytes(reply["Body"]), as_bytes(reply["Head"]), bool(reply["IsJson"]))
+        head, info = parse_head(as_bytes(reply["Head"]))
+        return Response(reply["Status"], as_bytes(reply["Body"]), head, bool(reply["IsJson"]), info)
 
     def on_error(call: Call, error: CallerError) -> Response:
         if "can't find" in str(error):
@@ -140,11 +142,11 @@ class _ForwardedCall(Deferred):
             self.resolve(self._response(reply))
 
     def _needs_translation(self, reply: Any) -> bool:
-        api = self._call.api
-        if not api.config.translate_wan_addrs or self._binding.method not in WITH_ADDRESSES:
+        call = self._call
+        if not call.caller.settings.translate_wan_addrs or self._binding.method not in WITH_ADDRESSES:
             return False
         # A prepared query may have failed over to this datacenter.
-        return not isinstance(reply, dict) or reply.get("Datacenter") != api.backend.datacenter
+        return not isinstance(reply, dict) or reply.get("Datacenter") != call.api.backend.datacenter
 
     async def _translated(self, reply: Any) -> Response:
         return self._response(await responses.all_over_wan(reply))

@@ -15,8 +15,7 @@ from pyconsul.model.catalog import Health, Service
 from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.rpc.consul import responses
 from pyconsul.rpc.wire.router import WanRouter
-from pyconsul.server.backend import KeyringResponse
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import KeyringResponse, LookupResult
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import in_steps
 

@@ -11,11 +11,11 @@ from contextlib import suppress
 from typing import Any
 
 from pyconsul.api.cluster.snapshot import HEAD
-from pyconsul.api.warning_head import unlogged_head
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_warnings
 from pyconsul.rpc.consul.methods.mappings import mode_fields
 from pyconsul.rpc.consul.snapshots import RESTORE, SAVE
 from pyconsul.rpc.wire.argument import Argument
@@ -148,15 +148,15 @@ async def save(router: WanRouter, datacenter: str, secret: str, mode: ReadMode) 
     request = {"Token": secret, "Op": SAVE, **mode_fields(mode)}
     connection, reply, rest = await _begin(router, datacenter, request, None)
     index = reply.get("Index")
-    head = b"X-Consul-Index: %d\r\n" % index if isinstance(index, int) else b""
-    return StreamedResponse(pieces=_chunks(connection, rest), head=HEAD + head)
+    info = ResponseInfo(index) if isinstance(index, int) else NO_INFO
+    return StreamedResponse(pieces=_chunks(connection, rest), head=HEAD, info=info)
 
 
 async def restore(router: WanRouter, datacenter: str, secret: str, archive: AsyncIterator[bytes]) -> Response:
     """Replaces that datacenter's state. Raises CallerError or RpcError."""
     connection, reply, _ = await _begin(router, datacenter, {"Token": secret, "Op": RESTORE}, archive)
     connection.close()
-    return Response(200, head=unlogged_head(Argument(reply).texts("Warnings")))
+    return Response(200, info=with_warnings(NO_INFO, Argument(reply).texts("Warnings")))
 
 
 async def _begin(

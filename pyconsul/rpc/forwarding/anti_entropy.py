@@ -16,9 +16,8 @@ from pyconsul.formats import FORMAT_2
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
-from pyconsul.server.tokens import resolve_token
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import AnyCommand, Deregister, KVLock, Register

@@ -14,10 +14,9 @@ from pyconsul.model.ca import Certificate
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
-from pyconsul.server.ca import CaApi
+from pyconsul.server.backend import CaApi, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import SERVICE, Host
-from pyconsul.server.tokens import resolve_token
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2)
 """Argument: token secret, service name, CSR."""

@@ -21,12 +21,12 @@ import msgspec
 
 from pyconsul.api.app import NO_ENDPOINT
 from pyconsul.api.cached import FILLS_CACHE
-from pyconsul.api.catalog.health_stream import STREAMING_HEAD
 from pyconsul.api.query import wait_of, with_less_wait
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
+from pyconsul.net.http.response_info import STREAMING, ResponseInfo, parse_head
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import OnRpcResult, RpcClient
@@ -306,6 +306,10 @@ class _RetriedRequest:
                 self.fail(error_for_caller("retrying an RPC", error))
 
 
+def _is_endless(head: bytes, info: ResponseInfo) -> bool:
+    return head.startswith(EVENT_STREAM_HEAD) or info.backend == STREAMING
+
+
 def _no_callback(result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
     """Replaces a callback that is no longer needed, to break its reference cycle with the exchange."""
 
@@ -424,6 +428,7 @@ class HttpExchange(_RetriedRequest):
             return
         try:
             answer = HTTP_CALL.read_result(result)
+            is_endless = answer.streamed and _is_endless(*parse_head(answer.head))
         except DecodeError as error:
             self.fail(error)
             return
@@ -433,7 +438,7 @@ class HttpExchange(_RetriedRequest):
             return
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
-        if body is not None and (answer.head.startswith(EVENT_STREAM_HEAD) or STREAMING_HEAD in answer.head):
+        if body is not None and is_endless:
             self.rpc.streams[self.address].add(body)
         self.stop()
         self._respond(answer, body)

@@ -11,18 +11,19 @@ from functools import partial
 from pyconsul.api.blocking import buffered, in_task
 from pyconsul.api.cached_connect import FROM_CACHE
 from pyconsul.api.call import Call, token_of
+from pyconsul.api.caller import Caller
 from pyconsul.api.catalog.ui_search import INSTANCE_SEARCH
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import Query
-from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.api.request_settings import SETTINGS_HEADER
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import EVENT_STREAM_HEAD, Answer, Deferred, Response, StreamedResponse
+from pyconsul.net.http.response_info import parse_head
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.event_relay import EventRelay, asks_for_events
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
-from pyconsul.rpc.forwarding.request_settings import SETTINGS_HEADER, RequestSettings
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 
 _SEARCH = INSTANCE_SEARCH.encode()
@@ -55,11 +56,17 @@ class ForwardedResponse(Deferred):
     def _on_response(self, result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         if isinstance(result, PyconsulError):
             self.resolve(error_response(result))
-        elif body is None:
-            self.resolve(Response(result.status, result.body, result.head, result.is_json))
+            return
+        try:
+            head, info = parse_head(result.head)
+        except DecodeError as error:
+            self.resolve(error_response(error))
+            return
+        if body is None:
+            self.resolve(Response(result.status, result.body, head, result.is_json, info))
         else:
-            hurry = body.hurry if result.head.startswith(EVENT_STREAM_HEAD) else None
-            streamed = StreamedResponse(result.status, head=result.head, pieces=body, size=result.size, hurry=hurry)
+            hurry = body.hurry if head.startswith(EVENT_STREAM_HEAD) else None
+            streamed = StreamedResponse(result.status, head=head, info=info, pieces=body, size=result.size, hurry=hurry)
             # The response to HEAD needs the length.
             self.follow(streamed if self._sends_body else in_task(buffered(streamed)))
 
@@ -77,7 +84,7 @@ class ForwardedBlockingQuery(ForwardedResponse):
         self._exchange.hurry()
 
 
-Forward = Callable[[Api, Request, Query], Answer]
+Forward = Callable[[Caller, Request, Query], Answer]
 
 
 class ForwardedEndpoint(Endpoint):
@@ -87,7 +94,7 @@ class ForwardedEndpoint(Endpoint):
 
     def __init__(self, endpoint: Endpoint, path: str, forward: Forward) -> None:
         super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
-        self.error_head = endpoint.error_head
+        self.error_info = endpoint.error_info
         self.media_type = endpoint.media_type
         self.body = endpoint.body
         self.parameters = endpoint.parameters
@@ -95,28 +102,28 @@ class ForwardedEndpoint(Endpoint):
         self.from_cache = FROM_CACHE.get(path)
         self._forward = forward
 
-    def serve(self, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
-        return self._forward(api, request, query)
+    def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
+        return self._forward(caller, request, query)
 
 
 def _refuse(call: Call) -> Response:
     raise CallerError("a client agent forwards nothing but HTTP requests", 500)
 
 
-def forward_request(rpc: ClientRpc, node: str, api: Api, request: Request, query: Query) -> Answer:
-    """Sends a request to a server, with the settings and the default token of the agent on ``node``."""
-    request.headers = {**request.headers, SETTINGS_HEADER: RequestSettings.of(api.config).encode()}
-    if api.tokens.default and not token_of(query, request.headers):
-        request.headers[b"x-consul-token"] = api.tokens.default.encode()
+def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Query) -> Answer:
+    """Sends a request to a server, with the caller's node, settings and default token."""
+    request.headers = {**request.headers, SETTINGS_HEADER: caller.settings.encode()}
+    if (default := caller.effective_token("")) and not token_of(query, request.headers):
+        request.headers[b"x-consul-token"] = default.encode()
     if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
         request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
     blocks = request.method == b"GET" and (query.get("index") not in ("", "0") or request.target.startswith(_SEARCH))
-    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, node, request)
+    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, caller.node, request)
 
 
-def client_routes(routes: Iterable[Route], rpc: ClientRpc, node: str) -> list[Route]:
-    """The routes of a client agent, whose node is named ``node``."""
-    forward = partial(forward_request, rpc, node)
+def client_routes(routes: Iterable[Route], rpc: ClientRpc) -> list[Route]:
+    """The routes of a client agent."""
+    forward = partial(forward_request, rpc)
     return [
         type(route)(
             route.template,

@@ -14,7 +14,7 @@ from typing import Protocol
 
 import msgspec
 
-from pyconsul.api.context import Api
+from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Endpoint, GlobalEndpoint
 from pyconsul.api.errors import error_response
 from pyconsul.api.keys.kv import DeferredRead
@@ -65,7 +65,7 @@ class LeaderForwarder:
         self.waiting: dict[Movable, None] = {}
         """The requests that can be begun again without harm."""
         self.on_leader_changed: Callable[[], None] = lambda: None
-        self._plain_reads: deque[tuple[Deferred, Endpoint, Api, Request, Query]] = deque()
+        self._plain_reads: deque[tuple[Deferred, Endpoint, Caller, Request, Query]] = deque()
         """The latest reads of one key. An entry in ``waiting`` would make each of them a tenth slower."""
         self._leader = leader
         self._own_id = own_id
@@ -92,10 +92,10 @@ class LeaderForwarder:
         while self.is_active and self._plain_reads:
             self._time_slices.later(partial(self._hedge, *self._plain_reads.popleft()))
 
-    def _hedge(self, answer: Deferred, endpoint: Endpoint, api: Api, request: Request, query: Query) -> None:
+    def _hedge(self, answer: Deferred, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> None:
         """Sends the read to the leader as well. The first response counts."""
-        if answer.is_awaited and self.route(endpoint, api, request, query):
-            answer.follow(self.forward(api, request, query))
+        if answer.is_awaited and self.route(endpoint, caller, request, query):
+            answer.follow(self.forward(caller, request, query))
 
     def forwards(self, mode: ReadMode) -> bool:
         """Whether a request in this mode goes to the leader now. Writes count as default reads."""
@@ -103,33 +103,33 @@ class LeaderForwarder:
 
     # HTTP
 
-    def serve(self, endpoint: Endpoint, api: Api, request: Request, argument: bytes, query: Query) -> Answer:
+    def serve(self, endpoint: Endpoint, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
         """``Endpoint.serve``, here or at the leader."""
-        via = self.route(endpoint, api, request, query) if self.is_active else ""
-        answer = self.forward(api, request, query) if via else endpoint.serve(api, request, argument, query)
+        via = self.route(endpoint, caller, request, query) if self.is_active else ""
+        answer = self.forward(caller, request, query) if via else endpoint.serve(caller, request, argument, query)
         if isinstance(answer, Response):
             return answer
         if type(answer) is DeferredRead:
             reads = self._plain_reads
             while reads and not reads[0][0].is_awaited:
                 reads.popleft()
-            reads.append((answer, endpoint, api, request, query))
+            reads.append((answer, endpoint, caller, request, query))
             return answer
         if not (request.method in READ_METHODS or answer.is_unstarted):
             return answer
-        return _WaitingRequest(self, endpoint, api, request, argument, query, answer, via)
+        return _WaitingRequest(self, endpoint, caller, request, argument, query, answer, via)
 
-    def route(self, endpoint: Endpoint, api: Api, request: Request, query: Query) -> str:
+    def route(self, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> str:
         """The leader's address if the request goes there; empty if it is served here."""
-        if _is_local(endpoint, api, request, query):
+        if _is_local(endpoint, caller, request, query):
             return ""
         is_stale = request.method in READ_METHODS and self._allows_own_state(query)
         if is_stale and request.target.startswith(b"/v1/operator/"):  # asks for this server's view
             return ""
         return self.leader_address if self.forwards(ReadMode.STALE if is_stale else ReadMode.DEFAULT) else ""
 
-    def forward(self, api: Api, request: Request, query: Query) -> Answer:
-        return forward_request(self.rpc, api.backend.node_name, api, request, query)
+    def forward(self, caller: Caller, request: Request, query: Query) -> Answer:
+        return forward_request(self.rpc, caller, request, query)
 
     def _allows_own_state(self, query: Query) -> bool:
         with suppress(DecodeError):  # the handler rejects it
@@ -138,28 +138,28 @@ class LeaderForwarder:
         return "stale" in query
 
 
-def _is_local(endpoint: Endpoint, api: Api, request: Request, query: Query) -> bool:
+def _is_local(endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> bool:
     """Whether the request needs no leader of this datacenter."""
     return (
         isinstance(endpoint, GlobalEndpoint)
         or request.target.startswith(b"/v1/status/")
-        or query.datacenter not in ("", api.backend.datacenter)
+        or query.datacenter not in ("", caller.api.backend.datacenter)
     )
 
 
 class _WaitingRequest(Deferred):
     """A read, or a write that waits for its token to be resolved. ``via``: as ``LeaderForwarder.route`` returns it."""
 
-    __slots__ = ("_api", "_argument", "_began", "_endpoint", "_forwarder", "_query", "_request", "_via")
+    __slots__ = ("_argument", "_began", "_caller", "_endpoint", "_forwarder", "_query", "_request", "_via")
 
     def __init__(
-        self, forwarder: LeaderForwarder, endpoint: Endpoint, api: Api, request: Request, argument: bytes,
+        self, forwarder: LeaderForwarder, endpoint: Endpoint, caller: Caller, request: Request, argument: bytes,
         query: Query, answer: Deferred, via: str,
     ) -> None:  # fmt: skip
         Deferred.__init__(self)
-        self._forwarder, self._endpoint, self._api, self._via = forwarder, endpoint, api, via
+        self._forwarder, self._endpoint, self._caller, self._via = forwarder, endpoint, caller, via
         self._request, self._argument, self._query = request, argument, query
-        self._began = api.clock.monotonic()
+        self._began = caller.api.clock.monotonic()
         forwarder.waiting[self] = None
         self._followed = answer
         answer.then(self.resolve)
@@ -173,7 +173,7 @@ class _WaitingRequest(Deferred):
         super().cancel()
 
     def reconsider(self) -> None:
-        forwarder, answer, given = self._forwarder, self._followed, (self._endpoint, self._api, self._request)
+        forwarder, answer, given = self._forwarder, self._followed, (self._endpoint, self._caller, self._request)
         if self not in forwarder.waiting or answer is None:
             return
         if self._request.method not in READ_METHODS and not answer.is_unstarted:
@@ -188,14 +188,14 @@ class _WaitingRequest(Deferred):
             self.follow(self._begin_again())
 
     def _begin_again(self) -> Answer:
-        api, request = self._api, self._request
-        target = with_less_wait(request.target, api.clock.monotonic() - self._began)
+        caller, request = self._caller, self._request
+        target = with_less_wait(request.target, caller.api.clock.monotonic() - self._began)
         try:
             query = self._query if target == request.target else Query.parse(target.partition(b"?")[2])
             request = msgspec.structs.replace(request, target=target)
             if self._via:
-                return self._forwarder.forward(api, request, query)
-            return self._endpoint.serve(api, request, self._argument, query)
+                return self._forwarder.forward(caller, request, query)
+            return self._endpoint.serve(caller, request, self._argument, query)
         except Exception as error:
             return error_response(error)
 

@@ -16,9 +16,8 @@ from pyconsul.model.acl import Rule
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc, await_server_call
-from pyconsul.server.backend import ConsensusApi, ReadMode
+from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks
-from pyconsul.server.tokens import resolve_token
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import call_each, error_for_caller, reported_as
 from pyconsul.system.tasks import Tasks

@@ -29,10 +29,10 @@ from pyconsul.server.leadership.reconcile import MemberView
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.server.leadership.timeline_duties import lead_timeline
 from pyconsul.server.membership import Membership
-from pyconsul.server.secondary.own_data import keeps_own_data, primary_of
 from pyconsul.server.secondary.own_data_duties import examine_own_data, is_founding, record_secondary
 from pyconsul.server.secondary.replication import SecondaryReplication
 from pyconsul.state.effects import Effect, StateReplaced
+from pyconsul.state.own_data import keeps_own_data, primary_of
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks

@@ -71,7 +71,7 @@ def _read(kind: str, place: str, *mappings: FieldMap, shape: Shape = shapes.same
     def respond(call: Call, record: Any, reply: Fields) -> Response:
         if record is None:
             return text_response(404, f"Requested {_noun(place)} does not exist: ACL not found")
-        return json_response(form(record), head=render.meta_head(reply))
+        return json_response(form(record), info=render.reply_info(reply))
 
     method, endpoint = f"ACL.{kind}Read", f"GET /v1/acl/{place}"
     return RpcBinding(method, endpoint, *mappings, field=kind, shape=shape, may_miss=True, respond=respond)
@@ -122,7 +122,7 @@ def _token(call: Call, value: Any, reply: Fields) -> Response:
     if reply.get("Token") is None:
         raise CallerError("token does not exist: ACL not found", 403)
     form: Form = responses.expanded_token if "expanded" in call.query else responses.only_token
-    return json_response(form(reply), head=render.meta_head(reply))
+    return json_response(form(reply), info=render.reply_info(reply))
 
 
 def _tokens(call: Call, tokens: Any, reply: Fields) -> Response:

@@ -9,11 +9,13 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any
 
+from msgspec.structs import replace
+
 from pyconsul.api.agent.events import event_of, serialize_event
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
-from pyconsul.api.keys.kv_pages import next_head, parse_page_size
+from pyconsul.api.keys.kv_pages import parse_page_size
 from pyconsul.api.keys.sessions import NEW_SESSION, session_of
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
@@ -22,6 +24,7 @@ from pyconsul.model.kv import encode_entries
 from pyconsul.model.session import SESSION
 from pyconsul.model.user_event import encode_user_event
 from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, Response, json_response, text_response
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.rpc.consul import responses, shapes
 from pyconsul.rpc.consul.methods import render
@@ -72,7 +75,7 @@ def _paged(respond: render.Respond, name_of: Callable[[Any], str]) -> render.Res
         end = begin + parse_page_size(call.query.get("page-size"))
         response = respond(call, rows[begin:end], reply)
         if last := name_of(rows[end - 1]) if end < len(rows) else reply.get("NextAfter"):
-            response.head += next_head(as_bytes(last))
+            response.info = replace(response.info, next_after=as_bytes(last))
         return response
 
     return respond_with_page
@@ -83,13 +86,13 @@ def _key_names(call: Call, names: Any, reply: Fields) -> Response:
 
 
 def _entries(call: Call, entries: Any, reply: Fields) -> Response:
-    head = render.meta_head(reply)
-    return chunked_response(_encoded(entries), head) if entries else Response(404, b"", head)
+    info = render.reply_info(reply)
+    return chunked_response(_encoded(entries), info) if entries else Response(404, info=info)
 
 
 def _entry(call: Call, entries: Any, reply: Fields) -> Response:
     if entries and "raw" in call.query:
-        return Response(200, responses.entry(entries[0]).value, RAW_HEAD + render.meta_head(reply))
+        return Response(200, responses.entry(entries[0]).value, RAW_HEAD, info=render.reply_info(reply))
     return _entries(call, entries, reply)
 
 
@@ -158,18 +161,18 @@ def _only_reads(call: Call) -> bool:
 
 
 def _results(call: Call, value: Any, reply: Fields) -> Response:
-    head, more = JSON_HEAD, b""
+    info, more = NO_INFO, b""
     if _only_reads(call):
         meta = render.meta_fields(reply)
         more = b"," + json.encode(meta)[1:-1] if meta else b""
-        known, contact = json.encode(meta.get("KnownLeader", True)), meta.get("LastContact", 0) // 1_000_000
-        head += b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, contact)
+        known, contact = bool(meta.get("KnownLeader", True)), int(meta.get("LastContact", 0)) // 1_000_000
+        info = ResponseInfo(known_leader=known, last_contact_ms=contact)
     if failed := responses.readable(reply.get("Errors")):
         errors = json.encode([{"OpIndex": one["OpIndex"], "What": one["What"]} for one in failed])
-        return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), head, True)
+        return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD, True, info)
     results = reply.get("Results") or ()
     rows = [encode(one[name]) for one in results for name, encode in _RESULT_OF.items() if one.get(name)]
-    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (b",".join(rows), more), head, True)
+    return Response(200, b'{"Results":[%b],"Errors":null%b}' % (b",".join(rows), more), JSON_HEAD, True, info)
 
 
 # Sessions and events
@@ -185,7 +188,7 @@ def _decode_session(session: Argument) -> Fields:
 
 
 def _encode_session(call: Call) -> Fields:
-    return {**SESSION.to_msgpack(session_of(call.api, call.fields)), "ID": ""}
+    return {**SESSION.to_msgpack(session_of(call, call.fields)), "ID": ""}
 
 
 def _renewed(call: Call, sessions: Any, reply: Fields) -> Response:

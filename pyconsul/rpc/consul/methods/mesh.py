@@ -49,7 +49,7 @@ def _roots_or_pem(call: Call, value: Any, reply: Fields) -> Response:
     if not wants_pem(call):
         return render.read(responses.ROOTS)(call, value, reply)
     certificates = "".join(root["RootCert"] for root in reply.get("Roots") or ())
-    return Response(200, as_bytes(certificates), PEM_HEAD + render.meta_head(reply))
+    return Response(200, as_bytes(certificates), PEM_HEAD, info=render.reply_info(reply))
 
 
 # Config entries
@@ -71,8 +71,8 @@ def _entry(call: Call, value: Any, reply: str) -> Response:
     kind, *entry, meta = unpack_all(reply)
     if not kind:
         missing = 'Config entry not found for "{Kind}" / "{Name}"'.format_map(_kind_and_name(call))
-        return text_response(404, missing, render.full_head(call, meta))
-    return json_response(responses.config_entry(kind, entry[0]), head=render.full_head(call, meta))
+        return text_response(404, missing, info=render.full_info(call, meta))
+    return json_response(responses.config_entry(kind, entry[0]), info=render.full_info(call, meta))
 
 
 def _entries(call: Call, value: Any, reply: str) -> Response:
@@ -149,7 +149,7 @@ def _get(endpoint: str, *mappings: FieldMap) -> RpcBinding:
     def respond(call: Call, intentions: Any, reply: Fields) -> Response:
         if not intentions:
             raise CallerError(NOT_FOUND, 404)
-        return json_response(responses.INTENTION(intentions[0]), head=render.full_head(call, reply))
+        return json_response(responses.INTENTION(intentions[0]), info=render.full_info(call, reply))
 
     return RpcBinding(
         "Intention.Get", endpoint, *mappings, field="Intentions", shape=lambda value: [shapes.INTENTION(value)],
@@ -177,7 +177,7 @@ def _matches(call: Call, matches: Any, reply: Fields) -> Response:
     _, services = match_query(call)
     of = dict(zip(dict.fromkeys(services.values()), matches or (), strict=False))
     found = {name: list(map(responses.INTENTION, of.get(service) or ())) for name, service in services.items()}
-    return json_response(found, head=render.full_head(call, reply))
+    return json_response(found, info=render.full_info(call, reply))
 
 
 _INTENTION = body("", _decode_intention, lambda call: {"Intention": {**_DEFAULTS, **body_fields(call)}})

@@ -35,12 +35,12 @@ def _executed(call: Call, value: Any, reply: Fields) -> Response:
     found = responses.readable({name: reply[name] for name in names if reply.get(name) is not None})
     nodes = encode_rows(reply.get("Nodes") or [], responses.found_instance)
     frame = json.encode({**found, "Nodes": [], **_meta(call, reply)})
-    return chunked_object_response(frame, b"Nodes", nodes, render.full_head(call, reply))
+    return chunked_object_response(frame, b"Nodes", nodes, render.full_info(call, reply))
 
 
 def _explained(call: Call, value: Any, reply: Fields) -> Response:
     query = responses.readable(reply.get("Query"))
-    return json_response({"Query": query, **_meta(call, reply)}, head=render.full_head(call, reply))
+    return json_response({"Query": query, **_meta(call, reply)}, info=render.full_info(call, reply))
 
 
 ROWS: Rows = (

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from pyconsul.api.cached import cache_head
+from msgspec.structs import replace
+
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.queries import consistency_head
 from pyconsul.api.chunked_json import chunked_response, encode_rows
-from pyconsul.api.state_query import read_head
+from pyconsul.api.state_query import read_info
 from pyconsul.errors import CallerError
 from pyconsul.net.http.response import EMPTY, FALSE, TRUE, Response, json_response
+from pyconsul.net.http.response_info import ResponseInfo, with_cache_status
 from pyconsul.rpc.consul.methods.mappings import Fields
 from pyconsul.rpc.consul.responses import Form, readable
-from pyconsul.server.backend import ReadMeta
+from pyconsul.server.backend import ReadMeta, ReadMode
 
 Respond = Callable[[Call, Any, Any], Response]
 """Gets the request, the value in the row's ``field``, and the whole reply."""
@@ -22,18 +23,18 @@ Respond = Callable[[Call, Any, Any], Response]
 _META = ("Index", "LastContact", "KnownLeader", "ConsistencyLevel", "NotModified", "Backend", "ResultsFilteredByACLs")
 
 
-def meta_head(reply: Fields) -> bytes:
-    """The query meta of a reply, as headers."""
-    meta = ReadMeta(reply.get("KnownLeader", True), reply.get("LastContact", 0) // 1_000_000, True)
-    filtered = b"X-Consul-Results-Filtered-By-Acls: true\r\n" if reply.get("ResultsFilteredByACLs") else b""
-    return read_head(reply.get("Index", 0), meta) + filtered
+def reply_info(reply: Fields, mode: ReadMode | None = None) -> ResponseInfo:
+    """The query meta of a reply."""
+    meta = ReadMeta(bool(reply.get("KnownLeader", True)), int(reply.get("LastContact", 0)) // 1_000_000, True)
+    info = read_info(int(reply.get("Index", 0)), meta, mode)
+    return replace(info, filtered_by_acls=True) if reply.get("ResultsFilteredByACLs") else info
 
 
-def full_head(call: Call, reply: Fields) -> bytes:
+def full_info(call: Call, reply: Fields) -> ResponseInfo:
     """The same with the consistency mode. ``cached`` gets here only from older client agents, which have no cache."""
+    info = reply_info(reply, call.options.mode)
     cached = "cached" in call.query and "cached" in getattr(call.access_rules, "parameters", ())
-    miss = cache_head(False, 0) if cached and call.api.config.http.use_cache else b""
-    return meta_head(reply) + consistency_head(call.options.mode) + miss
+    return with_cache_status(info, None) if cached and call.caller.settings.use_cache else info
 
 
 def meta_fields(reply: Fields) -> Fields:
@@ -46,13 +47,13 @@ def read(form: Form = readable, *, mode: bool = True, empty: Any = (), or_404: b
     name the consistency mode. ``empty``: stands for null. ``or_404``: if the value is empty."""
 
     def respond(call: Call, value: Any, reply: Fields) -> Response:
-        head = full_head(call, reply) if mode else meta_head(reply)
+        info = full_info(call, reply) if mode else reply_info(reply)
         value = empty if value is None else value
         if or_404 and not value:
-            return Response(404, b"", head)
+            return Response(404, info=info)
         if isinstance(value, list | tuple):
-            return chunked_response(encode_rows(value, form), head)
-        return json_response(form(value), head=head)
+            return chunked_response(encode_rows(value, form), info)
+        return json_response(form(value), info=info)
 
     return respond
 

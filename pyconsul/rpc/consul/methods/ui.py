@@ -51,7 +51,7 @@ def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
         yield from in_batches(rows, lambda part: summaries.add(map(responses.health, part)))
         yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
 
-    return chunked_response(steps(), render.meta_head(reply))
+    return chunked_response(steps(), render.reply_info(reply))
 
 
 def _topology(call: Call, value: Any, reply: Fields) -> Response:
@@ -65,7 +65,7 @@ def _topology(call: Call, value: Any, reply: Fields) -> Response:
             if each.name in decisions
         ]
     topology["FilteredByACLs"] = bool(reply.get("ResultsFilteredByACLs"))
-    return json_response(topology, head=render.meta_head(reply))
+    return json_response(topology, info=render.reply_info(reply))
 
 
 ROWS: Rows = (

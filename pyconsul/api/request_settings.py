@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 import msgspec
+from msgspec.structs import replace
 
 from pyconsul.config.checks import CHANGE_BYTES_MAX
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -10,6 +13,9 @@ from pyconsul.errors import DecodeError
 
 SETTINGS_HEADER = b"Settings"
 """Format 4; older servers ignore it. The names of an HTTP client's headers are in lower case, so none can send it."""
+
+SETTINGS_MAX = 64
+"""Size of the cache of decoded settings."""
 
 
 class RequestSettings(msgspec.Struct, array_like=True, frozen=True):
@@ -31,30 +37,22 @@ class RequestSettings(msgspec.Struct, array_like=True, frozen=True):
             config.limits.txn_max_req_len,
         )
 
-    @classmethod
-    def decode(cls, header: bytes) -> RequestSettings:
-        """Raises DecodeError."""
+    @staticmethod
+    @lru_cache(SETTINGS_MAX)
+    def decode(header: bytes) -> RequestSettings:
+        """No limit in the result exceeds what the log can take. Raises DecodeError."""
         try:
-            return msgspec.msgpack.decode(header, type=cls)
+            given = msgspec.msgpack.decode(header, type=RequestSettings)
         except msgspec.MsgspecError as error:
             raise DecodeError(f"unreadable settings of a client agent: {error}") from error
+        return replace(
+            given,
+            kv_max_value_size=min(given.kv_max_value_size, CHANGE_BYTES_MAX),
+            txn_max_req_len=min(given.txn_max_req_len, CHANGE_BYTES_MAX),
+        )
 
     def encode(self) -> bytes:
         return msgspec.msgpack.encode(self)
-
-    def applied_to(self, config: RuntimeConfig) -> RuntimeConfig:
-        change = msgspec.structs.replace
-        return change(
-            config,
-            translate_wan_addrs=self.translate_wan_addrs,
-            disable_http_unprintable_char_filter=self.disable_http_unprintable_char_filter,
-            http=change(config.http, use_cache=self.use_cache),
-            limits=change(
-                config.limits,
-                kv_max_value_size=min(self.kv_max_value_size, CHANGE_BYTES_MAX),
-                txn_max_req_len=min(self.txn_max_req_len, CHANGE_BYTES_MAX),
-            ),
-        )
 
 
 ALREADY_APPLIED = RequestSettings(False, False, True, CHANGE_BYTES_MAX, CHANGE_BYTES_MAX)

@@ -9,10 +9,10 @@ from typing import Any
 from pyconsul.acl.binding import IdentityAttributes
 from pyconsul.acl.jwt_config import JwtConfig, read_jwt_config
 from pyconsul.acl.kubernetes import account_path, read_kubernetes_config, service_account, service_name
+from pyconsul.api.acl.auth_method_keys import ALGORITHMS, public_key
+from pyconsul.api.acl.identity_providers import fetch_json, keys_of
 from pyconsul.errors import CallerError
 from pyconsul.model.acl import AuthMethod
-from pyconsul.server.auth_method_keys import ALGORITHMS, public_key
-from pyconsul.server.identity_providers import fetch_json, keys_of
 from pyconsul.system.lazy_import import import_in_thread
 
 

@@ -1,0 +1,126 @@
+"""What a response says about its result, and the only place where that becomes ``X-Consul-*`` headers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from typing import Any
+from urllib.parse import quote_from_bytes, unquote_to_bytes
+
+import msgspec
+from msgspec.structs import replace
+
+from pyconsul.errors import DecodeError
+from pyconsul.net.http.style import header_value
+
+BLOCKING_QUERY, STREAMING = b"blocking-query", b"streaming"
+"""The values of ``ResponseInfo.backend``."""
+
+WARNINGS_MAX = 20
+WARNING_CHARACTERS_MAX = 500
+
+
+class ResponseInfo(msgspec.Struct, frozen=True, gc=False):
+    """A field that has its default gives no header."""
+
+    index: int | None = None
+    known_leader: bool | None = None
+    last_contact_ms: int = 0
+    """Sent together with ``known_leader``."""
+    backend: bytes = b""
+    consistency: str = ""
+    filtered_by_acls: bool = False
+    cache_hit: bool | None = None
+    age_seconds: int = 0
+    """Sent for a cache hit."""
+    next_after: bytes | None = None
+    """The last name of a page of keys, if more follow."""
+    content_hash: str = ""
+    reason: str = ""
+    warnings: tuple[str, ...] = ()
+    """About a request that has succeeded. Clients of Consul ignore them."""
+
+    def render(self) -> bytes:
+        """The header lines."""
+        head = b"" if self.index is None else b"X-Consul-Index: %d\r\n" % self.index
+        head += _render_read(self.known_leader, self.last_contact_ms, self.backend, self.consistency)
+        if self.cache_hit is not None:
+            head += b"X-Cache: HIT\r\nAge: %d\r\n" % self.age_seconds if self.cache_hit else b"X-Cache: MISS\r\n"
+        if self.filtered_by_acls:
+            head += b"X-Consul-Results-Filtered-By-Acls: true\r\n"
+        if self.next_after is not None:
+            head += b"X-Consul-Next-After: %b\r\n" % quote_from_bytes(self.next_after).encode()
+        if self.content_hash:
+            head += b"X-Consul-Contenthash: %b\r\n" % self.content_hash.encode()
+        if self.reason:
+            head += b"X-Consul-Reason: %b\r\n" % header_value(self.reason)
+        if self.warnings:
+            head += b"X-Pyconsul-Warnings: %b\r\n" % json.dumps(self.warnings).encode("ascii")
+        return head
+
+
+NO_INFO = ResponseInfo()
+
+
+@lru_cache(maxsize=256)
+def _render_read(known_leader: bool | None, last_contact_ms: int, backend: bytes, consistency: str) -> bytes:
+    """The lines that most reads have in common."""
+    head = b""
+    if known_leader is not None:
+        known = b"true" if known_leader else b"false"
+        head += b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, last_contact_ms)
+    if backend:
+        head += b"X-Consul-Query-Backend: %b\r\n" % backend
+    if consistency:
+        head += b"X-Consul-Effective-Consistency: %b\r\n" % consistency.encode()
+    return head
+
+
+def render_agent_settings(default_policy: str, *, translates_addresses: bool) -> bytes:
+    """The header lines that all API responses of an agent have."""
+    translates = b"X-Consul-Translate-Addresses: true\r\n" if translates_addresses else b""
+    return b"X-Consul-Default-Acl-Policy: %b\r\n%b" % (default_policy.encode(), translates)
+
+
+def with_warnings(info: ResponseInfo, warnings: Sequence[str]) -> ResponseInfo:
+    """Adds as much of the warnings as a header can take."""
+    return replace(info, warnings=tuple(each[:WARNING_CHARACTERS_MAX] for each in warnings[:WARNINGS_MAX]))
+
+
+def with_cache_status(info: ResponseInfo, age_seconds: float | None) -> ResponseInfo:
+    """Adds a cache hit of this age; with None, a miss."""
+    return replace(info, cache_hit=age_seconds is not None, age_seconds=int(age_seconds or 0))
+
+
+_FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
+    b"X-Consul-Index": ("index", int),
+    b"X-Consul-Knownleader": ("known_leader", b"true".__eq__),
+    b"X-Consul-Lastcontact": ("last_contact_ms", int),
+    b"X-Consul-Query-Backend": ("backend", bytes),
+    b"X-Consul-Effective-Consistency": ("consistency", bytes.decode),
+    b"X-Cache": ("cache_hit", b"HIT".__eq__),
+    b"Age": ("age_seconds", int),
+    b"X-Consul-Results-Filtered-By-Acls": ("filtered_by_acls", b"true".__eq__),
+    b"X-Consul-Next-After": ("next_after", unquote_to_bytes),
+    b"X-Consul-Contenthash": ("content_hash", bytes.decode),
+    b"X-Consul-Reason": ("reason", bytes.decode),
+    b"X-Pyconsul-Warnings": ("warnings", lambda value: msgspec.convert(json.loads(value), tuple[str, ...])),
+}
+
+
+@lru_cache(maxsize=256)
+def parse_head(head: bytes) -> tuple[bytes, ResponseInfo]:
+    """Splits the header lines that another agent has sent into the rest and the info. Raises DecodeError."""
+    rest, fields = [], {}
+    for line in head.splitlines():
+        name, _, value = line.partition(b": ")
+        if name not in _FIELDS:
+            rest.append(line + b"\r\n")
+            continue
+        field, parse = _FIELDS[name]
+        try:
+            fields[field] = parse(value)
+        except (ValueError, msgspec.MsgspecError, RecursionError) as error:
+            raise DecodeError(f"unreadable header {name.decode()} in the response of a server") from error
+    return b"".join(rest), ResponseInfo(**fields) if fields else NO_INFO
