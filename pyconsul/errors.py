@@ -1,7 +1,13 @@
-"""The whole exception tree, by who is wrong. Imports nothing of ours.
+"""The exception tree, by who is wrong. Imports nothing of ours.
+
+The class of an error is its kind. Code never looks at the text, except in peer_errors.py and
+client/http/error_texts.py, for what arrives as text alone.
 
 PyconsulError
 ├── CallerError            the caller is wrong; carries an HTTP status
+│   ├── InvalidError       a part of a definition
+│   ├── NotFoundError, AclNotFoundError, PermissionDeniedError, ConnectDisabledError, UnsupportedError
+│   ├── NoPathError, NoServersError, RemoteNoLeaderError
 │   └── ConfigError        a flag, a configuration key, the environment
 ├── PeerError              bytes or claims of a peer are wrong
 │   └── DecodeError
@@ -40,6 +46,57 @@ class CallerError(PyconsulError):
     def __init__(self, text: str, status: int = 400) -> None:
         super().__init__(text)
         self.status = status
+
+
+class InvalidError(CallerError):
+    """A part of a definition is invalid. Consul words the ``heading`` differently for files and for sidecars."""
+
+    heading = ""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(f"{self.heading}: {reason}")
+        self.reason = reason
+
+
+class NotFoundError(CallerError):
+    """The prepared query, intention, service or check does not exist."""
+
+
+class AclNotFoundError(CallerError):
+    """A remote server does not know the token, or the ACL record that was named."""
+
+
+class PermissionDeniedError(CallerError):
+    """A denial that does not name the missing permission. For DNS, such a name does not exist."""
+
+    def __init__(self, text: str = "Permission denied", status: int = 403) -> None:
+        super().__init__(text, status)
+
+
+class ConnectDisabledError(CallerError):
+    """A remote server runs without ``connect.enabled``."""
+
+
+class UnsupportedError(CallerError):
+    """A remote server does not have the RPC method."""
+
+
+class NoPathError(CallerError):
+    """The datacenter is unknown."""
+
+    def __init__(self, text: str = "No path to datacenter", status: int = 500) -> None:
+        super().__init__(text, status)
+
+
+class NoServersError(CallerError):
+    """This client agent knows no server."""
+
+    def __init__(self, text: str = "No known Consul servers", status: int = 500) -> None:
+        super().__init__(text, status)
+
+
+class RemoteNoLeaderError(CallerError):
+    """A remote server has done nothing, for want of a leader or of a current state. This server is fine."""
 
 
 class ConfigError(CallerError):

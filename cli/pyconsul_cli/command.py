@@ -61,6 +61,10 @@ class CommandError(Exception):
         self.hint = hint
 
 
+class TooManyArgumentsError(CommandError):
+    """Often the cause is a flag that stands after an argument."""
+
+
 class Io:
     """The standard streams, in binary mode."""
 
@@ -272,7 +276,7 @@ class Context:
     def no_arguments(self) -> None:
         """Raises CommandError when there are arguments."""
         if self.args:
-            raise CommandError(f"Too many arguments (expected 0, got {len(self.args)})")
+            raise TooManyArgumentsError(f"Too many arguments (expected 0, got {len(self.args)})")
 
 
 class failing:

@@ -6,8 +6,10 @@ that fails, there is no hint, and the command's outcome is the same.
 
 from __future__ import annotations
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
-from pyconsul_cli.command import CliCommand, CommandError, Context
+from pyconsul.codec.go_flags import FlagError, UnknownFlagError
+from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError
 from pyconsul_cli.hint_tools import lookup_client
 from pyconsul_cli.terminal import INDENT, one_line
 
@@ -31,8 +33,6 @@ ACLS_ARE_OFF = (
     "cluster with access control and TLS, see: pyconsul secure -h"
 )
 HISTORY_COMMANDS = ("kv get", "kv history", "kv undo")
-HISTORY_REASONS = (b"the history of keys ", b"there is no ", b'"')
-"""How the history begins to say what it does not know; the last is followed by a key."""
 DATACENTERS_MAX = 20
 
 
@@ -49,7 +49,7 @@ def of_result(context: Context) -> str:
 def reworded(context: Context, error: CommandError) -> str:
     """The error's text. What the history does not know is no fault of the agent, and does not read like one."""
     cause = error.__cause__ if context.command.name in HISTORY_COMMANDS else None
-    if isinstance(cause, StatusError) and cause.code == 404 and cause.body.startswith(HISTORY_REASONS):
+    if isinstance(cause, StatusError) and cause.code == 404 and error_texts.NOT_IN_HISTORY.matches(cause.body):
         reason = cause.body.decode(errors="replace").strip()
         return f"Error! {reason[0].upper()}{reason[1:]}"
     return str(error)
@@ -64,9 +64,9 @@ def _guarded(hint: Callable[[], str]) -> str:
 
 def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> str:
     cause, client, text = error.__cause__, context.last_client, str(error)
-    if "Too many arguments" in text:
+    if isinstance(error, TooManyArgumentsError):
         return _misplaced(context, words)
-    if "invalid config key" in text:
+    if error_texts.UNKNOWN_CONFIG_KEY.matches(text):
         from pyconsul.config.key_hints import key_hints
 
         return key_hints(text)
@@ -112,7 +112,11 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
     from pyconsul.client.remedies import unused_proxy
 
     text = str(error)
-    if "dial tcp" in text and not settings.with_usual_port and (note := unused_proxy(error, settings)):
+    if (
+        error_texts.NOT_CONNECTED.matches(text)
+        and not settings.with_usual_port
+        and (note := unused_proxy(error, settings))
+    ):
         return f"{note}."
     if error.refused:
         if settings.with_usual_port:
@@ -120,27 +124,27 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
         from pyconsul_cli.secured_hints import of_secured_cluster
 
         return _guarded(lambda: of_secured_cluster(settings, NOBODY_LISTENS)) or NOBODY_LISTENS
-    if "x509: certificate signed by unknown authority" in text:
+    if error_texts.UNKNOWN_CA.matches(text):
         return UNKNOWN_CA
-    if "server gave HTTP response to HTTPS client" in text:
+    if error_texts.NEEDS_HTTP.matches(text):
         return f"The agent speaks HTTP there, without encryption: http://{settings.authority}"
     return ""
 
 
 def _of_status_error(context: Context, client: Client, text: str) -> str:
-    if "No cluster leader" in text:
+    if error_texts.NO_LEADER.matches(text):
         return leaderless(client)
-    if "No known Consul servers" in text:
+    if error_texts.NO_SERVERS.matches(text):
         return NO_SERVER
-    if "No path to datacenter" in text or "Remote DC has no server currently reachable" in text:
+    if error_texts.DATACENTER_UNREACHABLE.matches(text):
         return _of_datacenter(client)
-    if "ACL support disabled" in text:
+    if error_texts.ACLS_DISABLED.matches(text):
         return ACLS_ARE_OFF
-    if "ACL not found" in text:
+    if error_texts.UNKNOWN_TOKEN.matches(text):
         return f"This cluster does not know the token in {_token_source(context)}."
-    if "Permission denied" in text and not client.settings.token:
+    if error_texts.PERMISSION_DENIED.matches(text) and not client.settings.token:
         return NO_TOKEN
-    if "Client sent an HTTP request to an HTTPS server" in text:
+    if error_texts.NEEDS_HTTPS.matches(text):
         return f"The agent speaks HTTPS there: https://{client.settings.authority}"
     return ""
 
@@ -166,7 +170,7 @@ def leaderless(client: Client) -> str:
         with lookup_client(client) as lookup:
             diagnosis = lookup.get("/v1/status/leaderless").json_object()
     except StatusError as error:
-        return NO_SERVER if "No known Consul servers" in str(error) else ""  # or it is Consul, or an older agent
+        return NO_SERVER if error_texts.NO_SERVERS.matches(error) else ""  # or it is Consul, or an older agent
     except ClientError:
         return ""
     command = f":\n{INDENT}{diagnosis['Command']}" if diagnosis["Command"] else ""
@@ -187,11 +191,11 @@ def hidden_results(client: Client, response: Answer) -> str:
     return NO_TOKEN if denied and not client.settings.token else ""
 
 
-def of_flag(command: CliCommand, message: str) -> str:
+def of_flag(command: CliCommand, error: FlagError) -> str:
     """Repeats a flag error, which the list of flags has pushed away, with a suggestion."""
     from difflib import get_close_matches
 
-    _, unknown, name = message.partition("flag provided but not defined: -")
-    found = get_close_matches(name, [flag.name for flag in command.flags], n=1) if unknown else []
+    known = [flag.name for flag in command.flags]
+    found = get_close_matches(error.name, known, n=1) if isinstance(error, UnknownFlagError) else []
     meant = f" Did you mean -{found[0]}?" if found else ""
-    return f"{message}.{meant}"
+    return f"{error}.{meant}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import StatusError
 from pyconsul_cli.hint_tools import START_BYTES, command_line, lookup_client, start_of
 
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
 NO_CHANGES = re.compile(rb'"Changes": ?\[\]')
 """Marks an empty response of the KV history."""
 NO_HISTORY = "This agent, Consul or an older pyconsul, keeps no history of keys."
-_BEGINS = re.compile(rb"the history of keys begins at index (\d+)")
 _UNDONE_TO = re.compile(rb'\{\s*"To": ?(\d+)')
 
 
@@ -31,13 +31,13 @@ def of_kv(context: Context, client: Client, response: Answer) -> str:
     if hint is None or response.status not in (200, 404):
         return ""
     key = context.args[0].removeprefix("/") if context.args else ""
-    if response.status == 404 and response.body.startswith(b"Invalid URL path"):
+    if response.status == 404 and error_texts.NO_ENDPOINT.matches(response.body):
         return "" if hint is _delete else NO_HISTORY
-    if response.status == 404 and (begins := _BEGINS.match(response.body)):
+    if response.status == 404 and (begins := error_texts.history_begin(response.body)) is not None:
         flag = "to" if hint is _undo else "at"
         is_prefix = context.flags.boolean("recurse")
         changes = command_line(context, ["-recurse"] if is_prefix else [], [key] if key else [], name="kv history")
-        return f"The earliest moment is -{flag}={int(begins[1])}. To list the changes since then:\n{changes}"
+        return f"The earliest moment is -{flag}={begins}. To list the changes since then:\n{changes}"
     return hint(context, client, response, key) if key and not context.flags.boolean("recurse") else ""
 
 
@@ -77,7 +77,7 @@ def _undo(context: Context, client: Client, response: Answer, key: str) -> str:
     planned = _UNDONE_TO.match(response.body)
     if planned and not NO_CHANGES.search(response.body[:200]):
         return _deleted_beside(context, client, key, int(planned[1]))
-    if key.endswith("/") or not (planned or b"no change in the history" in response.body):
+    if key.endswith("/") or not (planned or error_texts.NOTHING_TO_UNDO.matches(response.body)):
         return ""
     change = _last_change(client, key)
     if not change or change["Key"] == key or (planned and change["Index"] <= int(planned[1])):

@@ -143,7 +143,7 @@ def _run(command: CliCommand, words: list[str], io: Io, environ: Mapping[str, st
         else:
             flags = command.flags.parse(words, anywhere=command.flags_anywhere)
     except FlagError as error:
-        return _flag_error(command, str(error), io, environ)
+        return _flag_error(command, error, io, environ)
     context = Context(command, flags, io, environ)
     try:
         code = command.run(context)
@@ -184,19 +184,19 @@ def _report_error(context: Context, error: CommandError, words: list[str]) -> No
         context.hint(hints.of_error(context, error, words))
 
 
-def _flag_error(command: CliCommand, message: str, io: Io, environ: Mapping[str, str]) -> int:
+def _flag_error(command: CliCommand, error: FlagError, io: Io, environ: Mapping[str, str]) -> int:
     from pyconsul_cli.help import flag_list
 
-    text = f"{message}\nUsage:"
+    text = f"{error}\nUsage:"
     listed = flag_list(command, width_of(io.stderr, environ))
     if listed:
         text += f"\n{listed}"
     if command.repeat:
-        text += f"\n{command.repeat.format(message)}"
+        text += f"\n{command.repeat.format(error)}"
     if io.stderr.isatty():
         from pyconsul_cli.hints import of_flag
 
-        text += "\n\n" + fit(of_flag(command, message), width_of(io.stderr, environ))
+        text += "\n\n" + fit(of_flag(command, error), width_of(io.stderr, environ))
     _write(io.stderr, text)
     return 1
 

@@ -7,6 +7,7 @@ from itertools import chain
 from pathlib import Path
 from shlex import quote
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import RequestError
 from pyconsul.client.http.settings import Settings
@@ -43,7 +44,7 @@ def _serves_https(url: str) -> bool:
         try:
             return "x-consul-default-acl-policy" in client.request("GET", "/v1/status/leader").headers
         except RequestError as error:
-            return "remote error: tls:" in str(error)  # it wants a client certificate
+            return error_texts.TLS_REFUSED.matches(error)  # it wants a client certificate
 
 
 def _scripts() -> list[str]:

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
 from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED
 
 PATH = "/v1/operator/raft/verify"
-DIVERGED = "state differs"
-"""Part of the reason that a server gives for being out of service, in errors and at ``/v1/status/ready``."""
 ASK_ANOTHER = (
     "this agent, or the server that it uses, is out of service, because its state differs from that of the other "
     "servers. Ask one of those, with -http-addr."
@@ -26,7 +25,7 @@ VerificationJson = Mapping[str, Any]
 
 def is_unsupported(response: Answer) -> bool:
     """Whether it comes from Consul or an older version. Those of another datacenter cause a 501 or a 500."""
-    return response.status in (404, 501) or (response.status == 500 and b"too old for it" in response.body)
+    return response.status in (404, 501) or (response.status == 500 and error_texts.TOO_OLD.matches(response.body))
 
 
 def exit_code(result: VerificationJson) -> int:

@@ -19,9 +19,6 @@ Prefetch = Callable[[str], Callable[[Callable[[Any], None]], None] | None]
 takes a callback, and calls that when the token is available, or with an error if it never will be.
 """
 
-PERMISSION_DENIED = "Permission denied"
-"""The whole message of some denials."""
-
 NOT_BOOTSTRAPPED = "ACL system must be bootstrapped before making any requests that require authorization"
 
 
@@ -37,7 +34,7 @@ class LocalTokenError(CallerError):
     """The token is local to another datacenter."""
 
     def __init__(self, datacenter: str) -> None:
-        super().__init__(f"{PERMISSION_DENIED}: This is a local token in datacenter {quote(datacenter)}", 403)
+        super().__init__(f"Permission denied: This is a local token in datacenter {quote(datacenter)}", 403)
 
 
 class ResolvedToken:

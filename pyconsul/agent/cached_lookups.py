@@ -9,10 +9,8 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.resolver import PERMISSION_DENIED
 from pyconsul.api.agent_cache import AgentCache, CacheKey
 from pyconsul.api.cached import CacheControl
-from pyconsul.api.context import NO_PATH
 from pyconsul.codec.json import raw_items
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text
@@ -20,7 +18,7 @@ from pyconsul.dns.backend import NO_SERVICE, DnsRequest
 from pyconsul.dns.lookups import NOTHING
 from pyconsul.dns.names import NODE, QUERY, ParsedName
 from pyconsul.dns.search import is_healthy
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, NoPathError, PermissionDeniedError
 from pyconsul.model.catalog import Check, Health, Node, Service
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.federation.search import SEARCH_SECONDS
@@ -77,10 +75,9 @@ async def cached_lookup(
     except TimeoutError as error:
         raise CallerError(f"no response from datacenter {quote(wanted.datacenter)} in time", 500) from error
     if isinstance(found, Response):
-        text = to_text(found.body)
-        if found.status in (301, 400, 404) or text.endswith((NO_PATH, PERMISSION_DENIED)):
+        if found.status in (301, 400, 404) or found.error in (NoPathError, PermissionDeniedError):
             return NOTHING
-        raise CallerError(text, found.status)
+        raise CallerError(to_text(found.body), found.status)
     if (found.age or 0) > settings.max_stale:
         raise CallerError("the cached answer is older than dns_config.max_stale", 500)
     read = partial(_read, wanted.kind, wanted.datacenter or datacenter, settings.only_passing)

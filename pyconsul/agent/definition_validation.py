@@ -15,7 +15,7 @@ from pyconsul.api.catalog.service_kinds import error_list, kind_errors, sidecar_
 from pyconsul.codec.quote import quote
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
-from pyconsul.local.definitions import INVALID_CHECK, CheckDefinition, check_rules
+from pyconsul.local.definitions import CheckDefinition, InvalidCheckError, check_rules
 from pyconsul.model.catalog import Service
 from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.metadata import service_meta_error
@@ -51,8 +51,10 @@ def validate_definitions(config: RuntimeConfig) -> None:
 def _as_config_error(what: str) -> Iterator[None]:
     try:
         yield
+    except InvalidCheckError as error:
+        raise ConfigError(f"{what}: {error.reason}") from error
     except (CallerError, DecodeError) as error:
-        raise ConfigError(f"{what}: {str(error).removeprefix(INVALID_CHECK)}") from error
+        raise ConfigError(f"{what}: {error}") from error
 
 
 def _file_errors(fields: dict[str, Any], service: Service) -> Iterator[str]:

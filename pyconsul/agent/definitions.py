@@ -16,8 +16,8 @@ from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.codec.fields import a_list, an_object
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
-from pyconsul.local.check_runner import SCRIPTS_ARE_OFF
-from pyconsul.local.definitions import INVALID_CHECK, CheckDefinition
+from pyconsul.local.check_runner import ScriptsDisabledError
+from pyconsul.local.definitions import CheckDefinition, InvalidCheckError
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import SIDECAR_SUFFIX
 from pyconsul.model.catalog import Service, read_service
@@ -101,13 +101,12 @@ def given_check(given: Mapping[str, object]) -> dict[str, Any]:
 def _as_config_error(what: str) -> Iterator[None]:
     try:
         yield
+    except InvalidCheckError as error:
+        raise ConfigError(f"{what}: Check is not valid: {error.reason}") from error
+    except ScriptsDisabledError as error:
+        raise ConfigError(f"{what}: {_LOCAL_SCRIPTS_ARE_OFF}") from error
     except (CallerError, DecodeError) as error:
-        text = str(error)
-        if text.startswith(INVALID_CHECK):
-            text = f"Check is not valid: {text.removeprefix(INVALID_CHECK)}"
-        elif text == SCRIPTS_ARE_OFF:
-            text = _LOCAL_SCRIPTS_ARE_OFF
-        raise ConfigError(f"{what}: {text}") from error
+        raise ConfigError(f"{what}: {error}") from error
 
 
 def _normalize_keys(given: Mapping[str, object]) -> dict[str, Any]:

@@ -30,7 +30,7 @@ from pyconsul.agent.systemd import Systemd
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load
-from pyconsul.config.checks import has_own_state
+from pyconsul.config.checks import NoDataDirError, has_own_state
 from pyconsul.config.reload import changes
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sources import files_of, omits_local_config
@@ -64,7 +64,6 @@ START_HINTS = {
 }
 """Remedies for errors of the operating system, by their text."""
 
-NO_DATA_DIR = "data_dir cannot be empty"
 DATA_DIR_HINT = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
 
 LOCAL_CONFIG_OMITTED = (
@@ -88,7 +87,7 @@ def run(argv: Sequence[str]) -> int:
         if sys.stderr.isatty():  # scripts get only Consul's message
             from pyconsul.config.key_hints import key_hints
 
-            if hint := DATA_DIR_HINT if str(error) == NO_DATA_DIR else key_hints(str(error)):
+            if hint := DATA_DIR_HINT if isinstance(error, NoDataDirError) else key_hints(str(error)):
                 _print_error(hint)
         return 1
     try:

@@ -9,12 +9,12 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.acl.agent_tokens import AgentTokens
-from pyconsul.api.mesh.config_kinds import DECODE_ERROR_PREFIX, entry_of
+from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.join_entry import is_lookup
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.setting import matching_fields
-from pyconsul.errors import CallerError, ConfigError
+from pyconsul.errors import CallerError, ConfigError, InvalidError
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.pool.config import (
     GossipConfig,
@@ -62,7 +62,7 @@ def bootstrap_entries(config: RuntimeConfig) -> Iterator[ConfigEntry]:
         try:
             yield entry_of(dict(given))
         except CallerError as error:
-            why = str(error).removeprefix(DECODE_ERROR_PREFIX)
+            why = error.reason if isinstance(error, InvalidError) else error
             raise ConfigError(f"config_entries.bootstrap[{at}]: {why}") from error
 
 

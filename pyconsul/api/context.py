@@ -14,7 +14,7 @@ from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.api.timeouts import Timeouts
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import CallerError
+from pyconsul.errors import NoPathError
 from pyconsul.local.agent_tokens import AgentTokenStore
 from pyconsul.local.events import EventBuffer
 from pyconsul.local.leaf_certificates import LeafCertificateCache
@@ -32,7 +32,6 @@ from pyconsul.telemetry.names import BLOCKING_EVALUATED, BLOCKING_WOKEN
 AsyncStep = Callable[[Callable[[Any], None]], None]
 """An asynchronous step. It calls its argument with the result, or with an error."""
 
-NO_PATH = "No path to datacenter"
 
 CACHE_BYTES_MAX = 32 * 1024 * 1024
 
@@ -128,5 +127,5 @@ class Api:
     def forward(self, call: Any, datacenter: str) -> Answer:
         """Forwards the call to a remote datacenter. Raises CallerError (500) if that is unknown."""
         if self.forward_dc is None:
-            raise CallerError(NO_PATH, 500)
+            raise NoPathError
         return self.forward_dc(call, datacenter)

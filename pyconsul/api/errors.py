@@ -17,11 +17,11 @@ from pyconsul.errors import (
 )
 from pyconsul.net.http.response import Response, text_response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
+from pyconsul.peer_errors import with_rpc_prefix
 from pyconsul.system.failures import INTERNAL
 
 log = logging.getLogger("agent.http")
 
-FORWARDED_PREFIX = "rpc error making call: "
 RAFT_PREFIX = "raft apply failed: "
 APPLY_PREFIX = "apply failed: "
 
@@ -41,17 +41,17 @@ STATUS: tuple[tuple[type[PyconsulError], int], ...] = (
 def error_response(error: BaseException, apply_prefix: str = "", info: ResponseInfo = NO_INFO) -> Response:
     """The response for an exception. ``apply_prefix`` precedes errors from the state machine."""
     if isinstance(error, CallerError):
-        return text_response(error.status, _with_forwarding(error, str(error)), info=info)
+        return _response(error, error.status, str(error), info)
     for kind, status in STATUS:
         if isinstance(error, kind):
             text = apply_prefix + str(error) if kind is ApplyError else str(error)
-            return text_response(status, _with_forwarding(error, text), info=info)
+            return _response(error, status, text, info)
     log.error("Request failed: error=%r", error, exc_info=error)
     return text_response(500, INTERNAL, info=info)
 
 
-def _with_forwarding(error: PyconsulError, text: str) -> str:
+def _response(error: PyconsulError, status: int, text: str, info: ResponseInfo) -> Response:
     must_name_rpc = error.forwarded or isinstance(error, RpcError)
-    if must_name_rpc and not text.startswith("rpc error "):
-        return FORWARDED_PREFIX + text
-    return text
+    response = text_response(status, with_rpc_prefix(text) if must_name_rpc else text, info=info)
+    response.error = type(error)
+    return response

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import RequestError, StatusError
 from pyconsul.client.http.settings import Settings
 
-UNKNOWN_CA = ("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
 NAME_IT = 'Name the CA that signed the agent\'s certificate: ca_file="ca.pem", or CONSUL_CACERT'
 STATUS_REMEDIES = {
-    b"ACL support disabled": "Access control is off. To switch it on, set acl { enabled = true } on all agents",
-    b"No path to datacenter": "Check the name of the datacenter: pyconsul catalog datacenters lists the known ones",
-    b"no change in the history": "A folder, or all keys that begin alike, need recurse=True",
+    error_texts.ACLS_DISABLED: "Access control is off. To switch it on, set acl { enabled = true } on all agents",
+    error_texts.NO_PATH: "Check the name of the datacenter: pyconsul catalog datacenters lists the known ones",
+    error_texts.NOTHING_TO_UNDO: "A folder, or all keys that begin alike, need recurse=True",
 }
-"""By a part of the response's body."""
 
 
 def with_remedy(error: RequestError, settings: Settings) -> RequestError:
-    if any(each in str(error) for each in UNKNOWN_CA):
+    if error_texts.UNKNOWN_CA.matches(error):
         error.add_note(NAME_IT)
     elif error.refused and settings.with_usual_port:
         error.add_note(f"The port is missing: {settings.with_usual_port}")
@@ -39,7 +38,7 @@ def unused_proxy(error: RequestError, settings: Settings) -> str:
 
 def with_status_remedy(error: StatusError) -> StatusError:
     for text, remedy in STATUS_REMEDIES.items():
-        if text in error.body:
+        if text.matches(error.body):
             error.add_note(remedy)
     return error
 

@@ -6,6 +6,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Any
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.http.redirects import require_clean
@@ -23,11 +24,6 @@ WAIT_MIN_S = 0.001
 WAIT_SLACK_S = 15.0
 """A margin for the network, on top of the jitter of up to a sixteenth that an agent adds to a blocking query."""
 
-NOTHING_DONE = (
-    "No cluster leader", "rpc error getting client:", "No path to datacenter",
-    "node is not the leader", "leadership transfer in progress",
-)  # fmt: skip
-"""The errors of servers that have not executed the request."""
 MISSING = 404
 TOO_MANY_REQUESTS = 429
 
@@ -148,8 +144,7 @@ def is_retryable(again: bool, error: ClientError) -> bool:
     if isinstance(error, RequestError):
         return again or not error.sent
     if isinstance(error, StatusError):
-        text = error.body.decode("utf-8", "replace")
-        if error.code == TOO_MANY_REQUESTS or any(each in text for each in NOTHING_DONE):
+        if error.code == TOO_MANY_REQUESTS or error_texts.NOTHING_DONE.matches(error.body):
             return True
         return again and error.code >= 500
     return False

@@ -37,6 +37,12 @@ class FlagError(ConfigError):
     """A flag is unknown, lacks its value or has an invalid one. The message is the first line that Go prints."""
 
 
+class UnknownFlagError(FlagError):
+    def __init__(self, name: str) -> None:
+        super().__init__(f"flag provided but not defined: -{name}")
+        self.name = name
+
+
 class HelpRequested(FlagError):
     """``-h`` or ``-help`` where no such flag is defined."""
 
@@ -189,7 +195,7 @@ class FlagSet:
             if flag is None:
                 if name in ("h", "help"):
                     raise HelpRequested
-                raise FlagError(f"flag provided but not defined: -{name}")
+                raise UnknownFlagError(name)
             if flag.type == BOOL:
                 values[flag.into] = _boolean(flag, text if equals else "true")
             else:

@@ -53,6 +53,10 @@ With ACLs, give a management token: docker exec -e CONSUL_HTTP_TOKEN=SECRET. In 
 tokens.initial_management, or a new one from `consul acl bootstrap`."""
 
 
+class NoDataDirError(ConfigError):
+    """Neither ``data_dir`` nor ``-dev`` is given."""
+
+
 def check_ports(ports: Ports) -> None:
     """The server and Serf LAN ports cannot be disabled."""
     for name, port in (("server", ports.server), ("serf-lan", ports.serf_lan)):
@@ -72,7 +76,7 @@ def check_names(config: RuntimeConfig, raft_protocol: int) -> None:
             f"received: {quote(config.datacenter)}"
         )
     if not config.data_dir and not config.dev:
-        raise ConfigError("data_dir cannot be empty")
+        raise NoDataDirError("data_dir cannot be empty")
     if not CONTENT_PATH.fullmatch(config.ui.content_path):
         shown = quote(config.ui.content_path)
         raise ConfigError(f"ui-content-path can only contain alphanumeric, -, _, or /. received: {shown}")

@@ -23,6 +23,10 @@ NO_KEY = "No installed keys could decrypt the message"
 OVERHEAD = {1: 1 + NONCE_SIZE + TAG_SIZE, 0: 1 + NONCE_SIZE + TAG_SIZE + 16}
 
 
+class NoKeyError(DecodeError):
+    """No key of the keyring decrypts the message."""
+
+
 def parse_key(text: str) -> bytes:
     """A key from base64. Raises ConfigError."""
     try:
@@ -102,7 +106,7 @@ class Keyring:
             plain = cipher.decrypt(nonce, sealed, associated or None)
             if plain is not None:
                 return _unpad(plain) if version == 0 else plain
-        raise DecodeError(NO_KEY)
+        raise NoKeyError(NO_KEY)
 
 
 def _unpad(plain: bytes) -> bytes:

@@ -10,7 +10,7 @@ import logging
 import math
 from collections.abc import Awaitable, Callable, Sequence
 
-from pyconsul.errors import ApplyError, CallerError, PyconsulError
+from pyconsul.errors import ApplyError, CallerError, NotFoundError, PyconsulError
 from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, next_command, subject_of
 from pyconsul.local.node_owner import has_other_id, other_owner
 from pyconsul.local.state import LocalState
@@ -208,7 +208,7 @@ class AntiEntropy:
         try:
             await self._consensus().write(command)
         except PyconsulError as error:
-            if isinstance(command, Deregister) and str(error).startswith("Unknown "):
+            if isinstance(command, Deregister) and isinstance(error, NotFoundError):
                 self.status.accepted(subject)  # it was removed with its service, or never existed
             elif not (isinstance(error, ApplyError) or _is_denied(error)):
                 raise

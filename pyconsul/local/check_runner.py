@@ -35,6 +35,10 @@ Report = Callable[[str, str, str], Awaitable[None]]
 """Takes the id of a check, its status and its output."""
 
 
+class ScriptsDisabledError(CallerError):
+    """The check runs a program, which the agent's configuration does not allow."""
+
+
 def _nothing() -> str:
     return ""
 
@@ -77,7 +81,7 @@ def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None
     if probe is None:
         return  # TTL and alias checks: nothing to run
     if probe.is_script and not scripts_enabled:
-        raise CallerError(SCRIPTS_ARE_OFF, 500)
+        raise ScriptsDisabledError(SCRIPTS_ARE_OFF, 500)
     why = probe.why_not()
     if why:
         raise CallerError(f"This agent cannot run {definition.kind} checks: {why}", 500)

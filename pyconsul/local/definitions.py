@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.errors import CallerError
+from pyconsul.errors import InvalidError
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check
 
 STATUSES = (PASSING, WARNING, CRITICAL)
 OUTPUT_BYTES_MAX = 4096
 DEREGISTER_AFTER_MIN_NS = 60_000_000_000
-INVALID_CHECK = "Invalid check: "
-"""The prefix of errors from ``check_rules``."""
 
 StatusAndOutput = tuple[str, str]
 """Status and output of one run of a check."""
+
+
+class InvalidCheckError(InvalidError):
+    heading = "Invalid check"
 
 
 class CheckDefinition(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +130,7 @@ def check_rules(definition: CheckDefinition) -> None:
         (warning > critical, "FailuresBeforeWarning can't be higher than FailuresBeforeCritical"),
     ):
         if broken:
-            raise CallerError(INVALID_CHECK + text)
+            raise InvalidCheckError(text)
 
 
 def cut_output(text: str, limit: int) -> str:

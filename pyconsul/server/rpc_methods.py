@@ -30,6 +30,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import LegacyAdapter, RpcClient
+from pyconsul.peer_errors import FORWARDED_PREFIX, kind_of
 
 
 class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -120,15 +121,15 @@ def failure_of(error: PyconsulError) -> RpcFailure:
 
 def error_of(failure: RpcFailure) -> PyconsulError:
     """The exception that a peer's failure stands for, marked as forwarded."""
-    kind = _KINDS.get(failure.kind)
-    error = kind(failure.text) if kind else CallerError(failure.text, 403 if failure.kind == DENIED else 500)
+    kind, status = _KINDS.get(failure.kind), 403 if failure.kind == DENIED else 500
+    error = kind(failure.text) if kind else kind_of(failure.text)(failure.text, status)
     error.forwarded = True
     return error
 
 
 def rpc_error(error: RpcError) -> RpcError:
     """Adds Consul's prefix to an error, depending on whether the request was sent."""
-    prefix = "rpc error making call: " if error.sent else "rpc error getting client: "
+    prefix = FORWARDED_PREFIX if error.sent else "rpc error getting client: "
     return RpcError(prefix + str(error), error.sent)
 
 

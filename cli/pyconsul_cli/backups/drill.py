@@ -15,7 +15,7 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli.backups.schedule import snapshot_names
 from pyconsul_cli.backups.storage import Folder, storage_from_flags
-from pyconsul_cli.command import CommandError, Context, failing
+from pyconsul_cli.command import CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.snapshot_file import Size, SnapshotStats, read
@@ -54,7 +54,7 @@ def _fetch(context: Context, file: BinaryIO) -> str:
     if context.args:
         [path, *more] = context.args
         if more:
-            raise CommandError(f"Too many arguments (expected 1, got {len(context.args)})")
+            raise TooManyArgumentsError(f"Too many arguments (expected 1, got {len(context.args)})")
         Folder(os.path.dirname(path)).read(os.path.basename(path), file)
         return path
     storage = storage_from_flags(context)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul_cli.acl_flags import json_body
 from pyconsul_cli.acl_text import TOKENS
-from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.inputs import read_text
 
 AGENT_TOKENS = ("default", "agent", "recovery", "config_file_service_registration", "replication")
@@ -12,7 +12,7 @@ AGENT_TOKENS = ("default", "agent", "recovery", "config_file_service_registratio
 
 def bootstrap(context: Context) -> int:
     if len(context.args) > 1:
-        raise CommandError(f"Too many arguments (expected 0 or 1, got {len(context.args)})")
+        raise TooManyArgumentsError(f"Too many arguments (expected 0 or 1, got {len(context.args)})")
     body = None
     if context.args:
         (file,) = context.args

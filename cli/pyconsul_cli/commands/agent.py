@@ -24,7 +24,7 @@ def run(context: Context) -> int:
 
         shown = flag_list(context.command, width_of(context.io.stderr, context.environ))
         context.err(f"{error}\nUsage:\n{shown}\n{REPEAT.format(error)}")
-        context.hint(of_flag(context.command, str(error)))
+        context.hint(of_flag(context.command, error))
         return 1
 
 

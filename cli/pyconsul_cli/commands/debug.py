@@ -8,7 +8,7 @@ import time
 from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
-from pyconsul_cli.command import CliCommand, CommandError, Context, to_bytes
+from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, to_bytes
 from pyconsul_cli.output import to_json
 
 TYPE_CHECKING = False
@@ -30,7 +30,7 @@ DEFAULT_TARGETS = [target for target in TARGETS if target != "pprof"]
 def run(context: Context) -> int:
     flags = context.flags
     if context.args:
-        raise CommandError("==> debug: Too many arguments provided, expected 0")
+        raise TooManyArgumentsError("==> debug: Too many arguments provided, expected 0")
     duration_ns, interval_ns = flags.integer("duration"), flags.integer("interval")
     targets = flags.strings("capture") or DEFAULT_TARGETS
     output = flags.string("output").rstrip("/") or f"consul-debug-{int(time.time())}"

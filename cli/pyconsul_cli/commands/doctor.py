@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul_cli.command import CliCommand, CommandError, Context, to_bytes
 
@@ -95,14 +96,13 @@ def run(context: Context) -> int:
 def _is_out_of_service(client: Client) -> bool:
     """Whether the agent serves nothing because its state differs. Its other responses say that there is no leader."""
     from pyconsul_cli.hint_tools import lookup_client
-    from pyconsul_cli.verification import DIVERGED
 
     try:
         with lookup_client(client) as lookup:
             response = lookup.request("GET", "/v1/status/ready")
     except ClientError:
         return False  # the command's other requests report an agent that cannot be reached
-    return response.status == 503 and DIVERGED.encode() in response.body
+    return response.status == 503 and error_texts.DIVERGED.matches(response.body)
 
 
 def _explain_out_of_service(context: Context, client: Client) -> int:

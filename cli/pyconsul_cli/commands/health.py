@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from pyconsul_cli.hint_tools import command_line, start_of
 from pyconsul_cli.hints import hidden_results
@@ -31,7 +31,7 @@ def run(context: Context) -> int:
     flags = context.flags
     if context.args:
         line = command_line(context, [f"-service={context.args[0]}"], [], without=("service",))
-        raise CommandError(
+        raise TooManyArgumentsError(
             f"Too many arguments (expected 0, got {len(context.args)})", hint=f"For one service:\n{line}"
         )
     as_json, status = context.wants_json(), flags.string("status")

@@ -5,7 +5,15 @@ from __future__ import annotations
 from base64 import b64decode
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
-from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing, to_bytes
+from pyconsul_cli.command import (
+    FORMAT_FLAG,
+    CliCommand,
+    CommandError,
+    Context,
+    TooManyArgumentsError,
+    failing,
+    to_bytes,
+)
 from pyconsul_cli.terminal import is_binary, one_line
 
 TYPE_CHECKING = False
@@ -20,7 +28,7 @@ LABEL_WIDTH = 17
 def one_key_argument(context: Context) -> str:
     """The argument without one leading slash, "" when there is none. Raises CommandError."""
     if len(context.args) > 1:
-        raise CommandError(f"Too many arguments (expected 1, got {len(context.args)})")
+        raise TooManyArgumentsError(f"Too many arguments (expected 1, got {len(context.args)})")
     return context.args[0].removeprefix("/") if context.args else ""
 
 

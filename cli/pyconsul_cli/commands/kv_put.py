@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, STRING, UINT, Flag
-from pyconsul_cli.command import CliCommand, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.inputs import path_to_write, read_data, read_text
 
 
@@ -47,7 +47,7 @@ def _arguments(context: Context) -> tuple[str, bytes]:
     if not context.args:
         raise CommandError("Error! Missing KEY argument")
     if len(context.args) > 2:
-        raise CommandError(f"Error! Too many arguments (expected 1 or 2, got {len(context.args)})")
+        raise TooManyArgumentsError(f"Error! Too many arguments (expected 1 or 2, got {len(context.args)})")
     text = context.args[1] if len(context.args) == 2 else ""
     if not context.flags.boolean("base64"):
         return context.args[0], read_data(context, text, "Error! Failed to read file")

@@ -9,7 +9,7 @@ from pyconsul.client.http.urls import clean_path
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul.errors import ConfigError
-from pyconsul_cli.command import CliCommand, CommandError, Context, failing
+from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
 from pyconsul_cli.inputs import path_to_write, read_text
 from pyconsul_cli.progress import ProgressLine
@@ -61,7 +61,7 @@ def import_(context: Context) -> int:
     if not context.args:
         raise CommandError("Error! Missing DATA argument")
     if len(context.args) > 1:
-        raise CommandError(f"Error! Too many arguments (expected 1, got {len(context.args)})")
+        raise TooManyArgumentsError(f"Error! Too many arguments (expected 1, got {len(context.args)})")
     if not context.args[0]:
         raise CommandError("Error! Empty DATA argument")
     try:

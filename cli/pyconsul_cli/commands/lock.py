@@ -9,6 +9,7 @@ import subprocess
 import threading
 
 from pyconsul.client.blocking import Lock
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError
 from pyconsul.client.requests import Requests
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
 HANDLER_FAILED = 2
 TIMEOUT_SECONDS = 60.0
 """The timeout of a request to the agent."""
-NO_NODE = "Missing node registration"
 NOT_ACQUIRED = "Shutdown triggered or timeout during lock acquisition"
 
 
@@ -121,7 +121,7 @@ def _acquire(lock: Lock, timeout_seconds: float | None, signals: Signals, events
     except Interrupted:
         held = False
     except ClientError as error:
-        advice = no_node_advice if NO_NODE in str(error) else ""
+        advice = no_node_advice if error_texts.NO_NODE.matches(error) else ""
         raise CommandError(f"Lock acquisition failed: {step}{error}{advice}") from error
     if not held:
         with contextlib.suppress(ClientError):  # the session's TTL will expire

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import CLIENT_FLAGS, CliCommand, CommandError, Context, failing
 
@@ -63,7 +64,7 @@ def _follow_replaced_tokens(context: Context, source: Settings, target: Settings
     def is_unknown() -> bool:
         with Client(target) as client:
             response = client.request("GET", "/v1/acl/token/self")
-        return response.status == 403 and b"not found" in response.body
+        return response.status == 403 and error_texts.UNKNOWN_TOKEN.matches(response.body)
 
     if source.token and (own := target.token) and is_unknown():
         target.token = source.token

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 
@@ -90,7 +91,7 @@ def verify(context: Context) -> int:
         response = _await_verification(context)
         if verification.is_unsupported(response):
             raise CommandError(f"{VERIFY_ERROR}: {TOO_OLD}")
-        if response.status == 500 and verification.DIVERGED.encode() in response.body:
+        if response.status == 500 and error_texts.DIVERGED.matches(response.body):
             raise CommandError(f"{VERIFY_ERROR}: {verification.ASK_ANOTHER}")
         result = response.expect_ok().json_object()
     if as_json:

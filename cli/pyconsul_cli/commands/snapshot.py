@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
 from pyconsul.system.oserrors import go_error
-from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
+from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.progress import ProgressLine
 
 TYPE_CHECKING = False
@@ -21,7 +21,7 @@ def _one_file(context: Context) -> str:
     if not context.args:
         raise CommandError("Missing FILE argument")
     if len(context.args) > 1:
-        raise CommandError(f"Too many arguments (expected 1, got {len(context.args)})")
+        raise TooManyArgumentsError(f"Too many arguments (expected 1, got {len(context.args)})")
     return context.args[0]
 
 

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Container
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
@@ -63,7 +64,7 @@ def _check(source: Settings, target: Settings) -> Verdict:
             old, new = inspect_cluster(old_client), inspect_cluster(new_client)
             verdict = check_state(old_client, old.itself, new.itself)
         except StatusError as error:
-            if error.code != 403 and b"Permission denied" not in error.body:
+            if error.code != 403 and not error_texts.PERMISSION_DENIED.matches(error):
                 raise
             for client in (old_client, new_client):
                 require_permissions(client, ["acl"])

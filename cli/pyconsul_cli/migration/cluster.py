@@ -10,6 +10,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError
 from pyconsul.client.http.settings import Settings
@@ -120,7 +121,7 @@ def gossip_keys(client: Client) -> GossipKeys:
     """
     for left in reversed(range(KEYRING_TRIES)):
         response = client.request("GET", "/v1/operator/keyring", (("local-only", "true"),))
-        if response.status == 500 and b"Keyring is empty" in response.body:
+        if response.status == 500 and error_texts.NO_GOSSIP_KEY.matches(response.body):
             return GossipKeys(set(), set(), set())
         if response.status != 500 or not left:
             break

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import BinaryIO
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
@@ -63,7 +64,6 @@ TRANSFER_SINCE = (1, 15)
 REAPING_SECONDS = 90.0
 """A leader of Consul has reaped the nodes of unknown agents by then."""
 STALE = (("stale", ""),)
-NO_LEADER = b"No cluster leader"
 
 
 def cut_over(context: Context, source: Settings, target: Settings) -> int:
@@ -380,7 +380,7 @@ def _wait_until_applied(client: Client) -> int:
 def _has_leader(client: Client) -> bool:
     """Whether a leader with a quorum serves consistent reads. Raises ClientError."""
     response = client.request("GET", "/v1/kv/", (("keys", ""), ("separator", "/"), ("consistent", "")))
-    if response.status == 500 and NO_LEADER in response.body:
+    if response.status == 500 and error_texts.NO_LEADER.matches(response.body):
         return False
     if response.status != 404:  # there are no keys
         response.expect_ok()

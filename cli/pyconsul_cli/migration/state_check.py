@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, BinaryIO
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import StatusError
 from pyconsul.errors import DecodeError
@@ -41,7 +42,7 @@ def is_newest(client: Client) -> bool:
 def _for_pyconsul(source: Client) -> Verdict:
     verdict = Verdict()
     response = source.request("GET", "/v1/connect/ca/configuration")
-    if b"Connect must be enabled" not in response.body:
+    if not error_texts.CONNECT_DISABLED.matches(response.body):
         provider = response.expect_ok().json_object()["Provider"]
         if provider != "consul":
             verdict.blockers.append(
@@ -86,6 +87,6 @@ def _entries(client: Client, kind: str) -> list[dict[str, Any]] | None:
     try:
         return client.get(f"/v1/config/{kind}").json_objects()
     except StatusError as error:
-        if error.code == 400 or b"invalid config entry kind" in error.body:
+        if error.code == 400 or error_texts.UNKNOWN_ENTRY_KIND.matches(error):
             return None
         raise

@@ -38,7 +38,7 @@ from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.quote import quote
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, PermissionDeniedError
 from pyconsul.model.acl import AUTH_METHOD, BINDING_RULE, LOGIN, AuthMethod, BindingRule, Token
 from pyconsul.net.http.response import Answer, Response, json_response
 from pyconsul.state.acl import AUTH_METHODS, BINDING_RULES, TOKENS, AclTables
@@ -62,7 +62,7 @@ async def login(call: Call) -> Response:
         raise server_error(f"the binding rules of {quote(name)} do not fit it: {error}") from error
     roles = [role.id for wanted in bindings.roles for role in acl.roles.find("name", wanted.lower())]
     if not (bindings.services or bindings.nodes or roles):
-        raise CallerError("Permission denied", 403)
+        raise PermissionDeniedError
     meta = call.fields.get("meta")
     token = Token(
         random_uuid(),

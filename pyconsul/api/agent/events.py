@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.acl.resolver import PERMISSION_DENIED, UnknownTokenError
+from pyconsul.acl.resolver import UnknownTokenError
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle
 from pyconsul.api.bodies import read_body
@@ -13,7 +13,7 @@ from pyconsul.api.params import blocking_options
 from pyconsul.api.schemas import list_of, ref
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.pattern import Pattern
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, PermissionDeniedError
 from pyconsul.local.events import EventBuffer, events_index
 from pyconsul.model.user_event import EVENT, EVENT_PREFIX, UserEvent, encode_user_event
 from pyconsul.net.http.response import Answer, Response, json_response
@@ -53,7 +53,7 @@ class FireEndpoint(Write):
 
 def _may_fire(call: Call) -> None:
     if not call.access.allows("event:write", call.argument):
-        raise CallerError(PERMISSION_DENIED, 403)
+        raise PermissionDeniedError
 
 
 def check_size(name: str, data: bytes) -> None:

@@ -12,9 +12,9 @@ from pyconsul.api.agent.sidecar import sidecar_fields
 from pyconsul.api.catalog.as_json import WEIGHT_MAX, service_of
 from pyconsul.api.catalog.service_kinds import kind_errors, sidecar_of
 from pyconsul.codec.fields import a_map
-from pyconsul.errors import CallerError
+from pyconsul.errors import CallerError, InvalidError
 from pyconsul.local.check_runner import must_be_runnable
-from pyconsul.local.definitions import EMPTY_CHECK, INVALID_CHECK, CheckDefinition, check_rules
+from pyconsul.local.definitions import EMPTY_CHECK, CheckDefinition, InvalidCheckError, check_rules
 from pyconsul.local.state import valid_status
 from pyconsul.model.catalog import Service
 from pyconsul.model.proxy import NO_PROXY
@@ -22,12 +22,21 @@ from pyconsul.state.metadata import service_meta_error
 
 NO_ADDRESS = ("0.0.0.0", "::", "[::]")
 FAMILY_OF_TAG = {"lan_ipv4": 4, "wan_ipv4": 4, "lan_ipv6": 6, "wan_ipv6": 6}
-_SIDECAR_ERROR_PREFIXES = (
-    ("Invalid Service Meta: ", "Invalid SidecarService: "),
-    ("Validation failed: ", "Failed Validation: "),
-    (INVALID_CHECK, "Invalid check in sidecar_service: "),
-)
-"""Prefixes of a service's errors, each with its replacement for the sidecar."""
+
+
+class InvalidMetaError(InvalidError):
+    heading = "Invalid Service Meta"
+
+
+class InvalidForKindError(InvalidError):
+    heading = "Validation failed"
+
+
+_SIDECAR_HEADINGS: dict[type[InvalidError], str] = {
+    InvalidMetaError: "Invalid SidecarService",
+    InvalidForKindError: "Failed Validation",
+    InvalidCheckError: "Invalid check in sidecar_service",
+}
 
 
 def service_definitions(
@@ -49,12 +58,8 @@ def service_definitions(
     try:
         fields = sidecar_fields(sidecar, service, ports(), sidecar_ports)
         return [(service, checks), _definition(node, fields, scripts_enabled)]
-    except CallerError as error:
-        text = str(error)
-        for own, sidecars in _SIDECAR_ERROR_PREFIXES:
-            if text.startswith(own):
-                text = sidecars + text.removeprefix(own)
-        raise CallerError(text, error.status) from error
+    except InvalidError as error:
+        raise CallerError(f"{_SIDECAR_HEADINGS[type(error)]}: {error.reason}") from error
 
 
 def defined_service(node: str, given: dict[str, Any]) -> Service:
@@ -84,13 +89,12 @@ def _checked(service: Service, sidecar: dict[str, Any] | None) -> Service:
         raise CallerError("Missing service name")
     if service.address in NO_ADDRESS:
         raise CallerError("Invalid service address")
-    for what, why in (
-        ("Invalid Weights", weights_error(service)),
-        ("Invalid Service Meta", service_meta_error(service)),
-        ("Validation failed", kind_errors(service, sidecar)),
-    ):
-        if why:
-            raise CallerError(f"{what}: {why}")
+    if why := weights_error(service):
+        raise CallerError(f"Invalid Weights: {why}")
+    if of_meta := service_meta_error(service):
+        raise InvalidMetaError(of_meta)
+    if why := kind_errors(service, sidecar):
+        raise InvalidForKindError(why)
     return msgspec.structs.replace(
         service,
         tags=service.tags or [],

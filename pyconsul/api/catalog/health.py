@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from pyconsul.acl.resolver import PERMISSION_DENIED
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import CHECK_FORMS, HEALTH_FORMS
@@ -25,7 +24,7 @@ from pyconsul.api.mesh.gateways import links
 from pyconsul.api.schemas import list_of, ref
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, PermissionDeniedError
 from pyconsul.model.catalog import CHECK, HEALTH, PASSING, Check, Health, Service
 from pyconsul.model.config_entry import INGRESS
 from pyconsul.net.http.response_info import NO_INFO
@@ -75,7 +74,7 @@ def service(call: Call) -> CatalogQuery | StreamQuery:
 def _may_read(call: Call) -> None:
     """Denies instead of filtering: otherwise the response would reveal whether the service exists."""
     if not call.access.allows("service:read", call.argument):
-        raise CallerError(PERMISSION_DENIED, 403)
+        raise PermissionDeniedError
 
 
 def connect(call: Call) -> CatalogQuery | StreamQuery:

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import msgspec
 
-from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
-from pyconsul.errors import CallerError
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.errors import NotFoundError, PermissionDeniedError
 from pyconsul.model.catalog import Check, Node
 from pyconsul.state.catalog import Catalog, is_same
 from pyconsul.state.fsm.commands import Deregister, Register
@@ -26,7 +26,7 @@ def may_register(access: ResolvedToken, catalog: Catalog, command: Register) -> 
         access.require("service:write", service.service)
         old = catalog.service(name, service.id)
         if old is not None and not access.allows("service:write", old.service):
-            raise CallerError(PERMISSION_DENIED, 403)
+            raise PermissionDeniedError
     for check in command.checks:
         replaced = catalog.check(name, check.check_id)
         if replaced is not None:
@@ -69,11 +69,11 @@ def may_deregister(access: ResolvedToken, catalog: Catalog, command: Deregister)
     if not service_id and command.check_id:
         check = catalog.check(node, command.check_id)
         if check is None:
-            raise CallerError(f"Unknown check ID '{command.check_id}'", 500)
+            raise NotFoundError(f"Unknown check ID '{command.check_id}'", 500)
         service_id = check.service_id
     if not service_id:
         access.require("node:write", node)
     service = catalog.service(node, service_id)
     if service is None:
-        raise CallerError(f"Unknown service ID '{service_id}'", 500)
+        raise NotFoundError(f"Unknown service ID '{service_id}'", 500)
     access.require("service:write", service.service)

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
+from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
@@ -38,7 +38,7 @@ from pyconsul.codec.filters import Filters
 from pyconsul.codec.go_numbers import parse_bool, parse_int
 from pyconsul.codec.utf8 import to_text
 from pyconsul.codec.uuid import is_uuid
-from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.errors import CallerError, DecodeError, NotFoundError, PermissionDeniedError, PyconsulError
 from pyconsul.model.addresses import translated
 from pyconsul.model.catalog import HEALTH, Health
 from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
@@ -187,12 +187,12 @@ class ListQuery:
     def _readable(self, query: PreparedQuery | None) -> PreparedQuery:
         """The query, redacted for the token. Raises CallerError."""
         if query is None:
-            raise CallerError(NOT_FOUND, 404)
+            raise NotFoundError(NOT_FOUND, 404)
         access = self._call.access
         if access.allows("acl:write"):
             return query
         if query.resource is not None and not access.allows("query:read", query.resource):
-            raise CallerError(PERMISSION_DENIED, 403)
+            raise PermissionDeniedError
         return redact_token(query)
 
 
@@ -264,7 +264,7 @@ class ExecuteQuery(ExplainQuery):
         call, kept, info = self._call, self._api.response_cache, self._info(store, meta)
         query, access = self._resolved(), call.access
         if query is None:
-            raise CallerError(NOT_FOUND, 404)
+            raise NotFoundError(NOT_FOUND, 404)
         if query.token and self._api.resolver is not None:
             access = await resolve_token(self._api.resolver, query.token)
         if not call.query.cached or not call.caller.settings.use_cache:

@@ -6,10 +6,10 @@ from collections.abc import Hashable
 
 import msgspec
 
-from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken
+from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import CallerError
+from pyconsul.errors import PermissionDeniedError
 from pyconsul.model.catalog import Health
 from pyconsul.state.store import Store
 from pyconsul.state.topics import ServiceHealth
@@ -27,7 +27,7 @@ class HealthSubject(msgspec.Struct, frozen=True):
 
     def authorize(self, access: ResolvedToken) -> None:
         if self.connect and not access.allows("service:read", self.name):
-            raise CallerError(PERMISSION_DENIED, 403)
+            raise PermissionDeniedError
 
     def scope(self, access: ResolvedToken) -> Hashable:
         return False if self.of_peer else access.authorizer.catalog_scope()

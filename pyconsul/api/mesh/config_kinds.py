@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.mesh.config_rules.parts import Errors, meta, multierror
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, InvalidError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import ONLY_NAMES, check_kind, read, whole
 
@@ -17,8 +17,11 @@ _UNSUPPORTED = {
     "sameness-group": ("sameness-groups are an enterprise-only feature", 500),
 }
 
-DECODE_ERROR_PREFIX = "Request decoding failed: "
 """The prefix of decoding errors from ``entry_of``."""
+
+
+class UndecodableEntryError(InvalidError):
+    heading = "Request decoding failed"
 
 
 def decode(given: dict[str, Any], by_hand: bool = False) -> tuple[str, dict[str, Any]]:
@@ -46,7 +49,7 @@ def entry_of(given: dict[str, Any]) -> ConfigEntry:
     try:
         kind, fields = decode(given)
     except DecodeError as error:
-        raise CallerError(f"{DECODE_ERROR_PREFIX}{error}") from error
+        raise UndecodableEntryError(str(error)) from error
     if kind in _UNSUPPORTED:
         raise CallerError(*_UNSUPPORTED[kind])
     name = fields.get("Name") or ONLY_NAMES.get(kind, "")

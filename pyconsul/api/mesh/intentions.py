@@ -36,7 +36,7 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.uuid import derived_uuid, is_uuid
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, NotFoundError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import from_record, read
 from pyconsul.net.http.response import Response, json_response
@@ -218,7 +218,7 @@ def _is(rule: Intention, source: str, destination: str) -> bool:
 def _found(store: Store, wanted: Callable[[Intention], bool]) -> dict[str, Any]:
     rule = next(filter(wanted, all_intentions(store)), None)
     if rule is None:
-        raise CallerError(NOT_FOUND, 404)
+        raise NotFoundError(NOT_FOUND, 404)
     return serialize_intention(rule)
 
 

@@ -26,7 +26,7 @@ from pyconsul.gossip.context import (
     WriteLog,
 )
 from pyconsul.gossip.core import GossipCore
-from pyconsul.gossip.keyring import NO_KEY
+from pyconsul.gossip.keyring import NoKeyError
 from pyconsul.gossip.member import address_text
 from pyconsul.gossip.pool.backlog import Backlog
 from pyconsul.gossip.pool.config import GossipConfig
@@ -152,7 +152,7 @@ class CoreDriver:
             core.receive(self._clock.monotonic(), data, source)
         except DecodeError as error:
             core.counters.bad_packets += 1
-            action = "Decrypt packet failed" if str(error) == NO_KEY else "bad packet"
+            action = "Decrypt packet failed" if isinstance(error, NoKeyError) else "bad packet"
             self._log.bad(f"memberlist: {action}: {error} from={join_host_port(address_text(source[0]), source[1])}")
         finally:
             self.flush()

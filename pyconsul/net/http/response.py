@@ -8,6 +8,7 @@ from typing import Union
 import msgspec
 
 from pyconsul.codec import json
+from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 
 JSON_HEAD = b"Content-Type: application/json\r\n"
@@ -21,7 +22,7 @@ class Response(msgspec.Struct, eq=False):
     """A complete response.
 
     ``head``: the header lines that ``info`` has no field for, each ending in CR LF. ``is_json``: it may be
-    pretty-printed.
+    pretty-printed. ``error``: the kind of the error that it reports, if that was an exception.
     """
 
     status: int = 200
@@ -29,6 +30,7 @@ class Response(msgspec.Struct, eq=False):
     head: bytes = b""
     is_json: bool = False
     info: ResponseInfo = NO_INFO
+    error: type[PyconsulError] | None = None
 
     def render_head(self) -> bytes:
         """All header lines, to write them to a client or send them to another agent."""

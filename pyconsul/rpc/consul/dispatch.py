@@ -7,10 +7,11 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Protocol
 
-from pyconsul.api.errors import FORWARDED_PREFIX, error_response
+from pyconsul.api.errors import error_response
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
+from pyconsul.peer_errors import FORWARDED_PREFIX, without_rpc_prefix
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
 from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of, has_value
 from pyconsul.rpc.consul.handlers import handler_for
@@ -95,7 +96,7 @@ class RpcDispatcher:
     def relay(self, call: RpcCall, result: Any, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         """Replies with another server's result, or its PyconsulError. Returns as ``begin`` does."""
         if isinstance(result, PyconsulError):
-            done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + str(result).removeprefix(FORWARDED_PREFIX)))
+            done(encode_reply(call, EMPTY_RESULT, FORWARDED_PREFIX + without_rpc_prefix(str(result))))
             return None
         return self._reply_in_steps(call, partial(append_forwarded, result), time_slices, done)
 
@@ -146,6 +147,8 @@ def _reply_in_task(call: RpcCall, reply: Callable[[], Awaitable[Reply]], done: O
 
 
 def _small_reply(call: RpcCall, binding: RpcBinding, response: Response) -> bytes:
+    if response.status == 404 and binding.error_for_404:
+        return encode_reply(call, EMPTY_RESULT, binding.error_for_404)
     if not has_value(response) and not (binding.may_miss and response.status == 404):
         return encode_reply(call, EMPTY_RESULT, error_of(response))
     return encode_reply(call, encode_result(binding, response))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from typing import Any, NamedTuple
@@ -12,7 +11,6 @@ import msgspec
 
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.caller import Caller
-from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.api.publisher import Publisher
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
@@ -22,6 +20,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.response_info import ResponseInfo
+from pyconsul.peer_errors import without_rpc_prefix
 from pyconsul.rpc.consul import (
     legacy_intentions,
     mesh_reads,
@@ -50,9 +49,6 @@ ENDPOINTS = {
     )
     for method, endpoint in route.endpoints.items()
 }
-
-_NOTHING_TO_DELETE = re.compile(r"Cannot find (.+) to delete")
-"""The text of a 404 over HTTP. Over RPC, Consul's agents expect another."""
 
 
 class EndpointRequest(NamedTuple):
@@ -160,10 +156,7 @@ def has_value(response: Response) -> bool:
 
 def error_of(response: Response) -> str:
     """The RPC error for a response without a value. Client agents add the prefix themselves."""
-    text = to_text(response.body).removeprefix(FORWARDED_PREFIX)
-    if missing := _NOTHING_TO_DELETE.fullmatch(text):
-        return f"{missing[1]} does not exist: ACL not found"
-    return text or f"status {response.status}"
+    return without_rpc_prefix(to_text(response.body)) or f"status {response.status}"
 
 
 def query_meta(info: ResponseInfo) -> dict[str, Any]:

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any
 
-from pyconsul.acl.resolver import ANONYMOUS_SECRET, PERMISSION_DENIED
+from pyconsul.acl.resolver import ANONYMOUS_SECRET
 from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
 from pyconsul.api.acl.shared import AclQuery, AclRead
 from pyconsul.api.acl.tokens import existing, expansions
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import CallerError
+from pyconsul.errors import PermissionDeniedError
 from pyconsul.model.acl import Token
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
 
@@ -50,7 +50,7 @@ def _linked(
         def find(acl: AclTables) -> list[dict[str, Any]]:
             wanted = call.query.get("ids").split()
             if not set(wanted).issubset(links(acl, _token_of(call, acl, call.token or ANONYMOUS_SECRET))):
-                raise CallerError(PERMISSION_DENIED, 403)
+                raise PermissionDeniedError
             return [serialize(acl, record) for record in map(acl.tables[table].get, wanted) if record is not None]
 
         return AclQuery(table, find)

@@ -9,9 +9,10 @@ from pyconsul.api.bodies import read_body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import BlockingRead
 from pyconsul.api.errors import error_response
-from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.errors import CallerError, PyconsulError, UnsupportedError
 from pyconsul.net.http.response import Deferred, Response
 from pyconsul.net.http.response_info import parse_head
+from pyconsul.peer_errors import kind_of_response
 from pyconsul.rpc.consul import responses
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.handlers import REQUEST
@@ -84,10 +85,11 @@ def _whole_request(endpoint: str) -> RpcBinding:
 
     def respond(call: Call, value: Any, reply: Fields) -> Response:
         head, info = parse_head(as_bytes(reply["Head"]))
-        return Response(reply["Status"], as_bytes(reply["Body"]), head, bool(reply["IsJson"]), info)
+        status, body = reply["Status"], as_bytes(reply["Body"])
+        return Response(status, body, head, bool(reply["IsJson"]), info, kind_of_response(status, body))
 
     def on_error(call: Call, error: CallerError) -> Response:
-        if "can't find" in str(error):
+        if isinstance(error, UnsupportedError):
             error = CallerError("the servers of that datacenter do not have this: they are Consul's", 501)
         return call.failed(error)
 

@@ -9,8 +9,7 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.api.catalog.prepared_queries import NOT_FOUND
-from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.errors import DecodeError, NotFoundError, PyconsulError
 from pyconsul.model.catalog import Health, Service
 from pyconsul.model.prepared_query import PreparedQuery
 from pyconsul.rpc.consul import responses
@@ -58,10 +57,8 @@ class RemoteSearch:
     async def execute(self, datacenter: str, name: str, secret: str) -> LookupResult:
         try:
             result = await self._call(datacenter, "PreparedQuery.Execute", secret, QueryIDOrName=name)
-        except CallerError as error:
-            if NOT_FOUND in str(error):
-                return LookupResult([], datacenter)
-            raise
+        except NotFoundError:
+            return LookupResult([], datacenter)
         return await _executed(result, datacenter)
 
     async def _call_all(self, method: str, secret: str, **fields: Any) -> list[Any]:

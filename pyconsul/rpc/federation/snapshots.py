@@ -16,11 +16,11 @@ from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_warnings
+from pyconsul.peer_errors import remote_error
 from pyconsul.rpc.consul.methods.mappings import mode_fields
 from pyconsul.rpc.consul.snapshots import RESTORE, SAVE
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
-from pyconsul.rpc.wire.client import remote_error
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import ReadMode
 

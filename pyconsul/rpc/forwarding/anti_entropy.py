@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.acl.resolver import PERMISSION_DENIED, ResolvedToken, Resolver
+from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.catalog.permissions import may_deregister, may_register
 from pyconsul.codec.go_json import DEPTH_MAX
-from pyconsul.errors import CallerError
+from pyconsul.errors import PermissionDeniedError
 from pyconsul.formats import FORMAT_2
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.net.method import Method
@@ -53,7 +53,7 @@ class AntiEntropyHandlers:
         secret, data = argument
         command = commands.decode(data)
         if not isinstance(command, Register | Deregister | KVLock) or is_too_deep(command):
-            send_reply(reply, CallerError(PERMISSION_DENIED, 403))  # client agents never send it
+            send_reply(reply, PermissionDeniedError())  # client agents never send it
         elif self._resolver is None:
             self._consensus.submit(command, partial(send_reply, reply))
         else:

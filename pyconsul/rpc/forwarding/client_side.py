@@ -19,10 +19,9 @@ from weakref import WeakSet
 
 import msgspec
 
-from pyconsul.api.app import NO_ENDPOINT
 from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.api.query import wait_of, with_less_wait
-from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
+from pyconsul.errors import DecodeError, NoLeaderError, NoServersError, PyconsulError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
@@ -30,6 +29,7 @@ from pyconsul.net.http.response_info import STREAMING, ResponseInfo, parse_head
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import OnRpcResult, RpcClient
+from pyconsul.peer_errors import lacks_endpoint, lacks_leader
 from pyconsul.rpc.forwarding.first_release import OLDER
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HTTP_BODY, HTTP_CALL, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
@@ -46,11 +46,6 @@ from pyconsul.telemetry.names import CLIENT_RPC, CLIENT_RPC_FAILED
 A = TypeVar("A")
 R = TypeVar("R")
 
-NO_SERVERS = "No known Consul servers"
-
-_NO_LEADER = str(NoLeaderError()).encode()
-"""The first words of the error of a server that has done nothing with the request."""
-_NO_ENDPOINT = NO_ENDPOINT.encode()
 _RENEWAL = b"/v1/session/renew/"
 
 DEFAULT_WAIT_SECONDS = 300.0
@@ -206,7 +201,7 @@ class _RetriedRequest:
         servers = self.rpc.servers
         server = self._server = (self._too_old and servers.newer_than(self._too_old)) or servers.current
         if server is None:
-            asyncio.get_running_loop().call_soon(self.fail, CallerError(NO_SERVERS, 500))
+            asyncio.get_running_loop().call_soon(self.fail, NoServersError())
             return
         self.address = server.rpc_address
         self._sent_at = self.rpc.clock.monotonic()
@@ -432,9 +427,9 @@ class HttpExchange(_RetriedRequest):
         except DecodeError as error:
             self.fail(error)
             return
-        if answer.status == 500 and answer.body.startswith(_NO_LEADER) and self._retry_without_leader():
+        if lacks_leader(answer.status, answer.body) and self._retry_without_leader():
             return
-        if answer.status == 404 and answer.body.startswith(_NO_ENDPOINT) and self._retry_unknown_route():
+        if lacks_endpoint(answer.status, answer.body) and self._retry_unknown_route():
             return
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None

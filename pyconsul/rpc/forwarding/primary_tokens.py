@@ -9,7 +9,7 @@ from typing import Any
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, ResolvedToken, Resolver
 from pyconsul.acl.rules import rules_of
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import CallerError, DecodeError, RpcError
+from pyconsul.errors import AclNotFoundError, CallerError, DecodeError, RpcError
 from pyconsul.model.acl import Policy, Token
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.server.secondary.primary import Primary
@@ -20,7 +20,6 @@ from pyconsul.system.log import pairs
 TIMEOUT_SECONDS = 4.0
 """Short, because a request waits for the reply."""
 
-_NOT_FOUND = "ACL not found"
 _UNKNOWN = TokenRules("", [])
 
 log = logging.getLogger("agent.server.acl")
@@ -55,9 +54,9 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
         return _UNKNOWN if found is None else _rules(*found, datacenter, primary.datacenter)
     except LocalTokenError:
         raise
+    except AclNotFoundError:
+        return _UNKNOWN
     except CallerError as error:
-        if _NOT_FOUND in str(error):
-            return _UNKNOWN
         failure: Exception = error
     except (AttributeError, LookupError, TypeError, ValueError, DecodeError) as error:  # malformed reply
         failure = error

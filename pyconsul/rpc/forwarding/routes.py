@@ -21,6 +21,7 @@ from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import EVENT_STREAM_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.net.http.response_info import parse_head
+from pyconsul.peer_errors import kind_of_response
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.event_relay import EventRelay, asks_for_events
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
@@ -63,7 +64,8 @@ class ForwardedResponse(Deferred):
             self.resolve(error_response(error))
             return
         if body is None:
-            self.resolve(Response(result.status, result.body, head, result.is_json, info))
+            kind = kind_of_response(result.status, result.body)
+            self.resolve(Response(result.status, result.body, head, result.is_json, info, kind))
         else:
             hurry = body.hurry if head.startswith(EVENT_STREAM_HEAD) else None
             streamed = StreamedResponse(result.status, head=head, info=info, pieces=body, size=result.size, hurry=hurry)

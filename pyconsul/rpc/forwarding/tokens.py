@@ -10,12 +10,12 @@ import msgspec
 
 from pyconsul.acl.authorizer import ALLOW_ALL, DENY_ALL, MANAGE_ALL, Authorizer
 from pyconsul.acl.resolver import ResolvedToken, Resolver, UnknownTokenError
-from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.errors import CallerError, NoServersError, PyconsulError
 from pyconsul.formats import FORMAT_2
 from pyconsul.model.acl import Rule
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc, await_server_call
+from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
 from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.system.clock import Clock
@@ -173,7 +173,7 @@ class RemoteResolver:
             resolved = ResolvedToken(found.accessor, authorizer, found.expires) if found.accessor else None
             self._store(secret, resolved, self._ttl_seconds)
         except PyconsulError as failure:
-            if not isinstance(failure, CallerError) or str(failure) == NO_SERVERS:
+            if not isinstance(failure, CallerError) or isinstance(failure, NoServersError):
                 self._apply_down_policy(secret)
             elif failure.status == 403:
                 self._store(secret, None, self._ttl_seconds, refusal=str(failure))

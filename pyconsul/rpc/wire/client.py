@@ -9,9 +9,10 @@ from typing import Any
 
 import msgpack
 
-from pyconsul.errors import CallerError, DecodeError, PyconsulError, RpcError
+from pyconsul.errors import DecodeError, PyconsulError, RpcError
 from pyconsul.net.connection import UNSENT_BYTES_MAX, OutboundProtocol, configure_socket
 from pyconsul.net.dial import Dialer, dial_failure
+from pyconsul.peer_errors import remote_error
 from pyconsul.rpc.wire.calls import ValueReader, pack
 from pyconsul.rpc.wire.grpc_client import GrpcClient
 from pyconsul.rpc.wire.yamux import STREAM_IDS, STREAMS_MAX, ClientSession
@@ -29,17 +30,6 @@ SILENT_INTERVALS, SILENT_INTERVALS_MAX = 3, 30
 
 OnCallResult = Callable[[Any], None]
 """Takes the result, or a PyconsulError. Called once, never before ``call`` returns."""
-
-_DENIED = ("Permission denied", "ACL not found")
-_RATE_LIMITED = "rate limit"
-
-
-def remote_error(text: str) -> CallerError:
-    """The error for a server's error reply, with the status that the same error has over HTTP."""
-    status = 403 if any(each in text for each in _DENIED) else 429 if _RATE_LIMITED in text else 500
-    error = CallerError(text, status)
-    error.forwarded = True
-    return error
 
 
 class _SizeScanner(ValueReader):

@@ -11,13 +11,19 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, TypeVar
 
-from pyconsul.api.context import NO_PATH
-from pyconsul.api.errors import FORWARDED_PREFIX
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import CallerError, DecodeError, NoLeaderError, PyconsulError, RpcError
+from pyconsul.errors import (
+    CallerError,
+    DecodeError,
+    NoPathError,
+    PyconsulError,
+    RemoteNoLeaderError,
+    RpcError,
+)
 from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
+from pyconsul.peer_errors import FORWARDED_PREFIX, kind_of, remote_error
 from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
 from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
 from pyconsul.rpc.wire.client import ConsulRpcClient, OnCallResult
@@ -59,16 +65,11 @@ def with_less_query_time(argument: dict[str, Any], seconds: float) -> dict[str, 
     return {**argument, "MaxQueryTime": max(SECOND // 1000, int(wait_ns - seconds * SECOND))}
 
 
-def _is_refusal(text: str) -> bool:
-    """Whether this is the error of a server that has done nothing, for want of a leader or of a current state."""
-    return text.replace(FORWARDED_PREFIX, "").startswith(str(NoLeaderError()))
-
-
 def _is_refused(result: Any) -> bool:
-    """``Pyconsul.Request`` has the error in its result."""
-    if isinstance(result, dict):
-        return result.get("Status") == 500 and isinstance(body := result.get("Body"), str) and _is_refusal(body)
-    return isinstance(result, CallerError) and _is_refusal(str(result))
+    """Whether the server has done nothing. ``Pyconsul.Request`` has the error in its result."""
+    if isinstance(result, dict) and result.get("Status") == 500 and isinstance(body := result.get("Body"), str):
+        result = remote_error(body)
+    return isinstance(result, RemoteNoLeaderError)
 
 
 log = logging.getLogger("agent.server.rpc")
@@ -132,7 +133,7 @@ class WanRouter:
         """A datacenter's live servers. Raises CallerError if there are none."""
         servers = self._servers.get(datacenter)
         if servers is None:
-            raise CallerError(NO_PATH, 500)
+            raise NoPathError
         if not len(servers):
             raise CallerError(f"{NONE_REACHABLE}: {datacenter}", 500)
         return servers
@@ -229,7 +230,7 @@ class WanRouter:
                 if began:
                     raise
             except GrpcStatusError as error:
-                if not _is_refusal(str(error)):
+                if kind_of(str(error)) is not RemoteNoLeaderError:
                     raise
                 servers.failed(server.rpc_address)
                 if began:
@@ -402,7 +403,7 @@ class RemoteCall:
         self._finish(error)
 
     def _failure(self, why: str) -> str:
-        return f"rpc error making call: {self._method} in datacenter {self._datacenter}: {why}"
+        return f"{FORWARDED_PREFIX}{self._method} in datacenter {self._datacenter}: {why}"
 
     def _finish(self, result: Any) -> None:
         done = self._done

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, ConnectDisabledError, DecodeError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import KINDS
 from pyconsul.server.backend import ConsensusApi
@@ -28,7 +28,6 @@ WRITE_BATCH = 32
 """Leaves room for other writes."""
 _REPLICATED = [kind for kind in KINDS if kind != "exported-services"]
 """``exported-services`` is not replicated."""
-_NO_MESH = "Connect must be enabled"
 _FILTERED = (
     "the replication token may not see all config entries: it needs operator:read, service:read and intention:read"
 )
@@ -113,10 +112,8 @@ class ConfigEntryRound:
         """None if the primary keeps its intentions in config entries."""
         try:
             found = await self._primary.follow("Intention.List", 0, Legacy=True)
-        except CallerError as error:
-            if _NO_MESH in str(error):
-                return None
-            raise
+        except ConnectDisabledError:
+            return None
         if found.get("ResultsFilteredByACLs"):
             raise CallerError(_FILTERED, 500)
         if "DataOrigin" in found and not found["Intentions"]:  # the field came with 1.9

@@ -8,7 +8,7 @@ from typing import Any
 from pyconsul.api.acl.tokens import CLONE
 from pyconsul.api.call import Call
 from pyconsul.codec.times import format_time, unpack_time
-from pyconsul.errors import CallerError
+from pyconsul.errors import AclNotFoundError, CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
 from pyconsul.rpc.consul import replication, responses, shapes, token_resolution
 from pyconsul.rpc.consul.methods import render
@@ -93,11 +93,13 @@ def _delete(kind: str, place: str, field: str, reply: Any) -> RpcBinding:
     missing = f"Cannot find {_noun(place)} to delete"
 
     def on_error(call: Call, error: CallerError) -> Response:
-        is_missing = "ACL not found" in str(error) or missing in str(error)
-        return text_response(404, missing) if is_missing else call.failed(error)
+        return text_response(404, missing) if isinstance(error, AclNotFoundError) else call.failed(error)
 
     method, endpoint = f"ACL.{kind}Delete", f"DELETE /v1/acl/{place}"
-    return RpcBinding(method, endpoint, path(field), shape=lambda value: reply, respond=render.true, on_error=on_error)
+    return RpcBinding(
+        method, endpoint, path(field), shape=lambda value: reply, respond=render.true, on_error=on_error,
+        error_for_404=f"{_noun(place)} does not exist: ACL not found",
+    )  # fmt: skip
 
 
 # Tokens

@@ -32,6 +32,7 @@ class RpcBinding:
       meta. None: the value is the reply. ``join``: makes the reply of value and query meta, where no field would do.
     - ``shape``: converts the value, or each item of a list. ``may_miss``: 404 is an empty value, not an error.
       A handler that encodes MessagePack itself (``Call.body_format``) needs no ``shape``, but must have a ``field``.
+    - ``error_for_404``: the error of the reply, if Consul words it differently than over HTTP.
 
     Forwarding a request:
 
@@ -50,6 +51,7 @@ class RpcBinding:
         join: Callable[[Any, Fields], Any] | None = None,
         shape: Shape = same,
         may_miss: bool = False,
+        error_for_404: str = "",
         respond: Respond | None = None,
         on_error: Callable[[Call, CallerError], Response] = Call.failed,
         repeatable: bool = False,
@@ -57,6 +59,7 @@ class RpcBinding:
     ) -> None:
         self.method, self.endpoint, self.served_by = method, endpoint, served_by or endpoint
         self.field, self.join, self.shape, self.may_miss = field, join, shape, may_miss
+        self.error_for_404 = error_for_404
         self.respond, self.on_error, self.pack = respond, on_error, pack
         self.repeatable = repeatable or endpoint.startswith("GET ")
         self.declared = {*ENDPOINTS[endpoint].parameters, *ENDPOINTS[self.served_by].parameters}

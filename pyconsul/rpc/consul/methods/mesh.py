@@ -10,7 +10,7 @@ from pyconsul.api.mesh.config_entries import check_named, parse_cas
 from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.api.mesh.connect_ca import PEM_HEAD, wants_pem
 from pyconsul.api.mesh.intentions import NOT_FOUND, match_query, service_named
-from pyconsul.errors import CallerError
+from pyconsul.errors import NotFoundError
 from pyconsul.net.http.response import Response, json_response, text_response
 from pyconsul.rpc.consul import (
     config_entries,
@@ -148,12 +148,12 @@ def _apply(operation: str, endpoint: str, *mappings: FieldMap, respond: render.R
 def _get(endpoint: str, *mappings: FieldMap) -> RpcBinding:
     def respond(call: Call, intentions: Any, reply: Fields) -> Response:
         if not intentions:
-            raise CallerError(NOT_FOUND, 404)
+            raise NotFoundError(NOT_FOUND, 404)
         return json_response(responses.INTENTION(intentions[0]), info=render.full_info(call, reply))
 
     return RpcBinding(
         "Intention.Get", endpoint, *mappings, field="Intentions", shape=lambda value: [shapes.INTENTION(value)],
-        respond=respond, on_error=render.not_found(NOT_FOUND),
+        respond=respond, on_error=render.not_found,
     )  # fmt: skip
 
 

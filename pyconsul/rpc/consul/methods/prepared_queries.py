@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyconsul.api.call import Call
-from pyconsul.api.catalog.prepared_queries import NOT_FOUND, client_address, parse_connect, parse_limit
+from pyconsul.api.catalog.prepared_queries import client_address, parse_connect, parse_limit
 from pyconsul.api.chunked_json import chunked_object_response, encode_rows
 from pyconsul.codec import json
 from pyconsul.net.http.response import Response, json_response
@@ -23,7 +23,6 @@ _ORIGIN = (
 )
 """For a query that is near to ``_ip`` or ``_agent``."""
 _NODES = shapes.record(Nodes=shapes.each(shapes.INSTANCE))
-_NOT_FOUND = render.not_found(NOT_FOUND)
 
 
 def _meta(call: Call, reply: Fields) -> Fields:
@@ -52,12 +51,12 @@ ROWS: Rows = (
                shape=id_reply, respond=render.no_body),
     Refusal("PreparedQuery.Apply", "Invalid prepared query operation '{}'", "Op"),
     RpcBinding("PreparedQuery.Get", "GET /v1/query/{id}", path("QueryID"),
-               field="Queries", respond=render.read(), on_error=_NOT_FOUND),
+               field="Queries", respond=render.read(), on_error=render.not_found),
     RpcBinding("PreparedQuery.List", "GET /v1/query", field="Queries", respond=render.read()),
     RpcBinding("PreparedQuery.Execute", "GET /v1/query/{name}/execute", path("QueryIDOrName"),
-               NEAR, *_ORIGIN, _LIMIT, _CONNECT, field="", shape=_NODES, respond=_executed, on_error=_NOT_FOUND),
+               NEAR, *_ORIGIN, _LIMIT, _CONNECT, field="", shape=_NODES, respond=_executed, on_error=render.not_found),
     RpcBinding("PreparedQuery.Explain", "GET /v1/query/{name}/explain", path("QueryIDOrName"),
-               NEAR, *_ORIGIN, _LIMIT, no_effect("connect"), field="", respond=_explained, on_error=_NOT_FOUND),
+               NEAR, *_ORIGIN, _LIMIT, no_effect("connect"), field="", respond=_explained, on_error=render.not_found),
     RpcBinding("PreparedQuery.ExecuteRemote", f"POST {service_dump.FOR_OTHERS_PATH}", body("Query"), _LIMIT, _CONNECT,
                field="", shape=_NODES),
 )  # fmt: skip

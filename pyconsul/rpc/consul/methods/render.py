@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_response, encode_rows
 from pyconsul.api.state_query import read_info
-from pyconsul.errors import CallerError
+from pyconsul.errors import CallerError, NotFoundError
 from pyconsul.net.http.response import EMPTY, FALSE, TRUE, Response, json_response
 from pyconsul.net.http.response_info import ResponseInfo, with_cache_status
 from pyconsul.rpc.consul.methods.mappings import Fields
@@ -79,12 +79,8 @@ def no_body(call: Call, value: Any, reply: Any) -> Response:
 new_id = plain(lambda value: {"ID": value})
 
 
-def not_found(text: str) -> Callable[[Call, CallerError], Response]:
-    """An ``on_error`` that makes 404 of this error. Consul's RPC has no error codes, only texts."""
-
-    def on_error(call: Call, error: CallerError) -> Response:
-        if text in str(error):
-            error.status = 404
-        return call.failed(error)
-
-    return on_error
+def not_found(call: Call, error: CallerError) -> Response:
+    """An ``on_error`` for endpoints that respond with 404 if their record does not exist."""
+    if isinstance(error, NotFoundError):
+        error.status = 404
+    return call.failed(error)

@@ -1,0 +1,68 @@
+"""Recognises errors by their text: the only place where the client library and the commands do that.
+
+The HTTP API has no error codes, and the agent may be Consul or any release of pyconsul.
+"""
+
+from __future__ import annotations
+
+
+class ErrorText:
+    """A kind of error, by the words of which its text has one. ``at_start``: it must begin with them."""
+
+    __slots__ = ("_at_start", "words")
+
+    def __init__(self, *words: str, at_start: bool = False) -> None:
+        self.words = words
+        self._at_start = at_start
+
+    def matches(self, error: BaseException | bytes | str) -> bool:
+        """``error``: an exception, its text, or the body of a response."""
+        text = error.decode("utf-8", "replace") if isinstance(error, bytes) else str(error)
+        return text.startswith(self.words) if self._at_start else any(each in text for each in self.words)
+
+
+# Responses
+
+NO_LEADER = ErrorText("No cluster leader")
+NO_SERVERS = ErrorText("No known Consul servers")
+NO_PATH = ErrorText("No path to datacenter")
+DATACENTER_UNREACHABLE = ErrorText(*NO_PATH.words, "Remote DC has no server currently reachable")
+NOTHING_DONE = ErrorText(
+    *NO_LEADER.words, *NO_PATH.words, "rpc error getting client:", "node is not the leader",
+    "leadership transfer in progress",
+)  # fmt: skip
+"""No server has executed the request."""
+DIVERGED = ErrorText("state differs")
+NO_ENDPOINT = ErrorText("Invalid URL path", at_start=True)
+TOO_OLD = ErrorText("too old for it")
+NEEDS_HTTPS = ErrorText("Client sent an HTTP request to an HTTPS server")
+
+ACLS_DISABLED = ErrorText("ACL support disabled")
+UNKNOWN_TOKEN = ErrorText("ACL not found")
+PERMISSION_DENIED = ErrorText("Permission denied")
+
+CONNECT_DISABLED = ErrorText("Connect must be enabled")
+NO_GOSSIP_KEY = ErrorText("Keyring is empty")
+NO_NODE = ErrorText("Missing node registration")
+UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
+UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
+
+NOTHING_TO_UNDO = ErrorText("no change in the history")
+NOT_IN_HISTORY = ErrorText("the history of keys ", "there is no ", '"', at_start=True)
+"""The last is followed by a key."""
+
+
+def history_begin(body: bytes) -> int | None:
+    """The earliest index of the key history, if the response refuses an earlier one."""
+    import re
+
+    found = re.match(rb"the history of keys begins at index (\d+)", body)
+    return int(found[1]) if found else None
+
+
+# Connections, in the words of Go or of OpenSSL
+
+NOT_CONNECTED = ErrorText("dial tcp")
+UNKNOWN_CA = ErrorText("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
+NEEDS_HTTP = ErrorText("server gave HTTP response to HTTPS client")
+TLS_REFUSED = ErrorText("remote error: tls:")
