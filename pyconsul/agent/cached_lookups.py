@@ -23,7 +23,7 @@ from pyconsul.model.catalog import Check, Health, Node, Service
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.federation.search import SEARCH_SECONDS
 from pyconsul.server.backend import LookupResult
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 # The parts of JSON responses that DNS needs
 

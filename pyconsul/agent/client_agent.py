@@ -28,7 +28,7 @@ from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.local.catalog_diff import given_secret
 from pyconsul.model.addresses import TRANSLATES_TAG
 from pyconsul.model.catalog import Coordinate
-from pyconsul.rpc.forwarding.agent_certificate import RETRY_SECONDS_MAX, AutoEncryptClient
+from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptClient
 from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
@@ -44,7 +44,10 @@ from pyconsul.server.tags import client_tags
 from pyconsul.state.fsm.commands import Command, Register
 from pyconsul.system.log import pairs
 from pyconsul.system.pem import use_pem
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import NamedWork
+
+ROOTS_RETRY = RetryPolicy(30.0)
 
 
 class ClientAgent(MemberAgent):
@@ -202,7 +205,7 @@ class ClientAgent(MemberAgent):
                 return
             except PyconsulError as error:
                 self._logger.warning("cannot get the roots of the Connect CA", extra=pairs(error=error))
-            await asyncio.sleep(RETRY_SECONDS_MAX)
+            await asyncio.sleep(ROOTS_RETRY.delay())
 
     def _configured(self, config: RuntimeConfig) -> None:
         self.rpc.timeout_seconds = config.limits.rpc_client_timeout_seconds

@@ -17,10 +17,10 @@ from pyconsul.gossip.join_remedy import join_remedy
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import NamedWork
 
-REJOIN_PAUSE_SECONDS = 2.0
-REJOIN_PAUSE_SECONDS_MAX = 30.0
+REJOIN_RETRY = RetryPolicy(2.0, 30.0)
 LOOKUP_SECONDS = 60.0
 BOOTSTRAP_LOOKUP_SECONDS = 10.0
 
@@ -94,10 +94,10 @@ async def rejoin(pool: GossipPool) -> None:
     One attempt is not enough. When all servers restart one after the other, those that consider this member dead do not
     contact it and wait for it to join.
     """
-    pause = REJOIN_PAUSE_SECONDS
+    failures = 0
     while pool.remembers_others and not await pool.rejoin():
-        await asyncio.sleep(pause)
-        pause = min(2 * pause, REJOIN_PAUSE_SECONDS_MAX)
+        failures += 1
+        await asyncio.sleep(REJOIN_RETRY.delay(failures))
         if has_other_members(pool):
             return
 

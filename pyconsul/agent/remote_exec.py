@@ -23,6 +23,7 @@ from pyconsul.model.user_event import EVENT_PREFIX, decode_user_event
 from pyconsul.state.fsm.commands import Command, KVLock
 from pyconsul.system.log import pairs
 from pyconsul.system.processes import StartError, child_process
+from pyconsul.system.retry import RetryPolicy
 
 EVENT_NAME = EVENT_PREFIX + "_rexec"
 SHELL = "/bin/sh"
@@ -33,7 +34,7 @@ OUTPUT_PIECE_BYTES = 4096
 OUTPUT_PAUSE_SECONDS = 0.5
 """Output is written to the store at this size or this age."""
 SPEC_TRIES_MAX = 10
-SPEC_PAUSE_SECONDS = 0.2
+SPEC_RETRY = RetryPolicy(0.2)
 """The event may be faster than the replication of the job."""
 HEARTBEAT_SECONDS = 1.0
 NOT_STARTED_CODE = 127
@@ -125,7 +126,7 @@ class RemoteExec:
                 except msgspec.MsgspecError as error:
                     self._logger.error("failed to decode remote exec job", extra=pairs(key=key, error=error))
                     return None
-            await asyncio.sleep(SPEC_PAUSE_SECONDS)
+            await asyncio.sleep(SPEC_RETRY.delay())
         self._logger.error("remote exec job not found", extra=pairs(key=key))
         return None
 

@@ -15,9 +15,10 @@ from contextlib import contextmanager
 
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 
 MICROSECONDS = 1_000_000
-RETRY_SECONDS = 0.1
+RETRY = RetryPolicy(0.1)
 
 
 class Systemd:
@@ -76,7 +77,7 @@ class Systemd:
                     sender.setblocking(False)
                     sender.sendto(state.encode(), self._address)
             except BlockingIOError:
-                asyncio.get_running_loop().call_later(RETRY_SECONDS, self._flush)
+                asyncio.get_running_loop().call_later(RETRY.delay(), self._flush)
                 return
             except Exception as error:  # it must leave the queue, or no later one is sent
                 self._logger.warning("Failed to notify systemd", extra=pairs(state=state.split("\n")[0], error=error))

@@ -32,6 +32,7 @@ from pyconsul.net.http.response import Answer, Response, StreamedResponse
 from pyconsul.net.http.response_info import STREAMING, ResponseInfo
 from pyconsul.system.failures import call_each, reported_as
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 
 T = TypeVar("T")
@@ -50,7 +51,7 @@ VITAL_IDLE_SECONDS = 72 * 3600.0
 """A vital entry that nobody has read for so long is dropped."""
 PATIENCE_SECONDS = 1.0
 """How long a read waits for a fetch if an older result will do."""
-PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 8.0
+RETRY = RetryPolicy(1.0, 8.0, jitter=0.5)
 """The backoff after fetches that failed, or that returned at once with nothing new."""
 
 log = logging.getLogger("agent.cache")
@@ -308,7 +309,7 @@ class AgentCache:
         entry.task = self._tasks.supervise("cache refresh", partial(self._refresh, entry), log)
 
     async def _refresh(self, entry: CacheEntry) -> None:
-        index, pause, was_lost = 0, PAUSE_SECONDS_MIN, False
+        index, failures, was_lost = 0, 0, False
         while True:
             if entry.rate is not None and not entry.rate.take(self._now()):
                 await asyncio.sleep(entry.rate.seconds_per_token)
@@ -319,7 +320,7 @@ class AgentCache:
                 index = await self._fetch(entry, index)
             except Exception as error:
                 index = 0
-                if isinstance(error, RpcError) and (not was_lost or self._now() - began > PAUSE_SECONDS_MIN):
+                if isinstance(error, RpcError) and (not was_lost or self._now() - began > RETRY.first_seconds):
                     was_lost = True
                     continue  # the server was lost or left during its response, and the next one is asked
                 self._fail(entry, error_response(error))
@@ -329,11 +330,13 @@ class AgentCache:
             if entry.result is None or not entry.key.refreshes or is_idle:
                 break
             has_news = before is None or (before.index, before.body) != (entry.result.index, entry.result.body)
-            if entry.error is None and (has_news or (index and not blocks) or self._now() - began > PAUSE_SECONDS_MIN):
-                pause = PAUSE_SECONDS_MIN
+            if entry.error is None and (
+                has_news or (index and not blocks) or self._now() - began > RETRY.first_seconds
+            ):
+                failures = 0
             else:
-                await asyncio.sleep(pause * self._api.random.uniform(0.5, 1))
-                pause = PAUSE_SECONDS_MIN if entry.key.vital else min(2 * pause, PAUSE_SECONDS_MAX)
+                failures = 1 if entry.key.vital else failures + 1
+                await asyncio.sleep(RETRY.delay(failures, self._api.random))
         entry.task = None
         self._start_aging(entry)
         if entry.key.vital:

@@ -19,7 +19,7 @@ from pyconsul.model.catalog import PASSING
 from pyconsul.net.http.response import Answer, Response
 from pyconsul.net.http.response_info import with_cache_status
 from pyconsul.server.backend import ReadMode
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 
 class _Status(msgspec.Struct):

@@ -10,13 +10,13 @@ from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.subscriber import Subscriber, WireFormat
 from pyconsul.state.cache import Cache
 from pyconsul.state.feed import Event, FeedChange
+from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED
 
 CACHE_BYTES_MAX = 32 * 1024 * 1024
 
 ENCODINGS_PER_STEP = 16
-FILTERINGS_PER_STEP = 256
 
 
 class Encoded(NamedTuple):
@@ -62,7 +62,7 @@ class EventEncoder:
         parts: list[bytes] = []
         whole, encoded_before = True, self._encoded.total
         for number, change in enumerate(event.changes, 1):
-            if number % FILTERINGS_PER_STEP == 0 or self._encoded.total - encoded_before >= ENCODINGS_PER_STEP:
+            if number % BATCH_ROWS == 0 or self._encoded.total - encoded_before >= ENCODINGS_PER_STEP:
                 yield None
                 encoded_before = self._encoded.total
             old, new = None if of_snapshot else change.old, change.new

@@ -17,7 +17,7 @@ from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import WAIT_S, Requests, objects
-from pyconsul.client.sessions import RETRY_S, TTL_S, AsyncSession, hidden_behind
+from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, hidden_behind
 from pyconsul.client.transport import Helper, Query, Transport
 
 if TYPE_CHECKING:  # at run time, by __getattr__
@@ -191,7 +191,7 @@ class AsyncLock:
                 refused = isinstance(error, StatusError) and error.code < 500
                 if refused or errors > self._errors_max:
                     break
-                await transport.pause(RETRY_S)
+                await transport.pause(RETRY.delay())
                 continue
             if not self._is_holder(response):
                 break

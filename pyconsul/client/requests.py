@@ -12,9 +12,9 @@ from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
+from pyconsul.system.retry import RetryPolicy
 
-PAUSE_FIRST_S = 0.1
-PAUSE_MAX_S = 1.0
+RETRY = RetryPolicy(0.1, 1.0)
 TOLD_AFTER_S = 0.5
 """Shorter outages, such as an election, are not logged."""
 WAIT_S = 60.0
@@ -82,7 +82,7 @@ class Requests:
         call = self.call(method, path, query, body, wait_s)
         began = self.transport.now()
         deadline = began + (self.retry_s if retry_s is None else retry_s)
-        pause_s, warned = PAUSE_FIRST_S, False
+        failures, warned = 0, False
         while True:
             error: ClientError
             try:
@@ -92,6 +92,8 @@ class Requests:
                 error = status_error(answer)
             except RequestError as failure:
                 error = failure
+            failures += 1
+            pause_s = RETRY.delay(failures)
             if not is_retryable(again, error) or self.transport.now() + pause_s > deadline:
                 raise error
             if self._warn is not None and not warned and self.transport.now() + pause_s > began + TOLD_AFTER_S:
@@ -99,7 +101,6 @@ class Requests:
                 limit = "until that changes" if deadline == math.inf else f"for {deadline - began:g} s"
                 self._warn(f"{with_notes(error)}. Trying again {limit}")
             await self.transport.pause(pause_s)
-            pause_s = min(PAUSE_MAX_S, 2 * pause_s)
 
     async def read(self, path: str, query: Query = ()) -> Answer:
         """A read whose path may be missing (404)."""

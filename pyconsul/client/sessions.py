@@ -10,9 +10,10 @@ from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.requests import Requests
 from pyconsul.client.transport import Helper, Transport
 from pyconsul.codec.duration import format_seconds
+from pyconsul.system.retry import RetryPolicy
 
 TTL_S = 15.0
-RETRY_S = 1.0
+RETRY = RetryPolicy(1.0)
 
 
 def hidden_behind(raised: type[BaseException] | None) -> AbstractContextManager[object]:
@@ -89,5 +90,5 @@ class AsyncSession:
             except ClientError as error:
                 if isinstance(error, StatusError) and error.code == 404:
                     self._alive_until = -math.inf
-                pause_s = min(RETRY_S, part_s)
+                pause_s = min(RETRY.delay(), part_s)
         self._on_lost()

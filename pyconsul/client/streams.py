@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import math
-import random
 from collections.abc import AsyncGenerator, Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
@@ -13,16 +12,18 @@ from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import AnswerError, RequestError, StatusError
 from pyconsul.client.kv import Change, entry_of
 from pyconsul.client.remedies import with_notes
-from pyconsul.client.requests import MISSING, PAUSE_FIRST_S, PAUSE_MAX_S, Requests, is_retryable, status_error
+from pyconsul.client.requests import MISSING, Requests, is_retryable, status_error
 from pyconsul.client.services import Instance, instance_of
 from pyconsul.client.sse import Message, Parser
 from pyconsul.client.transport import Query, Stream
 from pyconsul.codec.timeline import NO_TIMELINE
+from pyconsul.system.retry import RetryPolicy
 
 T = TypeVar("T")
 Decode = Callable[[str, dict[str, Any]], T]
 """Takes the type of an event and its data."""
 
+RETRY = RetryPolicy(0.1, 1.0, jitter=0.5)
 SILENCE_S = 25.0
 """Agents send a heartbeat every 10 s. A connection that is silent for this long counts as lost."""
 EVENT_STREAM = "text/event-stream"
@@ -209,7 +210,6 @@ class _Retry:
         """For the first connection. After that, there is none."""
         self._connected_at = math.inf
         self._failures = 0
-        self._pause_s = PAUSE_FIRST_S
         self._was_connected = False
         self._without_stream: set[str] = set()
         self._logged: set[tuple[str, int]] = set()
@@ -228,8 +228,8 @@ class _Retry:
 
     async def failed(self, error: RequestError | StatusError) -> None:
         """Returns when it is time for the next attempt. Raises the error if there is to be none."""
-        if self._now() - self._connected_at >= PAUSE_MAX_S:  # streams that end at once do not reset the backoff
-            self._failures, self._pause_s = 0, PAUSE_FIRST_S
+        if self._now() - self._connected_at >= RETRY.max_seconds:  # streams that end at once do not reset the backoff
+            self._failures = 0
         self._connected_at = math.inf
         self._failures += 1
         address, count = self.address, len(self._addresses)
@@ -246,5 +246,4 @@ class _Retry:
             self._requests.warn([f"{with_notes(error)}. Trying again"])
         self._addresses.append(self._addresses.pop(0))
         if self._failures > count:
-            await self._requests.transport.pause(self._pause_s * random.uniform(0.5, 1.0))
-            self._pause_s = min(PAUSE_MAX_S, 2 * self._pause_s)
+            await self._requests.transport.pause(RETRY.delay(self._failures - count))

@@ -23,7 +23,8 @@ from pyconsul.state.query_execution import QuerySource, candidates, matching_ins
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller, reported_as
-from pyconsul.system.tasks import Tasks, in_steps
+from pyconsul.system.tasks import Tasks
+from pyconsul.system.time_slices import in_steps
 
 NO_SERVICE = Service("", "", "")
 NO_FAILOVER = Failover()

@@ -22,7 +22,8 @@ from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.retry import RetryPolicy
+from pyconsul.system.time_slices import in_steps
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_BLOCKED
 
@@ -30,8 +31,8 @@ SYNC_INTERVAL_SECONDS = 60.0
 SCALE_THRESHOLD = 128
 """Above this cluster size, the sync interval and the stagger after a new server appears are scaled up."""
 
-RETRY_SECONDS = 15.0
 STAGGER_SECONDS = 3.0
+RETRY, EARLY_RETRY = RetryPolicy(30.0, jitter=0.5), RetryPolicy(STAGGER_SECONDS, jitter=0.5)
 NODE_SECONDS = 60.0
 """How long after the start the catalog may lack this node because the leader has not registered it yet. After that, it
 is taken to be hidden from the agent's token.
@@ -274,7 +275,7 @@ class AntiEntropy:
     def _retry_seconds(self) -> float:
         # After a start with another ID or address, the leader is about to register the node anew.
         is_early = self.status.conflict and self._clock.monotonic() < self._node_until
-        return (STAGGER_SECONDS / 2 if is_early else RETRY_SECONDS) * (1 + self._random.random())
+        return (EARLY_RETRY if is_early else RETRY).delay(random=self._random)
 
 
 def _is_denied(error: PyconsulError) -> bool:

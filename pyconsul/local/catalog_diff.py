@@ -15,7 +15,7 @@ from pyconsul.local.sync_status import Subject
 from pyconsul.model.catalog import CONSUL_SERVICE, SERF_CHECK_ID, Check, Node
 from pyconsul.state.catalog import Catalog, is_same
 from pyconsul.state.fsm.commands import Deregister, Register
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 
 async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> bool:

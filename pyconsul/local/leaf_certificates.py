@@ -20,11 +20,13 @@ from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import reported_as
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 
 RENEW_FROM, RENEW_UNTIL = 0.6, 0.9
 """The part of its lifetime after which a certificate is renewed, chosen at random between these."""
-RETRY_SECONDS = 30.0
+RETRY = RetryPolicy(30.0)
+RENEWAL_INTERVAL_SECONDS_MIN = 30.0
 POLL_SECONDS = 60.0
 ROTATION_DELAY_SECONDS = 1.0
 """The delay after a root rotation, so that all servers learn of it."""
@@ -123,7 +125,7 @@ class LeafCertificateCache:
                 await self._issue(service)
             except PyconsulError as error:
                 self._logger.warning("cannot renew a certificate", extra=pairs(service=service, error=error))
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(RETRY.delay())
 
 
 async def until_due(ca: CaApi, certificate: Certificate, clock: Clock, random: Random) -> None:
@@ -136,7 +138,8 @@ async def until_due(ca: CaApi, certificate: Certificate, clock: Clock, random: R
     begins = certificate.not_before - CLOCK_SKEW_SECONDS
     rotation = asyncio.ensure_future(ca.wait_for_new_root(certificate.root_id))
     try:
-        await asyncio.wait([rotation], timeout=RETRY_SECONDS if begins <= clock.wall() else CLOCK_SKEW_SECONDS)
+        at_least = RENEWAL_INTERVAL_SECONDS_MIN if begins <= clock.wall() else CLOCK_SKEW_SECONDS
+        await asyncio.wait([rotation], timeout=at_least)
         # Polls the wall clock: it may be stepped, and the host suspended.
         while not rotation.done() and begins <= (now := clock.wall()) < due:
             await asyncio.wait([rotation], timeout=min(due - now, POLL_SECONDS))

@@ -33,7 +33,8 @@ from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import reported_as
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import Tasks, errors_logged, in_steps
+from pyconsul.system.tasks import Tasks, errors_logged
+from pyconsul.system.time_slices import in_steps
 
 REAP_SECONDS = 30.0
 LOST_REPORT = "The last update was lost: its file was damaged"

@@ -21,6 +21,7 @@ from pyconsul.logs.journal import is_journal, priority, with_priority
 from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import LEVELS, json_line, parse_level, text_line
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.retry import RetryPolicy
 
 if sys.platform != "win32":
     import syslog
@@ -33,7 +34,7 @@ ERROR_LINES_MAX = 1_000
 MONITOR_LINES_MAX = 512
 """Lines queued for one monitor; older ones are dropped."""
 CLOSE_SECONDS_MAX = 5.0
-RETRY_SECONDS = 0.1
+RETRY = RetryPolicy(0.1)
 
 
 class Monitor:
@@ -198,7 +199,7 @@ class AgentLog:
                     lines = None
                     if self._closing and not self._queue:
                         return
-                time.sleep(RETRY_SECONDS)
+                time.sleep(RETRY.delay())
 
     def _next_batch(self) -> deque[tuple[int, str]]:
         """Waits for lines. There are none when the log is closed."""

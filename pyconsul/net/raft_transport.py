@@ -19,9 +19,9 @@ from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer, dial_failure
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 
-REDIAL_SECONDS_MAX = 1.0
-REDIAL_SECONDS_MIN = 0.05
+REDIAL = RetryPolicy(0.05, 1.0)
 QUEUE_WHILE_DIALLING_MAX = 64
 
 CHECK_SECONDS = 0.05
@@ -46,7 +46,7 @@ class _Peer:
         self._connection: FrameConnection | None = None
         self._dials: list[asyncio.Task[None]] = []
         self._queued: list[bytes] = []
-        self._backoff = REDIAL_SECONDS_MIN
+        self._failed_dials = 0
         self._not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._has_sent = False  # since the last check
@@ -110,15 +110,15 @@ class _Peer:
         except Exception as error:
             self._cancel_dials()
             self._queued.clear()
-            self._not_before = began + self._backoff
-            self._backoff = min(2 * self._backoff, REDIAL_SECONDS_MAX)
+            self._failed_dials += 1
+            self._not_before = began + REDIAL.delay(self._failed_dials)
             why = str(dial_failure(self.address, error))
             if self._connection is None:
                 self._transport.unreachable(self.address, why)
             return
         self._cancel_dials()
         stalled, self._connection = self._connection, connection
-        self._backoff = REDIAL_SECONDS_MIN
+        self._failed_dials = 0
         self._transport.reachable(self.address)
         queued, self._queued = self._queued, []
         for payload in queued:

@@ -31,16 +31,13 @@ from pyconsul.state.store import CA, INDEX_TABLE
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SyncingWriter, free
 from pyconsul.system.clock import Clock, random_uuid
-from pyconsul.system.tasks import in_steps
-from pyconsul.system.time_slices import TimeSlices
+from pyconsul.system.time_slices import TimeSlices, in_steps
 from pyconsul.system.work_thread import WorkThread
 
 READ_BYTES = 16_384
 """Compressed bytes per read: they may expand a thousandfold."""
 STEP_BYTES = 16_384
 """Uncompressed bytes per time slice: several hundred records."""
-CONVERTED_ROWS = 16
-"""Rows per step at the end of an archive, where each may need its rules parsed."""
 ROWS_MAX = 256
 """Rows per log entry, so that applying one does not block the event loop."""
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
@@ -151,7 +148,7 @@ class Archives:
                         yield row
                     await self._time_slices.next()
         index = outer.end().index
-        async for row in in_steps(inner.end(), CONVERTED_ROWS):
+        async for row in in_steps(inner.end()):
             yield row
         summary.index, summary.key_index, summary.warnings = max(index, inner.index), inner.key_index, inner.warnings
 

@@ -20,8 +20,10 @@ from pyconsul.server.membership import Membership
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 
+PEERS_RETRY = RetryPolicy(0.25, 4.0)
 PEERS_TRIES = 6
 PEERS_SECONDS = 2.0
 PEERS_AT_ONCE = 32
@@ -32,7 +34,7 @@ OTHER_CLUSTER = (
     "delete its whole data directory instead, and start it with retry_join and without -bootstrap"
 )
 PEERS_REPORTED = "Existing Raft peers reported by server, disabling bootstrap mode"
-CHECK_AGAIN_SECONDS = 1.0
+CHECK_RETRY = RetryPolicy(1.0)
 
 Discover = Callable[[], Awaitable[Sequence[str]]]
 """Looks up the join addresses that are not in the configuration, such as those of cloud auto-join."""
@@ -170,13 +172,12 @@ class Bootstrapper:
             self._querying = False
             # Servers that joined meanwhile were not checked.
             if self.expect and not core.last_index:
-                asyncio.get_running_loop().call_later(CHECK_AGAIN_SECONDS, self.check)
+                asyncio.get_running_loop().call_later(CHECK_RETRY.delay(), self.check)
 
     async def _peers_of(self, server: ServerInfo) -> list[str]:
         if server.id == self._config.node_id:
             return self._consensus.peer_addresses()
-        backoff = 0.25
-        for _ in range(PEERS_TRIES):
+        for attempt in range(1, PEERS_TRIES + 1):
             try:
                 return await self._pool.client(server.rpc_address).invoke(rpc_methods.STATUS_PEERS, None)
             except RpcError as error:
@@ -186,8 +187,7 @@ class Bootstrapper:
                 )
                 if not self._is_alive(server):
                     return []  # a server that never replies does not block the others
-                await asyncio.sleep(backoff)
-                backoff = min(2 * backoff, 4.0)
+                await asyncio.sleep(PEERS_RETRY.delay(attempt))
         return []
 
     def _is_alive(self, server: ServerInfo) -> bool:

@@ -8,8 +8,9 @@ from collections.abc import Callable
 from pyconsul.server.callbacks import call_back
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.limits import limit_reached
+from pyconsul.system.retry import RetryPolicy
 
-RETRY_SECONDS = 0.1
+RETRY = RetryPolicy(0.1)
 """The delay before retrying a leader that was unreachable, or replied that it is not the leader."""
 
 JITTER = 1 / 16
@@ -42,7 +43,7 @@ class HeldRequests:
             self._loop.call_soon(expired)
             return
         # Without a known leader, only a leader change (or the deadline) helps; a known one is retried.
-        pause = RETRY_SECONDS if self._leader_known() else deadline - now
+        pause = RETRY.delay() if self._leader_known() else deadline - now
         held = _HeldRequest(self._held, retry)
         held.timer = self._loop.call_later(pause, held.wake)
         self._held[held] = None

@@ -4,29 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from pyconsul.errors import InvariantError, PyconsulError
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-
-Item = TypeVar("Item")
+from pyconsul.system.retry import RetryPolicy
 
 NamedWork = tuple[str, Callable[[], Awaitable[None]]]
 """A name and its work, for ``Tasks.supervise``."""
 
-RESTART_SECONDS_MIN, RESTART_SECONDS_MAX = 1.0, 60.0
+RESTART = RetryPolicy(1.0, 60.0)
 """The backoff of a supervised task that keeps failing."""
-
-
-async def in_steps(items: Iterable[Item], size: int = 200) -> AsyncIterator[Item]:
-    """The items, yielding to the event loop after each ``size`` of them, so that long work does not block it."""
-    for number, item in enumerate(items, 1):
-        yield item
-        if number % size == 0:
-            await asyncio.sleep(0)
 
 
 async def poll_until(condition: Callable[[], bool], seconds_max: float, clock: Clock, pause_seconds: float) -> bool:
@@ -51,7 +42,7 @@ def errors_logged(logger: logging.Logger, text: str) -> Iterator[None]:
 
 
 async def _supervised(name: str, work: Callable[[], Awaitable[None]], logger: logging.Logger) -> None:
-    loop, pause = asyncio.get_running_loop(), RESTART_SECONDS_MIN
+    loop, failures = asyncio.get_running_loop(), 0
     while True:
         began = loop.time()
         try:
@@ -59,11 +50,10 @@ async def _supervised(name: str, work: Callable[[], Awaitable[None]], logger: lo
         except InvariantError:
             raise
         except Exception:
-            if loop.time() - began > RESTART_SECONDS_MAX:
-                pause = RESTART_SECONDS_MIN
+            failures = 1 if loop.time() - began > RESTART.max_seconds else failures + 1
+            pause = round(RESTART.delay(failures), 3)
             logger.exception("a background task failed, and is restarted", extra=pairs(task=name, after=f"{pause:g}s"))
         await asyncio.sleep(pause)
-        pause = min(2 * pause, RESTART_SECONDS_MAX)
 
 
 class Tasks:

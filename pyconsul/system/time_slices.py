@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TypeVar
 
-from pyconsul.system.clock import Clock
+from pyconsul.system.clock import Clock, SystemClock
 
 T = TypeVar("T")
 
@@ -20,6 +20,7 @@ SLICE_SECONDS = 0.005
 
 BATCH_ROWS = 256
 """How many records are scanned or serialized in one step."""
+_CLOCK_EVERY_ROWS = 16
 
 Work = Callable[[], None]
 
@@ -30,6 +31,16 @@ def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iter
         if len(rows) > BATCH_ROWS:
             yield b""
         work(rows[begin : begin + BATCH_ROWS])
+
+
+async def in_steps(rows: Iterable[T]) -> AsyncIterator[T]:
+    """The rows, for long work in a task. Yields to the event loop after a batch, or sooner if a time slice is over."""
+    deadline = SystemClock.monotonic() + SLICE_SECONDS
+    for number, row in enumerate(rows, 1):
+        yield row
+        if number % BATCH_ROWS == 0 or (number % _CLOCK_EVERY_ROWS == 0 and SystemClock.monotonic() >= deadline):
+            await asyncio.sleep(0)
+            deadline = SystemClock.monotonic() + SLICE_SECONDS
 
 
 class TimeSlices:

@@ -16,6 +16,7 @@ from pyconsul.codec.times import format_time
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
 from pyconsul.system.clock import GracePeriod, SystemClock
 from pyconsul.system.lazy_import import preload
+from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.backups.save import SavedBackup, save_snapshot
 from pyconsul_cli.backups.schedule import (
     OVERDUE_INTERVALS,
@@ -30,7 +31,7 @@ from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.lazy_modules import OF_DAEMONS
 from pyconsul_cli.progress import ProgressLine, format_size
 
-RETRY_SECONDS = 60.0
+RETRY = RetryPolicy(60.0)
 """The retry delay after a failure, unless the interval is shorter."""
 SLACK_SECONDS = 60
 SHUTDOWN_SECONDS = 2.0
@@ -91,7 +92,7 @@ class SnapshotAgent:
                         await self._lead(client, lost)
                 except (ClientError, CommandError) as error:
                     self._log("ERROR", str(error))
-                    await asyncio.sleep(min(RETRY_SECONDS, self._interval_seconds))
+                    await asyncio.sleep(min(RETRY.delay(), self._interval_seconds))
 
     async def _lead(self, client: AsyncClient, lost: asyncio.Event) -> None:
         """Takes snapshots until the lock is ``lost``."""
@@ -108,7 +109,7 @@ class SnapshotAgent:
                     good_at, pause_seconds = time.time(), self._interval_seconds
                 except CommandError as error:
                     self._log("ERROR", str(error))
-                    pause_seconds = min(RETRY_SECONDS, self._interval_seconds)
+                    pause_seconds = min(RETRY.delay(), self._interval_seconds)
                     status = "critical" if is_overdue(good_at, self._interval_seconds, time.time()) else "warning"
                     await client.services.report(SNAPSHOT_SERVICE, status, str(error))
         except asyncio.CancelledError:  # on any other exit, the check must turn critical

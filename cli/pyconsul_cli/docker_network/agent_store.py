@@ -17,13 +17,14 @@ from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker.scan import decode_entries
 from pyconsul.errors import CallerError, DecodeError, RetryError
 from pyconsul.system.clock import Clock
+from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.docker_network.overlay.view import HOSTS, PREFIX, View
 
 TIMEOUT_SECONDS = 3.0
 """Per request."""
 RETRY_DEADLINE_SECONDS = 5.0
 """No retry starts later than this, because users of ``docker`` are waiting."""
-RETRY_SECONDS = 0.2
+RETRY = RetryPolicy(0.2)
 WAIT_SECONDS = 300
 SESSION_TTL_SECONDS = 30
 
@@ -54,7 +55,7 @@ class AgentStore:
             except RetryError:
                 if self._clock.monotonic() > deadline:
                     raise
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())
 
     async def wait(self, index: int) -> tuple[View, int]:
         """A blocking query: returns after a change since ``index``, or on timeout."""
@@ -86,7 +87,7 @@ class AgentStore:
                 if self._clock.monotonic() > deadline:
                     raise
             is_first = False
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())
 
     async def self_info(self) -> tuple[str, str]:
         """Name and address of the agent's node."""

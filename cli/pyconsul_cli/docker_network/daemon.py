@@ -20,6 +20,7 @@ from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.descriptors import raise_limit
 from pyconsul.system.lazy_import import preload
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.docker_network.agent_store import SESSION_TTL_SECONDS, AgentStore
 from pyconsul_cli.docker_network.data_plane import DataPlane
 from pyconsul_cli.docker_network.driver import ENCRYPTED, Driver
@@ -35,7 +36,6 @@ from pyconsul_cli.docker_network.plugin import Plugin
 from pyconsul_cli.docker_network.segments import Segments
 from pyconsul_cli.lazy_modules import OF_DAEMONS
 
-RETRY_SECONDS = 1.0
 REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
 SILENT_SECONDS = 3 * REGISTER_SECONDS
 """A host that has answered no ping for this long counts as unreachable."""
@@ -47,6 +47,7 @@ power cut, the other servers may boot later than this host. The unit's ``Timeout
 """
 RECONCILE_SECONDS = 60.0
 """The interval of a full reconciliation, which catches missed events."""
+RETRY = RetryPolicy(1.0, RECONCILE_SECONDS)
 UNUSED_SECONDS = 120.0
 """Longer than an engine takes from requesting an address until its container has it."""
 
@@ -142,13 +143,13 @@ class Daemon:
                 return await self._store.self_info()
             except PyconsulError as error:
                 logger.warning("Waiting for the agent", extra=pairs(error=error))
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())
 
     async def _wait_for_leader(self, name: str, address: str, data_plane: DataPlane) -> None:
         while True:
             if await self._register(name, address, data_plane):
                 return
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())
 
     def _engine_started(self) -> None:
         if self._controller is not None:
@@ -160,7 +161,7 @@ class Daemon:
             is_known = await self._register(name, address, data_plane)
             data_plane.pinger.ping(self._view.peers(address))
             await data_plane.new_key(
-                REGISTER_SECONDS if is_known and data_plane.pinger.reached(SILENT_SECONDS) else RETRY_SECONDS
+                REGISTER_SECONDS if is_known and data_plane.pinger.reached(SILENT_SECONDS) else RETRY.delay()
             )
 
     async def _register(self, name: str, address: str, data_plane: DataPlane) -> bool:
@@ -204,7 +205,7 @@ class Daemon:
                 self._changed.set()
             except PyconsulError as error:
                 logger.warning("Cannot follow the changes of others", extra=pairs(error=error))
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(RETRY.delay())
 
     async def _follow_engine(self) -> None:
         while True:
@@ -213,7 +214,7 @@ class Daemon:
                     self._changed.set()
             except PyconsulError as error:
                 logger.debug("Waiting for the engine", extra=pairs(error=error))
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())
 
     async def _free_unused(self, controller: Controller) -> None:
         while True:
@@ -222,22 +223,20 @@ class Daemon:
             self._changed.set()
 
     async def _reconcile(self, controller: Controller) -> None:
-        backoff = 0.0
+        failures = 0
         while True:
             try:
-                async with asyncio.timeout(backoff or RECONCILE_SECONDS):
+                async with asyncio.timeout(RETRY.delay(failures) if failures else RECONCILE_SECONDS):
                     await self._changed.wait()
             except TimeoutError:
                 logger.debug("Nothing has changed for a while")
             self._changed.clear()
             try:
                 await controller.reconcile()
-                backoff = 0.0
+                failures = 0
             except EngineUnreachableError:
                 logger.debug("Nothing can be compared before the engine is back")  # _follow_engine notices its return
             except PyconsulError as error:
                 logger.warning("Not everything is as it should be", extra=pairs(error=error))
-                await asyncio.sleep(RETRY_SECONDS)
-                backoff = min(
-                    max(RETRY_SECONDS, 2 * backoff), RECONCILE_SECONDS
-                )  # an engine may keep rejecting the same request
+                await asyncio.sleep(RETRY.delay())
+                failures += 1  # an engine may keep rejecting the same request

@@ -15,13 +15,15 @@ from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.version import BUILD_MARK
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.migration.settings import Values, read_settings
 
 ALIVE, LEFT, FAILED = 1, 3, 4
 ACL_DISABLED = 401
-KEYRING_TRIES, KEYRING_RETRY_SECONDS = 5, 0.5
+KEYRING_TRIES = 5
+KEYRING_RETRY = RetryPolicy(0.5)
 OTHER_HOST_TIMEOUT_SECONDS = 3.0
 
 
@@ -125,7 +127,7 @@ def gossip_keys(client: Client) -> GossipKeys:
             return GossipKeys(set(), set(), set())
         if response.status != 500 or not left:
             break
-        time.sleep(KEYRING_RETRY_SECONDS)
+        time.sleep(KEYRING_RETRY.delay())
     rings = [ring for ring in response.expect_ok().json_objects() if not ring["WAN"]]
     return GossipKeys(
         {key for ring in rings for key in ring["Keys"]},

@@ -24,6 +24,7 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.commands.snapshot import download, upload
 from pyconsul_cli.migration.agent_probe import AgentFiles, RpcProbe
@@ -45,7 +46,8 @@ from pyconsul_cli.temporary_file import temporary_file
 from pyconsul_cli.terminal import one_line
 
 POLL_SECONDS = 0.05
-TRIES, RETRY_SECONDS = 3, 1.0
+TRIES = 3
+RETRY = RetryPolicy(1.0)
 LATE_SECONDS = 0.1
 """A write that was in flight when the leader began to reject writes has reached its log by then."""
 QUIET_SECONDS = 0.3
@@ -248,7 +250,7 @@ class _Cutover:
             blockers += probe.run(self._old.settings.token, has_old_state=True).blockers
             if not blockers:
                 return
-            time.sleep(RETRY_SECONDS)
+            time.sleep(RETRY.delay())
         self._context.err("The old servers go on as before. The new ones have a copy of their state.")
         Verdict(blockers).report(self._context)
 

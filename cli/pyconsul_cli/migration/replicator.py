@@ -7,13 +7,14 @@ import time
 from typing import Literal, NamedTuple
 
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
+from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.migration.cluster_client import ClusterClient, Listing, marker_value
 from pyconsul_cli.migration.diff import Changes, Pair, batches, difference, written_by_others
 from pyconsul_cli.progress import ProgressLine
 
 CONCURRENCY = 4
 """Concurrent transactions."""
-RETRY_SECONDS = 2.0
+RETRY = RetryPolicy(2.0)
 CANCEL_AGAIN_SECONDS = 1.0
 REST = 1.0
 """Each change costs the source a full listing. The pause afterwards is the time of the copy, times this."""
@@ -94,7 +95,7 @@ class KeyReplicator:
                     if not _is_transient(error):
                         raise
                     self._progress(f"{error}; trying again", at_once=True)
-                    index, pause_seconds = 0, RETRY_SECONDS
+                    index, pause_seconds = 0, RETRY.delay()
                 await asyncio.wait((ending,), timeout=pause_seconds)
         finally:
             ending.cancel()

@@ -52,8 +52,7 @@ from pyconsul.state.query_execution import QuerySource, candidates, matching_ins
 from pyconsul.state.query_templates import render_template
 from pyconsul.state.store import Store
 from pyconsul.system.clock import random_uuid
-from pyconsul.system.tasks import in_steps
-from pyconsul.system.time_slices import BATCH_ROWS
+from pyconsul.system.time_slices import BATCH_ROWS, in_steps
 from pyconsul.telemetry.names import PREPARED_QUERY_EXECUTE, PREPARED_QUERY_EXPLAIN
 
 NOT_FOUND = "Query not found"

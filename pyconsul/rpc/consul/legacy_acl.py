@@ -13,7 +13,7 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.server.backend import resolve_token
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 _LISTS = {
     "agent": ("Agents", "Node"),

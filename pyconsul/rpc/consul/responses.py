@@ -21,7 +21,7 @@ from pyconsul.model.kv import KV_ENTRY, serialize_entry
 from pyconsul.model.session import SESSION
 from pyconsul.rpc.wire.calls import unpack_all
 from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 Form = Callable[[Any], Any]
 """Converts a MessagePack value to its JSON value."""

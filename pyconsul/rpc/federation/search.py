@@ -16,7 +16,7 @@ from pyconsul.rpc.consul import responses
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import KeyringResponse, LookupResult
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 FAN_OUT_SECONDS = 20.0
 """The timeout of a call to all datacenters."""

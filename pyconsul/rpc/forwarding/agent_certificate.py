@@ -28,12 +28,13 @@ from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import Host
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 
 CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", FORMAT_2)
 """Argument: token secret, node name, CSR."""
 
 NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"
-RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.5, 30.0
+RETRY = RetryPolicy(0.5, 30.0, jitter=0.5)
 
 
 class AutoEncryptHandlers:
@@ -96,17 +97,17 @@ class AutoEncryptClient:
 
     async def run(self) -> None:
         """Gets a certificate and renews it in time. Retries with backoff while no server replies."""
-        backoff = RETRY_SECONDS_MIN
+        refusals = 0
         while True:
             try:
                 certificate = await self._obtain()
             except PyconsulError as error:
                 if len(self._servers):
                     self._logger.warning("cannot get a certificate for this agent", extra=pairs(error=error))
-                    backoff = min(2 * backoff, RETRY_SECONDS_MAX)
-                await asyncio.sleep(backoff * self._random.uniform(0.5, 1.0))
+                    refusals += 1
+                await asyncio.sleep(RETRY.delay(1 + refusals, self._random))
                 continue
-            backoff = RETRY_SECONDS_MIN
+            refusals = 0
             self._logger.info("this agent has a new certificate", extra=pairs(uri=certificate.uri))
             self._changed()
             await until_due(self._ca, certificate, self._clock, self._random)

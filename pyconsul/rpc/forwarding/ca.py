@@ -17,6 +17,7 @@ from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
 from pyconsul.server.backend import CaApi, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import SERVICE, Host
+from pyconsul.system.retry import RetryPolicy
 
 CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2)
 """Argument: token secret, service name, CSR."""
@@ -25,7 +26,7 @@ CLIENT_ROOT = Method[str, bool]("client.another-root", FORMAT_2)
 """Argument: a root's ID. Result: whether another root is active. Blocks for at most ROOT_WAIT_SECONDS."""
 
 ROOT_WAIT_SECONDS = 300.0
-RETRY_SECONDS = 10.0
+RETRY = RetryPolicy(10.0)
 
 
 class ClientCa:
@@ -54,7 +55,7 @@ class ClientCa:
             try:
                 changed = await await_server_call(self._rpc, CLIENT_ROOT, root_id)
             except PyconsulError:  # no server replies; the certificate stays valid meanwhile
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(RETRY.delay())
 
 
 def _refuse() -> NoReturn:

@@ -33,7 +33,7 @@ from pyconsul.peer_errors import lacks_endpoint, lacks_leader
 from pyconsul.rpc.forwarding.first_release import OLDER
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HTTP_BODY, HTTP_CALL, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
-from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
+from pyconsul.rpc.forwarding.server_list import ALL_FAILED_RETRY, ServerList
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
 from pyconsul.server.tags import ServerInfo
@@ -155,7 +155,7 @@ class ClientRpc:
 
     def pause(self) -> float:
         """The backoff after all servers have failed, in seconds."""
-        return backoff_seconds(self._random)
+        return ALL_FAILED_RETRY.delay(random=self._random)
 
 
 class _RetriedRequest:

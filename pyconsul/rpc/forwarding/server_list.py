@@ -7,13 +7,10 @@ from collections.abc import Iterator
 from pyconsul.formats import FORMAT_1
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
+from pyconsul.system.retry import RetryPolicy
 
-BACKOFF_SECONDS = 0.25
-
-
-def backoff_seconds(random: Random) -> float:
-    """The pause after all servers of a list have failed, with jitter."""
-    return BACKOFF_SECONDS * (1 + random.random())
+ALL_FAILED_RETRY = RetryPolicy(0.5, jitter=0.5)
+"""After all servers of a list have failed."""
 
 
 class ServerList:

@@ -20,6 +20,7 @@ from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import call_each, error_for_caller, reported_as
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
@@ -27,7 +28,7 @@ from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 CACHE_ENTRIES_MAX = 4096
 SECRET_MAX = 1024
 """Real secrets have 36 characters."""
-RETRY_SECONDS = 5.0
+RETRY = RetryPolicy(5.0)
 """The retry interval when no server has replied."""
 GRACE_SECONDS = 30.0
 """For this long after that, requests with a cached token do not wait for the refresh either."""
@@ -207,10 +208,10 @@ class RemoteResolver:
     def _apply_down_policy(self, secret: str) -> None:
         entry = self._cache.get(secret)
         if entry is not None and (entry.refusal or self._down_policy in ("extend-cache", "async-cache")):
-            self._store(secret, entry.resolved, RETRY_SECONDS, GRACE_SECONDS, entry.refusal)
+            self._store(secret, entry.resolved, RETRY.delay(), GRACE_SECONDS, entry.refusal)
         else:
             unresolved = ResolvedToken(UNRESOLVED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
-            self._store(secret, unresolved, RETRY_SECONDS, GRACE_SECONDS)
+            self._store(secret, unresolved, RETRY.delay(), GRACE_SECONDS)
 
 
 async def fetch_rules(rpc: ClientRpc, secret: str) -> TokenRules:

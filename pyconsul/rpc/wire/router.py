@@ -25,7 +25,7 @@ from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.peer_errors import FORWARDED_PREFIX, kind_of, remote_error
 from pyconsul.rpc.forwarding.client_side import DEFAULT_WAIT_SECONDS
-from pyconsul.rpc.forwarding.server_list import ServerList, backoff_seconds
+from pyconsul.rpc.forwarding.server_list import ALL_FAILED_RETRY, ServerList
 from pyconsul.rpc.wire.client import ConsulRpcClient, OnCallResult
 from pyconsul.rpc.wire.grpc_status import GrpcStatusError
 from pyconsul.server.tags import ServerInfo
@@ -241,7 +241,7 @@ class WanRouter:
         raise failure
 
     def pause(self) -> float:
-        return backoff_seconds(self._random)
+        return ALL_FAILED_RETRY.delay(random=self._random)
 
     def failed(self, datacenter: str, method: str, server: str, error: PyconsulError) -> None:
         """Logs a call that got no usable reply, at most once a second per datacenter."""

@@ -31,15 +31,15 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.state.fsm.commands import AutopilotConfigSet, Command
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
+from pyconsul.system.time_slices import in_steps
 
 RECONCILE_SECONDS = 60.0
 NODE_CONFLICT = (
     "two living members are one node for the catalog, which keeps the first: give the other one another name, and "
     "delete the file node-id in its data directory if that was copied"
 )
-MEMBERS_BATCH = 64
-"""Members reconciled before yielding to the event loop."""
-RETRY_SECONDS = 0.2
+RETRY = RetryPolicy(0.2)
 """The delay before a postponed action is retried."""
 
 # A leader may itself have just started: for this long, a member that gossip does not know is not taken for reaped.
@@ -162,10 +162,8 @@ class LeaderLoop:
         """Updates catalog and Raft configuration for these members. Returns their names."""
         core = self._raft.core
         names: set[str] = set()
-        for member in members:
+        async for member in in_steps(members):
             names.add(member.name)
-            if not len(names) % MEMBERS_BATCH:
-                await asyncio.sleep(0)
             store = self._raft.machine.store
             holder = holder_of(member, store, view)
             if holder is not None:
@@ -209,7 +207,7 @@ class LeaderLoop:
             # reconciliation finds what is still to be done.
             self._logger.debug("reconciliation postponed", extra=pairs(action=type(action).__name__, error=error))
             names = [member] if member else None
-            asyncio.get_running_loop().call_later(RETRY_SECONDS, self.reconcile_soon, names)
+            asyncio.get_running_loop().call_later(RETRY.delay(), self.reconcile_soon, names)
         except InvariantError:
             raise
         except PyconsulError as error:  # rejected: a retry would fail the same way

@@ -8,9 +8,10 @@ from collections.abc import Awaitable, Callable
 
 from pyconsul.errors import InvariantError, NotYetError, PyconsulError
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 
-RETRY_SECONDS = 0.5
-UPGRADE_SECONDS = 5.0
+RETRY = RetryPolicy(0.5)
+UPGRADE_RETRY = RetryPolicy(5.0)
 """The delay while a server is too old for a write. That may last for days, so it is logged once."""
 
 
@@ -40,7 +41,7 @@ class Retry:
             if str(error) != self._logged:
                 self._logged = str(error)
                 self._logger.info(self._text, extra=pairs(until=error))
-            await asyncio.sleep(UPGRADE_SECONDS)
+            await asyncio.sleep(UPGRADE_RETRY.delay())
         else:  # no quorum, a full disk: both are temporary
             self._logger.warning(self._text, extra=pairs(error=error))
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())

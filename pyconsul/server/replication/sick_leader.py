@@ -17,13 +17,15 @@ from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 
 FULL_LEADER = "no space left on device: writes are refused until there is space or another leader, reads still work"
 FULL_FOLLOWER = "no space left on device: this server falls behind until there is space"
-RETRY_SECONDS, STARVED_RETRY_SECONDS = 2.0, 0.2
+RETRY, STARVED_RETRY = RetryPolicy(2.0, jitter=0), RetryPolicy(0.2, jitter=0)
+"""No jitter is needed: there is one leader."""
 
-BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 15.0, 600.0
+BACKOFF = RetryPolicy(15.0, 600.0, jitter=0)
 """The pause between two transfers for slowness. It doubles, so that servers that are slow in turn cause few elections.
 
 That can be afforded, because healthy followers commit without the leader's disk. A full one refuses writes.
@@ -45,7 +47,7 @@ class SickLeader:
         self._tasks = tasks
         self._logger = logger
         self._transfer_task: asyncio.Task[None] | None = None
-        self._backoff_seconds, self._backoff_until = 0.0, -math.inf
+        self._transfers, self._backoff_until = 0, -math.inf
         health.watch(self._health_changed)
 
     def set_full(self, full: bool) -> None:
@@ -77,7 +79,7 @@ class SickLeader:
                 replied = await self._peers.refresh()
                 if due := self._due():
                     self._transfer(due, replied)
-            await asyncio.sleep(STARVED_RETRY_SECONDS if is_starved else RETRY_SECONDS)
+            await asyncio.sleep(STARVED_RETRY.delay() if is_starved else RETRY.delay())
 
     def _transfer(self, problem: Problem, replied: set[str]) -> None:
         """The longest log of a quorum has all committed entries, so the successor is caught up."""
@@ -101,6 +103,5 @@ class SickLeader:
 
     def _back_off(self) -> None:
         now = self._clock.monotonic()
-        doubled = min(2 * self._backoff_seconds, BACKOFF_SECONDS_MAX)
-        self._backoff_seconds = BACKOFF_SECONDS_MIN if now - self._backoff_until > BACKOFF_SECONDS_MAX else doubled
-        self._backoff_until = now + self._backoff_seconds
+        self._transfers = 1 if now - self._backoff_until > BACKOFF.max_seconds else self._transfers + 1
+        self._backoff_until = now + BACKOFF.delay(self._transfers)

@@ -24,7 +24,7 @@ from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
 from pyconsul.state.archive.legacy_tokens import POLICY_PREFIX, policy_id, policy_with, read_token
 from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 READ_BATCH = 250
 WRITE_BATCH = 32

@@ -22,7 +22,7 @@ from pyconsul.state.archive.config_entry_records import config_entry_from_msgpac
 from pyconsul.state.archive.legacy_intentions import read_intention, with_intentions
 from pyconsul.state.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import in_steps
+from pyconsul.system.time_slices import in_steps
 
 WRITE_BATCH = 32
 """Leaves room for other writes."""

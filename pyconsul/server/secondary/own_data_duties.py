@@ -12,7 +12,7 @@ from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.server.secondary.replication import SecondaryReplication
-from pyconsul.server.secondary.replicator import BACKOFF_SECONDS_MAX
+from pyconsul.server.secondary.replicator import RETRY
 from pyconsul.state.fsm.commands import FormatSet
 from pyconsul.system.log import pairs
 
@@ -44,7 +44,7 @@ async def examine_own_data(
     0.2.0 replicated without raising the format. Data that is not a replica gets a CA root, which marks its snapshots
     too.
     """
-    wait_seconds = 1.0
+    failures = 0
     while consensus.store.ca.current is None and consensus.store.format < FORMAT_3:
         try:
             if await work.is_copy():
@@ -53,5 +53,5 @@ async def examine_own_data(
                 await ca.begin()
         except PyconsulError as error:
             logger.debug("the data cannot be compared with that of the primary datacenter", extra=pairs(error=error))
-            wait_seconds = min(wait_seconds * 2, BACKOFF_SECONDS_MAX)
-            await work.primary.pause(wait_seconds)
+            failures += 1
+            await work.primary.pause(RETRY.delay(failures))

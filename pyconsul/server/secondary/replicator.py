@@ -11,12 +11,13 @@ import msgspec
 from pyconsul.errors import PyconsulError
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 
 BURST = 5
 """The rate limit's burst; after it there is one round per ``ROUND_SECONDS``."""
 ROUND_SECONDS = 1.0
-BACKOFF_SECONDS_MAX = 64.0
-"""The longest backoff while the primary does not reply. It starts at 2 s and doubles."""
+RETRY = RetryPolicy(2.0, 64.0)
+"""While the primary does not reply."""
 
 Round = Callable[[int], Awaitable[int]]
 """Blocks until the primary has changes after an index, and replicates them. Returns the primary's index.
@@ -60,7 +61,7 @@ class Replicator:
     async def run(self) -> None:
         """Replicates until it is cancelled."""
         self._logger.info(f"started {self._what} replication")
-        index, backoff_seconds, due, progress = 0, 1.0, 0.0, self.progress
+        index, failures, due, progress = 0, 0, 0.0, self.progress
         while True:
             now = self._clock.monotonic()
             due = max(due + ROUND_SECONDS, now - BURST * ROUND_SECONDS)
@@ -72,12 +73,12 @@ class Replicator:
             except Exception as error:  # an unexpected reply must not stop replication for good
                 if not isinstance(error, PyconsulError):
                     self._logger.exception(f"{self._what} replication cannot read what the primary says")
-                index, backoff_seconds = 0, min(backoff_seconds * 2, BACKOFF_SECONDS_MAX)
+                index, failures = 0, failures + 1
                 progress.healthy, progress.failed, progress.error = False, self._clock.wall(), str(error)
                 self._logger.warning(
                     f"{self._what} replication error (will retry if still leader)", extra=pairs(error=error)
                 )
-                await self._pause(backoff_seconds)
+                await self._pause(RETRY.delay(failures))
             else:
-                backoff_seconds = 1.0
+                failures = 0
                 progress.healthy, progress.index, progress.succeeded = True, index, self._clock.wall()

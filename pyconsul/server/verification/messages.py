@@ -13,13 +13,14 @@ from pyconsul.model.verification import Verification
 from pyconsul.net.method import Method
 from pyconsul.raft.messages import Number, SnapshotMeta
 from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.system.retry import RetryPolicy
 
 A = TypeVar("A")
 R = TypeVar("R")
 
 CALL_SECONDS_MAX = 2.0
 CALL_TRIES = 3
-RETRY_SECONDS = 0.1
+RETRY = RetryPolicy(0.1)
 
 
 class ReplicaStatus(msgspec.Struct, array_like=True, frozen=True):
@@ -98,5 +99,5 @@ async def ask(pool: RpcPool, address: str, method: Method[A, R], argument: A) ->
         try:
             return await pool.client(address).invoke(method, argument, CALL_SECONDS_MAX)
         except RpcError:
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(RETRY.delay())
     return await pool.client(address).invoke(method, argument, CALL_SECONDS_MAX)

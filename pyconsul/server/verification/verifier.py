@@ -31,6 +31,7 @@ from pyconsul.server.verification.messages import (
 from pyconsul.server.verification.repair import Repair
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 from pyconsul.version import VERSION
 
@@ -38,9 +39,10 @@ RELEASE = f"{VERSION}/{FORMAT}"
 
 FIRST_SECONDS = 30.0
 """After its start, a server asks for a verification this soon: it has just read its state from the disk."""
-RETRY_SECONDS = 5.0
-"""After a difference or a failure, the next verification follows this soon, and then ever later."""
-RETRY_SECONDS_MAX = 300.0
+RETRY = RetryPolicy(5.0, 300.0, jitter=0)
+"""After a difference or a failure, the next verification follows this soon, and then ever later. Jitter would
+let followers ask before the leader.
+"""
 CPU_SHARE_MAX = 1 / 200
 """For a very large state the interval grows, so that hashing takes at most this share of a core."""
 FOLLOWER_FACTOR = 1.2
@@ -48,7 +50,7 @@ FOLLOWER_FACTOR = 1.2
 
 REACH_SECONDS_MAX = 10.0
 HASH_SECONDS_MAX = 300.0
-POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.01, 0.5
+POLL = RetryPolicy(0.01, 0.5)
 
 
 class Verifier:
@@ -71,7 +73,7 @@ class Verifier:
         self._replies = ReplyTasks()
         self._since = clock.monotonic()
         """When the last verification has ended, or was asked for."""
-        self._retry_seconds = RETRY_SECONDS if repair.is_quarantined else 0.0
+        self._failures = 1 if repair.is_quarantined else 0
         """The wait for the next verification if something is wrong, else 0."""
         repair.on_done = self._request
 
@@ -108,8 +110,8 @@ class Verifier:
     def _wait_seconds(self) -> float:
         """Between two verifications; 0: none follows."""
         interval = self.settings.interval_seconds
-        if self._retry_seconds and (interval or self.repair.is_quarantined):
-            return min(self._retry_seconds, interval or RETRY_SECONDS_MAX)
+        if self._failures and (interval or self.repair.is_quarantined):
+            return min(RETRY.delay(self._failures), interval or RETRY.max_seconds)
         if not interval or len(self._raft.core.configuration.servers) < 2:
             return 0.0
         if self.last is None:
@@ -118,7 +120,7 @@ class Verifier:
 
     def _request(self) -> None:
         self._since = self._clock.monotonic()
-        self._retry_seconds = self._retry_seconds or RETRY_SECONDS  # until there is an outcome
+        self._failures = self._failures or 1  # until there is an outcome
         self._tasks.start(self._start_at_leader())
 
     async def _start_at_leader(self) -> None:
@@ -194,10 +196,10 @@ class Verifier:
 
     async def _collect(self, replica: Replica, index: int) -> None:
         """Polls for the hashes at ``index``."""
-        began, pause = self._clock.monotonic(), POLL_SECONDS_MIN
+        began, polls = self._clock.monotonic(), 0
         while replica.tables is None and not replica.why_not:
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, POLL_SECONDS_MAX)
+            polls += 1
+            await asyncio.sleep(POLL.delay(polls))
             try:
                 if replica.id == self._raft.core.id:
                     checkpoint = self._checkpoints.current
@@ -265,9 +267,9 @@ class Verifier:
                 if own == outcome.repair and self.settings.repair:
                     repair.start()
         if verification.status == DIFFERS or repair.is_quarantined:
-            self._retry_seconds = min(2 * self._retry_seconds, RETRY_SECONDS_MAX) or RETRY_SECONDS
+            self._failures += 1
         else:
-            self._retry_seconds = 0.0
+            self._failures = 0
 
     def _log(self, verification: Verification) -> None:
         index = verification.index
