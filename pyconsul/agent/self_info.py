@@ -9,6 +9,7 @@ from pyconsul.agent.info import Stats
 from pyconsul.agent.local_node import node_meta
 from pyconsul.codec.fields import a_map, free
 from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.config.sections import NOT_SERVED
 from pyconsul.gossip.coordinate import VivaldiCoordinate
 from pyconsul.gossip.member import Member
 from pyconsul.server.backend import MemberInfo
@@ -17,8 +18,6 @@ from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 PARTITION_TAG = "ap"
 """For gossip only: it is not returned by the API."""
 
-NOT_SERVED = -1
-"""The port of an unsupported protocol, whatever is configured: orchestrators read here what they can use."""
 NO_XDS = {
     "SupportedProxies": {"envoy": []},
     "Port": NOT_SERVED,

@@ -27,6 +27,10 @@ Converter = Callable[[Any], Any]
 _word_begins = re.compile("(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 
 
+Predicate = Callable[[Any], bool]
+"""A compiled filter expression: whether a record matches."""
+
+
 class Kind(NamedTuple):
     """The type of a field, and its form in each format. A converter that is None leaves the value as it is."""
 

@@ -6,8 +6,7 @@ from operator import attrgetter
 from typing import Any
 
 from pyconsul.codec.expression import EMPTY, EQUAL, IN, MATCHES, Expression, Match, Not, parse
-from pyconsul.codec.fields import Field, Schema
-from pyconsul.codec.filters import Predicate
+from pyconsul.codec.fields import Field, Predicate, Schema
 from pyconsul.codec.go_numbers import parse_bool, parse_int_literal
 from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.quote import quote

@@ -5,13 +5,10 @@ The selectors and their operators are derived from the record's field table.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import lru_cache
-from typing import Any
 
-from pyconsul.codec.fields import Field
-
-Predicate = Callable[[Any], bool]
+from pyconsul.codec.fields import Field, Predicate
 
 CACHED_MAX = 32
 

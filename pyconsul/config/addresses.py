@@ -8,7 +8,8 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress, default_routes, has_ipv6, host_interfaces
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute, default_routes, has_ipv6, host_interfaces
 
 UNIX_PREFIX = "unix://"
 

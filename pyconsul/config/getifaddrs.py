@@ -7,7 +7,7 @@ import ipaddress
 import socket
 import sys
 
-from pyconsul.config.interfaces import InterfaceAddress, IpAddress
+from pyconsul.config.interface_address import InterfaceAddress, IpAddress
 from pyconsul.errors import StorageError
 
 _IFF_UP = 0x1

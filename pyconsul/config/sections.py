@@ -19,6 +19,10 @@ from pyconsul.model.autopilot import DEFAULTS as AUTOPILOT
 NO_GRPC = "There is no public gRPC port, which Envoy, dataplanes and cluster peering need."
 
 
+NOT_SERVED = -1
+"""The port of an unsupported protocol, whatever is configured: orchestrators read here what they can use."""
+
+
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
     http: int = setting("ports.http", 8500, "Port of the HTTP API and the web UI; -1 is off.", flag="http-port")
     https: int = setting("ports.https", -1, "Port for HTTPS; -1 is off.", flag="https-port")

@@ -6,8 +6,7 @@ processes. Every doubt therefore ends in favour of the old address. docs/design/
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 import msgspec
 
@@ -16,11 +15,9 @@ from pyconsul.gossip.context import OpenStream
 from pyconsul.gossip.foreign import SERVER_ROLE
 from pyconsul.gossip.member import ALIVE, LEFT, Member, SwimNode, endpoint_text
 from pyconsul.gossip.messages import Alive, Dead, IndirectPing, Ping
+from pyconsul.gossip.serf_base import SerfBase
 from pyconsul.gossip.serf_messages import decode_tags
 from pyconsul.gossip.swim import LOGGER
-
-if TYPE_CHECKING:
-    from pyconsul.gossip.serf import Serf
 
 FAILED_ROUNDS = 5
 """The old address must fail so many rounds of probes."""
@@ -58,9 +55,10 @@ class AddressChange:
     ``claim``: the rival's latest one.
     """
 
-    def __init__(self, serf: Serf, node: SwimNode, claim: Alive) -> None:
+    def __init__(self, serf: SerfBase, node: SwimNode, claim: Alive, count_rivals: Callable[[str], int]) -> None:
         self.claim = claim
         self._serf = serf
+        self._count_rivals = count_rivals
         self._node = node
         self._old = node.address, node.port
         self._incarnation = node.incarnation
@@ -184,7 +182,7 @@ class AddressChange:
     def _is_claim_sound(self) -> bool:
         """Of two rivals, each could be admitted by some of the servers."""
         node, member = self._node, self._serf.members.get(self._node.name)
-        rivals = sum(name == node.name for name, _ in self._serf.name_conflicts.rivals(running=True))
+        rivals = self._count_rivals(node.name)
         is_newer = self.claim.incarnation > node.incarnation
         return rivals == 1 and is_newer and member is not None and is_same_server(member, self.claim)
 

@@ -38,7 +38,8 @@ from pyconsul.gossip.messages import (
 from pyconsul.gossip.mixing import Mixing
 from pyconsul.gossip.packet import decode_packet
 from pyconsul.gossip.probe import Prober
-from pyconsul.gossip.serf import Serf, SerfConfig
+from pyconsul.gossip.serf import Serf
+from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.snapshot import Recorder, replay
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import LOGGER, Swim, SwimConfig, push_pull_interval
@@ -57,15 +58,6 @@ class _OwnPushPull(msgspec.Struct, frozen=True):
     guarded: bool = False
 
 
-class Counters(msgspec.Struct):
-    """Counts of received and rejected traffic."""
-
-    packets: int = 0
-    bad_packets: int = 0
-    dropped_packets: int = 0
-    bad_streams: int = 0
-
-
 class GossipCore:
     """``snapshot_lines``: the content of Serf's snapshot from before a restart; None: no snapshot is written.
 
@@ -82,7 +74,6 @@ class GossipCore:
         rejoin_after_leave: bool = False,
     ) -> None:
         self.context = GossipContext(random)
-        self.counters = Counters()
         lines = list(snapshot_lines or ())
         restored = replay(lines, rejoin_after_leave)
         self.restored_nodes = {name: address for name, address in restored.nodes.items() if name != swim.name}
@@ -132,7 +123,6 @@ class GossipCore:
     def receive(self, now: float, data: bytes, source: tuple[bytes, int]) -> None:
         """Handles a datagram. Raises DecodeError if any part is invalid; the valid parts are handled all the same."""
         self.context.enter(now)
-        self.counters.packets += 1
         packet = decode_packet(data, self.swim.config.security)
         error = packet.errors[0] if packet.errors else None
         for message in packet.messages:

@@ -7,7 +7,6 @@ silent. The servers are told of it, so that each of them can name the conflict. 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -15,10 +14,8 @@ from pyconsul.gossip.address_change import AddressChange, is_same_server
 from pyconsul.gossip.foreign import SERVER_ROLE
 from pyconsul.gossip.member import endpoint_text
 from pyconsul.gossip.messages import Ack, Alive, Nack, Ping
+from pyconsul.gossip.serf_base import SerfBase
 from pyconsul.system.limits import limit_reached
-
-if TYPE_CHECKING:
-    from pyconsul.gossip.serf import Serf
 
 PING_SECONDS = 1.0
 FIRST_PINGS = 3
@@ -45,7 +42,7 @@ class _Rival(msgspec.Struct):
 class NameConflicts:
     """The rivals that this member has heard of, its own included."""
 
-    def __init__(self, serf: Serf) -> None:
+    def __init__(self, serf: SerfBase) -> None:
         self._serf = serf
         self._rivals: dict[tuple[str, bytes, int], _Rival] = {}
 
@@ -94,7 +91,7 @@ class NameConflicts:
         node = serf.swim.nodes.get(claim.node)
         is_rival = self._is_rival(claim.node, claim.address, claim.port)
         if node is not None and is_rival and is_same_server(serf.members[claim.node], claim):
-            rival.change = AddressChange(serf, node, claim)
+            rival.change = AddressChange(serf, node, claim, self._count_running)
             rival.change.start()
 
     def rivals(self, running: bool = False) -> Iterator[tuple[str, str]]:
@@ -107,6 +104,9 @@ class NameConflicts:
         """It is none any more when it has got the name, or when the member is reaped."""
         member = self._serf.members.get(name)
         return member is not None and (member.address, member.port) != (address, port)
+
+    def _count_running(self, name: str) -> int:
+        return sum(claimed == name for claimed, _ in self.rivals(running=True))
 
     def _ping(self, key: tuple[str, bytes, int]) -> None:
         rival, swim = self._rivals[key], self._serf.swim

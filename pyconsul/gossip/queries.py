@@ -5,8 +5,6 @@ Members respond to queries about reachability, name conflicts and keys. All othe
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import msgspec
 
 from pyconsul.codec.duration import SECOND
@@ -17,6 +15,7 @@ from pyconsul.gossip.keyring import format_key
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.queue import retransmit_limit
+from pyconsul.gossip.serf_base import SerfBase
 from pyconsul.gossip.serf_messages import (
     QUERY_ACK,
     QUERY_NO_BROADCAST,
@@ -32,9 +31,6 @@ from pyconsul.gossip.serf_messages import (
     decode_serf,
 )
 from pyconsul.system.limits import limit_reached
-
-if TYPE_CHECKING:
-    from pyconsul.gossip.serf import Serf
 
 BUFFER_SIZE = 512
 IDS_PER_TIME_MAX = 64
@@ -71,7 +67,7 @@ class _OpenQuery(msgspec.Struct):
 
 
 class Queries:
-    def __init__(self, serf: Serf) -> None:
+    def __init__(self, serf: SerfBase) -> None:
         self._serf = serf
         self._context = serf.context
         self.clock = LamportClock()

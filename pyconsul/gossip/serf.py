@@ -6,12 +6,12 @@ Source: docs/design/gossip.md, "Serf". User events are in user_events.py, querie
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
 from pyconsul.errors import ConfigError, DecodeError, OverBudgetError
-from pyconsul.gossip.admission import MergeCheck, member_of, reason_to_refuse, reason_to_refuse_name
+from pyconsul.gossip.admission import member_of, reason_to_refuse, reason_to_refuse_name
 from pyconsul.gossip.context import BroadcastDone, GossipContext, GossipEvent
 from pyconsul.gossip.coordinates import Coordinates
 from pyconsul.gossip.lamport import LamportClock
@@ -23,6 +23,7 @@ from pyconsul.gossip.queries import Queries
 from pyconsul.gossip.queue import BroadcastQueue
 from pyconsul.gossip.recent_intents import RecentIntent, RecentIntents
 from pyconsul.gossip.reconnect import Reconnect, ReconnectTarget
+from pyconsul.gossip.serf_base import SerfBase, SerfConfig
 from pyconsul.gossip.serf_messages import (
     META_MAX,
     JoinIntent,
@@ -40,7 +41,6 @@ from pyconsul.gossip.serf_messages import (
 from pyconsul.gossip.serf_queues import SerfQueues
 from pyconsul.gossip.snapshot import Recorder, Restored
 from pyconsul.gossip.swim import Swim
-from pyconsul.gossip.timings import Timings
 from pyconsul.gossip.user_events import SeenEvents
 
 LOGGER = "serf"
@@ -50,17 +50,7 @@ INTENTS_AT_ONCE = 512
 FLAP_SECONDS = 60.0
 
 
-class SerfConfig(msgspec.Struct, kw_only=True):
-    """``reconnect_timeout_of(member, default)``: seconds until a failed or left member is reaped."""
-
-    tags: dict[str, str]
-    timings: Timings
-    is_wan: bool = False
-    merge_check: MergeCheck | None = None
-    reconnect_timeout_of: Callable[[Member, float], float] | None = None
-
-
-class Serf:
+class Serf(SerfBase):
     """The members and their states; the Delegate of Swim."""
 
     def __init__(
@@ -76,7 +66,6 @@ class Serf:
         self.name_conflicts = NameConflicts(self)
         self._recent_intents = RecentIntents()
         self._own_meta = b""
-        self.swim: Swim
         self.queues = SerfQueues(
             config.timings.retransmit_mult,
             lambda: len(self.members),
@@ -96,10 +85,6 @@ class Serf:
         self.clock.witness(self._restored.clock)
         self.events.restore(self._restored.event_clock)
         self.queries.restore(self._restored.query_clock)
-
-    @property
-    def me(self) -> str:
-        return self.swim.me
 
     def remembers(self, name: str) -> bool:
         """Whether it is a member, in any status, or was one before our restart."""

@@ -224,7 +224,3 @@ class _Body:
                 raise StreamError("user message over the limit", silent=True)
         payload = self._input.read_bytes(self._length)
         return None if payload is None else UserMessage(payload)
-
-
-def encode_user_stream(payload: bytes) -> bytes:
-    return bytes((USER,)) + UserHeader(len(payload)).body() + payload

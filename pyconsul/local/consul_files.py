@@ -14,7 +14,7 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import Reader, SparseMap, an_object
 from pyconsul.errors import DecodeError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.persistence import SavedCheck, SavedReport, SavedService
+from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
 from pyconsul.model.catalog import CHECK_OF_SERVICE, SERVICE
 
 _read_definition = Reader(CHECK_OF_SERVICE, strict=False)

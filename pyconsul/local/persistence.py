@@ -26,53 +26,12 @@ import msgspec
 
 from pyconsul.errors import DecodeError, DiskFullError, StorageError
 from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.saved import FORMAT, SavedCheck, SavedReport, SavedService
 from pyconsul.model.catalog import PASSING, Service
 from pyconsul.storage.files import DAMAGED, Files, Guard, amend_file, move_aside, read_all, replace_file
 
-FORMAT = 1
 OURS = ".json"
 _is_consuls = re.compile("[0-9a-f]{32}|[0-9a-f]{64}").fullmatch
-
-
-class SavedService(msgspec.Struct):
-    """A stored service. ``format`` is increased when the meaning of the other fields changes. ``secret``: of the token
-    that registered it."""
-
-    service: Service
-    format: int = FORMAT
-    secret: str = ""
-
-    @property
-    def id(self) -> str:
-        return self.service.id
-
-
-class SavedCheck(msgspec.Struct):
-    """A stored check with its last saved status and output."""
-
-    definition: CheckDefinition
-    status: str
-    output: str
-    kind: str
-    format: int = FORMAT
-
-    @property
-    def id(self) -> str:
-        return self.definition.check_id
-
-
-class SavedReport(msgspec.Struct):
-    """The last update of a TTL check. ``until``: when its TTL expires, in whole seconds since 1970."""
-
-    check_id: str
-    status: str
-    output: str
-    until: float
-    format: int = FORMAT
-
-    @property
-    def id(self) -> str:
-        return self.check_id
 
 
 class _AnyFormat(msgspec.Struct):

@@ -24,7 +24,8 @@ from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
-from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport
+from pyconsul.local.persistence import LocalFiles
+from pyconsul.local.saved import SavedCheck, SavedReport
 from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.model.catalog import CRITICAL, Node, Service
 from pyconsul.server.backend import ConsensusApi, ReadMode

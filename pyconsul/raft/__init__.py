@@ -15,9 +15,13 @@ if TYPE_CHECKING:
     from pyconsul.raft.messages import NORMAL, AnyMessage, Configuration, Entry, HardState, Ready, Server, SnapshotMeta
     from pyconsul.raft.role import RaftRole
 
+    Change = MembershipChange
+    Role = RaftRole
+
 __all__ = [
     "NORMAL",
     "AnyMessage",
+    "Change",
     "Configuration",
     "Entry",
     "HardState",
@@ -26,6 +30,7 @@ __all__ = [
     "RaftConfig",
     "RaftRole",
     "Ready",
+    "Role",
     "Server",
     "SnapshotMeta",
 ]
@@ -44,4 +49,6 @@ __getattr__ = lazy_exports(
     "pyconsul.raft.messages.Server",
     "pyconsul.raft.messages.SnapshotMeta",
     "pyconsul.raft.role.RaftRole",
+    Change="MembershipChange",
+    Role="RaftRole",
 )

@@ -1,37 +1,24 @@
-"""The Raft core: a server's role, term and vote, and all methods that the driver calls.
+"""The Raft core: all methods that the driver calls.
 
 The core is a plain state machine. Time enters through ``tick``, messages through ``step``, commands through
 ``propose``, and finished work through ``persisted``, ``applied`` and the snapshot methods. ``ready`` returns everything
 there is to do. Nothing in here waits, reads a clock or touches a disk. The modules ``on_*`` handle one family of
-messages each. Only they and this module change the fields of ``Raft``.
-
-What always holds:
-
-    role LEADER       leader_id == id; peers has everyone in the configuration but this server
-    role not LEADER   peers, rounds and pending reads of a leader are empty
-    term, vote        the term never decreases; within a term, a vote is never changed
-    forgotten         NOTHING, unless the log ends before it
-    noop_index        the leader's first own entry: commit_index >= noop_index means an entry of this term is committed
+messages each. Only they and this module change the fields, which are in state.py.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 from pyconsul.errors import CallerError, NotLeaderError, OverloadedError, PeerError
-from pyconsul.raft import on_append, on_config, on_read, on_snapshot, on_vote
+from pyconsul.raft import on_append, on_commit, on_config, on_read, on_snapshot, on_vote
 from pyconsul.raft.config import (
-    Configurations,
     MembershipChange,
-    RaftConfig,
     checked,
-    configurations_in,
     encode_configuration,
 )
-from pyconsul.raft.log import Log
 from pyconsul.raft.messages import (
-    ANYTHING,
     CONFIG,
     NOOP,
     NORMAL,
@@ -39,7 +26,6 @@ from pyconsul.raft.messages import (
     AnyMessage,
     AppendReply,
     AppendRequest,
-    ChunkRequest,
     Configuration,
     Entry,
     HardState,
@@ -47,7 +33,6 @@ from pyconsul.raft.messages import (
     PreVoteRequest,
     ReadIndexReply,
     ReadIndexRequest,
-    ReadState,
     Ready,
     SnapshotChunk,
     SnapshotMeta,
@@ -57,10 +42,8 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from pyconsul.raft.progress import Progress
-from pyconsul.raft.quorum import majority, reached
 from pyconsul.raft.role import LEADER, RaftRole
-from pyconsul.system.clock import Random
+from pyconsul.raft.state import RaftState
 from pyconsul.system.invariant import invariant
 
 TERM_STEP_MAX = 1 << 20
@@ -70,164 +53,12 @@ Terms are finite, and one forged message must not exhaust them. A server that is
 """
 
 
-class Raft:
+class Raft(RaftState):
     """The core of one server.
 
     ``log`` and ``snapshot`` are the contents of the disk. The state machine must have been restored from ``snapshot``.
     Committed entries after it are returned by ``ready`` again.
     """
-
-    def __init__(
-        self,
-        config: RaftConfig,
-        random: Random,
-        hard_state: HardState = HardState(),  # noqa: B008 (immutable)
-        log: Sequence[Entry] = (),
-        snapshot: SnapshotMeta | None = None,
-    ) -> None:
-        self.config = config
-        self.id = config.id
-        self.random = random
-        self.term = hard_state.term
-        self.vote = hard_state.vote
-        self.log = Log(log, snapshot, hard_state.commit)
-        self.term = max(self.term, self.log.last_term)
-        # A server without a term is new, or has lost its disk and does not know what it has confirmed.
-        self.forgotten = hard_state.forgotten if self.term else ANYTHING
-        self.withheld_from = ""
-        self.saved_state = HardState(hard_state.term, hard_state.vote, self.log.commit, self.forgotten)
-        if snapshot is not None:
-            self.configurations = Configurations(snapshot.configuration_index, snapshot.configuration)
-        else:
-            self.configurations = Configurations(0, Configuration())
-        for index, configuration in configurations_in(self.log.entries):
-            if index > self.configurations.index:
-                self.configurations.append(index, configuration)
-        self.role = RaftRole.FOLLOWER
-        self.leader_id = ""
-        self.voters: tuple[str, ...] = ()
-        self.is_voter = False
-        self.is_alone = False
-        """Whether it is the only voter: it is a majority by itself."""
-        on_config.read_members(self)
-
-        self.ticks = 0
-        # Ticks since the last message of a leader. Starting at 0 protects, for one election timeout, a lease that this
-        # server may have granted before it was restarted (Raft dissertation, section 6.4.1). A new server has granted
-        # none.
-        self.contact_elapsed = 0 if self.term else config.election_ticks
-        self.election_elapsed = 0
-        self.election_timeout = 0
-        self.votes: dict[str, bool] = {}
-        self.reset_election_timer()
-
-        # As leader. See on_append.py, on_read.py, on_config.py.
-        self.peers: dict[str, Progress] = {}
-        self.noop_index = 0
-        self.hold_until = 0
-        self.heartbeat_elapsed = 0
-        self.uncommitted = on_append.Uncommitted()
-        self.rounds = on_read.Rounds()
-        self.reads = on_read.LeaderReads()
-        self.transfer: on_config.Transfer | None = None
-        self.lease_given_up = False
-        self.leaving = False
-        # As follower.
-        self.follower_reads = on_read.FollowerReads(random)
-        self.incoming: on_snapshot.Incoming | None = None
-        self.retry = on_snapshot.Backoff()
-
-        # Collected for the next Ready.
-        self.messages: list[AnyMessage] = []
-        self.messages_after_sync: list[AnyMessage] = []
-        self.read_states: list[ReadState] = []
-        self.chunk_requests: list[ChunkRequest] = []
-        self.snapshot_chunk: SnapshotChunk | None = None
-        self.reported = SoftState(RaftRole.FOLLOWER, "")
-
-    # ---- queries
-
-    @property
-    def commit_index(self) -> int:
-        return self.log.commit
-
-    @property
-    def applied_index(self) -> int:
-        return self.log.applied
-
-    @property
-    def last_index(self) -> int:
-        return self.log.last_index
-
-    @property
-    def last_term(self) -> int:
-        return self.log.last_term
-
-    @property
-    def persisted_index(self) -> int:
-        return self.log.stable
-
-    @property
-    def first_index(self) -> int:
-        """The first index that is still in memory; ``last_index + 1`` if there is none."""
-        return self.log.offset + 1
-
-    @property
-    def configuration(self) -> Configuration:
-        """The configuration in force: the newest one in the log, committed or not."""
-        return self.configurations.latest
-
-    @property
-    def configuration_index(self) -> int:
-        return self.configurations.index
-
-    @property
-    def is_incomplete(self) -> bool:
-        """Whether this server is new, or lost its disk, and does not have everything yet that it may have confirmed."""
-        return self.log.end < self.forgotten
-
-    @property
-    def is_unconfirmed(self) -> bool:
-        """Whether the log ends with the snapshot of a recovery, which no leader has continued or replaced yet.
-
-        The leader may contradict it, so not even stale reads may be served from it.
-        """
-        log = self.log
-        return 0 < log.offset == log.last_index == self.configurations.index and log.offset_term < self.term
-
-    @property
-    def transferring(self) -> bool:
-        return self.transfer is not None
-
-    def progress(self) -> dict[str, Progress]:
-        """The leader's view of the other servers; empty if this server is not the leader. Do not keep or change it.
-
-        ``ticks - last_contact`` is the time since a server's last reply, in ticks.
-        """
-        return dict(self.peers)
-
-    def has_lease(self) -> bool:
-        """Whether this leader may answer reads from its own state machine, once that has applied ``commit_index``.
-
-        True if a majority confirmed the leader in a round that began less than ``lease_ticks`` ago. None of them helps
-        to elect another leader within its election timeout (Raft dissertation, section 6.4.1). After a pause, the
-        driver must first call ``tick`` for the missed time. After an attempt to transfer leadership there is no lease
-        until the next term, because the target's election does not wait for anybody.
-        """
-        if self.role is not LEADER or self.log.commit < self.noop_index:
-            return False
-        if self.is_alone:
-            return True
-        if not self.config.check_quorum or self.lease_given_up:
-            return False
-        start = self.rounds.confirmed_tick
-        return start is not None and self.ticks - start < self.config.lease_ticks
-
-    def snapshot_meta(self, index: int) -> SnapshotMeta:
-        """The metadata for a snapshot of the state machine at an applied index."""
-        invariant(index <= self.log.applied, "a snapshot beyond what is applied", index=index, applied=self.log.applied)
-        configuration_index, configuration = self.configurations.at(index)
-        return SnapshotMeta(index, self.log.known_term(index), configuration, configuration_index)
 
     # ---- entry points: time and messages
 
@@ -265,11 +96,6 @@ class Raft:
     def silent_ticks(self) -> int:
         """Ticks since this leader last had contact with a quorum."""
         return self.ticks - self.majority_of(lambda peer: peer.last_contact, self.ticks)
-
-    def majority_of(self, value: Callable[[Progress], int], own: int) -> int:
-        """The largest value that a majority of voters has reached. ``own`` is this server's value, if it is a voter."""
-        peers = self.peers
-        return reached([own if voter == self.id else value(peers[voter]) for voter in self.voters])
 
     def paused_for(self, ticks: int) -> None:
         """The process was paused and missed this many ticks.
@@ -336,12 +162,6 @@ class Raft:
             self.messages.append(VoteReply(self.id, sender, self.term, False))
         elif isinstance(message, ReadIndexRequest):
             self.messages.append(ReadIndexReply(self.id, sender, self.term, message.context, 0))
-
-    def protects_leader(self) -> bool:
-        """Whether a leader is known to be alive, so that votes for others are refused."""
-        if not self.config.check_quorum:
-            return False
-        return self.role is LEADER or self.contact_elapsed < self.config.election_ticks
 
     # ---- entry points: commands
 
@@ -442,7 +262,7 @@ class Raft:
     def persisted(self, index: int, term: int) -> None:
         """All entries up to the last one of a Ready are on disk."""
         if self.log.persisted(index, term) and self.role is LEADER:
-            on_append.advance_commit(self)
+            on_commit.advance_commit(self)
 
     def stored(self, entries: list[Entry]) -> None:
         """These entries need not be in memory any more: their data are read from the disk. Call it after
@@ -528,69 +348,6 @@ class Raft:
             return None
         self.reported = SoftState(self.role, self.leader_id)
         return self.reported
-
-    # ---- changes of role, used by the message families
-
-    def reset_election_timer(self) -> None:
-        """Restarts the election timer with a random timeout (Raft dissertation, section 3.4)."""
-        self.election_elapsed = 0
-        self.election_timeout = self.config.election_ticks + self.random.randrange(self.config.election_ticks)
-
-    def set_leader(self, leader: str) -> None:
-        if leader != self.leader_id:
-            self.leader_id = leader
-            self.follower_reads.fail(self)
-
-    def become_follower(self, term: int, leader: str) -> None:
-        invariant(term >= self.term, "terms never go back", term=term, own=self.term)
-        if term > self.term:
-            self.term = term
-            self.vote = ""
-        if self.role is LEADER:
-            self._clear_leader_state()
-        self.role = RaftRole.FOLLOWER
-        self.votes = {}
-        self.set_leader(leader)
-        self.reset_election_timer()
-
-    def become_leader(self) -> None:
-        self.role = LEADER
-        self.votes = {}
-        self.set_leader(self.id)
-        if self.incoming is not None and not self.incoming.complete:
-            self.incoming = None
-        self.lease_given_up = False
-        self.leaving = False
-        self.rounds = on_read.Rounds()
-        self.uncommitted = on_append.Uncommitted()
-        noop = self.log.last_index + 1
-        self.peers = {s.id: Progress(s.id, noop, self.ticks) for s in self.configuration.servers if s.id != self.id}
-        self.noop_index = noop
-        # A server that won by its own vote alone did not wait for that vote to reach the disk. No entry of this term
-        # may be replicated before it does. The no-op is stored with the vote or after it.
-        self.hold_until = noop if majority(len(self.voters)) == 1 else 0
-        self.log.append([Entry(self.term, noop, NOOP, b"")])
-        self.heartbeat_elapsed = 0
-        on_read.start_round(self)
-
-    def _clear_leader_state(self) -> None:
-        # A former leader protects no lease but its own, and that is over.
-        self.contact_elapsed = self.config.election_ticks
-        self.reads.fail(self)
-        self.peers = {}
-        self.transfer = None
-        self.leaving = False
-
-    def heard_from_leader(self, leader: str) -> None:
-        """Handles a message that only the leader of this term can send."""
-        invariant(self.role is not LEADER, "two leaders in one term", term=self.term, own=self.id, other=leader)
-        known = self.leader_id in ("", leader)
-        invariant(known, "two leaders in one term", term=self.term, one=self.leader_id, other=leader)
-        if self.role is not RaftRole.FOLLOWER:
-            self.become_follower(self.term, leader)
-        self.set_leader(leader)
-        self.contact_elapsed = 0
-        self.election_elapsed = 0
 
 
 _HANDLERS: dict[type, Callable[[Raft, Any], None]] = {

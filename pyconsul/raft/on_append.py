@@ -5,46 +5,18 @@ Raft dissertation, sections 3.5, 3.6.2 and 10.2.
 
 from __future__ import annotations
 
-from collections import deque
-from typing import TYPE_CHECKING
-
-from pyconsul.errors import OverloadedError, PeerError
-from pyconsul.raft import on_config, on_read, on_snapshot
+from pyconsul.errors import PeerError
+from pyconsul.raft import on_commit, on_config, on_read, on_snapshot
 from pyconsul.raft.config import configurations_in, decode_configuration
 from pyconsul.raft.log import data_bytes
 from pyconsul.raft.messages import ANYTHING, CONFIG, AppendReply, AppendRequest, Entry
 from pyconsul.raft.progress import Progress, SendState
-
-if TYPE_CHECKING:
-    from pyconsul.raft.core import Raft
-
-
-class Uncommitted:
-    """The size of the proposals that are not committed yet."""
-
-    __slots__ = ("_proposals", "size")
-
-    def __init__(self) -> None:
-        self.size = 0
-        self._proposals: deque[tuple[int, int]] = deque()
-
-    def add(self, last_index: int, size: int, limit: int) -> None:
-        """Raises OverloadedError above the limit. If nothing else is waiting, a proposal of any size is accepted."""
-        if self.size and self.size + size > limit:
-            raise OverloadedError(f"{self.size} bytes wait to be committed")
-        self.size += size
-        self._proposals.append((last_index, size))
-
-    def committed(self, index: int) -> None:
-        proposals = self._proposals
-        while proposals and proposals[0][0] <= index:
-            self.size -= proposals.popleft()[1]
-
+from pyconsul.raft.state import RaftState
 
 # ---- the leader's side
 
 
-def flush(raft: Raft) -> None:
+def flush(raft: RaftState) -> None:
     """Sends each follower what it needs: new entries, or at least the latest commit index and round."""
     on_read.share_round(raft)
     if raft.hold_until > raft.log.stable:
@@ -56,7 +28,7 @@ def flush(raft: Raft) -> None:
         on_config.step_down(raft)
 
 
-def _send(raft: Raft, peer: Progress, batches: dict[int, tuple[list[Entry], int]]) -> None:
+def _send(raft: RaftState, peer: Progress, batches: dict[int, tuple[list[Entry], int]]) -> None:
     """``batches``: entries already collected for other followers, by first index, with their size."""
     log = raft.log
     if peer.next <= log.offset and peer.state is not SendState.SNAPSHOT:
@@ -82,7 +54,7 @@ def _send(raft: Raft, peer: Progress, batches: dict[int, tuple[list[Entry], int]
             _send_append(raft, peer, peer.match if peer.match >= log.offset else 0, [])
 
 
-def _send_append(raft: Raft, peer: Progress, prev_index: int, entries: list[Entry]) -> None:
+def _send_append(raft: RaftState, peer: Progress, prev_index: int, entries: list[Entry]) -> None:
     log = raft.log
     prev_term = log.known_term(prev_index) if prev_index else 0
     peer.sent_round = raft.rounds.newest
@@ -92,7 +64,7 @@ def _send_append(raft: Raft, peer: Progress, prev_index: int, entries: list[Entr
     )
 
 
-def on_append_reply(raft: Raft, message: AppendReply) -> None:
+def on_append_reply(raft: RaftState, message: AppendReply) -> None:
     peer = raft.peers.get(message.sender)
     if peer is None:
         return
@@ -114,26 +86,14 @@ def on_append_reply(raft: Raft, message: AppendReply) -> None:
     if peer.state is SendState.SNAPSHOT and peer.match >= log.offset:
         peer.end_snapshot()
     if advanced:
-        advance_commit(raft)
-        on_config.target_advanced(raft, peer)
-
-
-def advance_commit(raft: Raft) -> None:
-    """Commits what a majority of voters has on disk, once that includes an entry of this term.
-
-    Entries of earlier terms are not safe just because a majority has them (section 3.6.2).
-    """
-    index = raft.majority_of(lambda peer: peer.match, raft.log.stable)
-    if index > raft.log.commit and index >= raft.noop_index:
-        raft.log.commit = index
-        raft.uncommitted.committed(index)
-        on_config.committed(raft)
+        on_commit.advance_commit(raft)
+        on_commit.target_advanced(raft, peer)
 
 
 # ---- the follower's side
 
 
-def on_append_request(raft: Raft, message: AppendRequest) -> None:
+def on_append_request(raft: RaftState, message: AppendRequest) -> None:
     entries = message.entries
     prev_index = message.prev_index
     last = prev_index + len(entries)
@@ -180,7 +140,7 @@ def on_append_request(raft: Raft, message: AppendRequest) -> None:
         _reply_now(raft, reply)
 
 
-def _reply_now(raft: Raft, reply: AppendReply) -> None:
+def _reply_now(raft: RaftState, reply: AppendReply) -> None:
     """Sends a reply that promises nothing about the log at once, so that a slow disk does not look like a failure.
 
     A server with nothing on disk still waits for the sync: if it forgot that it acknowledged a leader, it would take
@@ -206,7 +166,7 @@ def check_request(message: AppendRequest) -> None:
         raise PeerError(f"{message.sender} sent entries of term {term} in term {message.term}")
 
 
-def _reject(raft: Raft, message: AppendRequest) -> None:
+def _reject(raft: RaftState, message: AppendRequest) -> None:
     """Rejects the request, with a hint where to try next: after this log's end, or at the conflicting term's start.
 
     This skips a whole term per message (end of section 3.5).

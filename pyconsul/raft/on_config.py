@@ -5,30 +5,19 @@ Raft dissertation, chapter 4 and section 3.10.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from pyconsul.errors import CallerError, RetryError
-from pyconsul.raft import on_append, on_read, on_vote
+from pyconsul.raft import on_commit, on_read, on_vote
 from pyconsul.raft.config import AddVoter, MembershipChange, changed, encode_configuration
 from pyconsul.raft.messages import CONFIG, Configuration, Entry, TimeoutNow
+from pyconsul.raft.pending import Transfer
 from pyconsul.raft.progress import Progress, SendState
 from pyconsul.raft.role import RaftRole
-
-if TYPE_CHECKING:
-    from pyconsul.raft.core import Raft
-
+from pyconsul.raft.state import RaftState
 
 # ---- configuration
 
 
-def read_members(raft: Raft) -> None:
-    """Updates the list of voters from the configuration in force."""
-    raft.voters = tuple(server.id for server in raft.configuration.servers if server.voter)
-    raft.is_voter = raft.id in raft.voters
-    raft.is_alone = raft.voters == (raft.id,)
-
-
-def may_campaign(raft: Raft) -> bool:
+def may_campaign(raft: RaftState) -> bool:
     """Whether this server may start an election.
 
     A voter may, unless it lost its disk and does not have everything again. So may a server whose removal is in its log
@@ -41,9 +30,9 @@ def may_campaign(raft: Raft) -> bool:
     return any(server.id == raft.id and server.voter for server in raft.configurations.before.servers)
 
 
-def members_changed(raft: Raft) -> None:
+def members_changed(raft: RaftState) -> None:
     """Called when the configuration in force changed: by a new entry, or because the log was truncated."""
-    read_members(raft)
+    raft.read_members()
     if raft.role is not RaftRole.LEADER:
         return
     members = {server.id for server in raft.configuration.servers}
@@ -56,7 +45,7 @@ def members_changed(raft: Raft) -> None:
         raft.transfer = None
 
 
-def propose(raft: Raft, change: MembershipChange) -> int:
+def propose(raft: RaftState, change: MembershipChange) -> int:
     """See Raft.propose_configuration."""
     if raft.transfer is not None:
         raise RetryError("leadership is being transferred")
@@ -75,12 +64,12 @@ def propose(raft: Raft, change: MembershipChange) -> int:
     raft.configurations.append(index, configuration)
     members_changed(raft)
     # A smaller majority may have been reached already.
-    on_append.advance_commit(raft)
+    on_commit.advance_commit(raft)
     on_read.count_round(raft)
     return index
 
 
-def _may_vote(raft: Raft, server_id: str) -> bool:
+def _may_vote(raft: RaftState, server_id: str) -> bool:
     """Whether a server may become a voter: it is one, or replication to it has begun.
 
     Otherwise the cluster could stall until it catches up (section 4.2.1). An empty server cannot even grant votes.
@@ -91,7 +80,7 @@ def _may_vote(raft: Raft, server_id: str) -> bool:
     return peer is not None and peer.state is SendState.REPLICATE
 
 
-def _keeps_quorum(raft: Raft, configuration: Configuration) -> bool:
+def _keeps_quorum(raft: RaftState, configuration: Configuration) -> bool:
     """Whether the remaining voters have a quorum without the empty and the lost ones among them.
 
     Otherwise the change could not be committed, and after the next failure no leader could be elected: an empty server
@@ -102,17 +91,7 @@ def _keeps_quorum(raft: Raft, configuration: Configuration) -> bool:
     return 2 * following > len(voters) or set(voters) == set(raft.voters)
 
 
-def committed(raft: Raft) -> None:
-    """Called when the commit index grew. A leader that was removed steps down when its removal is committed (section
-    4.2.2).
-    """
-    if not raft.is_voter and raft.configurations.index <= raft.log.commit:
-        raft.leaving = True
-    if raft.transfer is not None:
-        target_advanced(raft, raft.peers[raft.transfer.to])
-
-
-def step_down(raft: Raft) -> None:
+def step_down(raft: RaftState) -> None:
     """Steps down after the commit index was sent to all servers. The most up-to-date voter takes over at once."""
     successor = _most_up_to_date_voter(raft)
     if successor is not None:
@@ -120,7 +99,7 @@ def step_down(raft: Raft) -> None:
     raft.become_follower(raft.term, "")
 
 
-def drop_removed_peers(raft: Raft) -> None:
+def drop_removed_peers(raft: RaftState) -> None:
     config_index = raft.configurations.index
     for peer in list(raft.peers.values()):
         informed = peer.match >= config_index and peer.sent_commit >= config_index
@@ -131,25 +110,14 @@ def drop_removed_peers(raft: Raft) -> None:
 # ---- leadership transfer
 
 
-class Transfer:
-    """The target, the tick at which the transfer is aborted, and that of the last TimeoutNow."""
-
-    __slots__ = ("deadline", "sent_tick", "to")
-
-    def __init__(self, to: str, deadline: int) -> None:
-        self.to = to
-        self.deadline = deadline
-        self.sent_tick = -1
-
-
-def _most_up_to_date_voter(raft: Raft) -> str | None:
+def _most_up_to_date_voter(raft: RaftState) -> str | None:
     candidates = [raft.peers[voter] for voter in raft.voters if voter != raft.id]
     if not candidates:
         return None
     return max(candidates, key=lambda peer: (peer.match, peer.last_contact, peer.id)).id
 
 
-def start_transfer(raft: Raft, to: str | None) -> None:
+def start_transfer(raft: RaftState, to: str | None) -> None:
     """See Raft.transfer_leadership."""
     if to is None:
         to = _most_up_to_date_voter(raft)
@@ -160,33 +128,20 @@ def start_transfer(raft: Raft, to: str | None) -> None:
     if to not in raft.voters:
         raise CallerError(f"cannot transfer leadership to {to}: not a voter")
     raft.transfer = Transfer(to, raft.ticks + raft.config.election_ticks)
-    target_advanced(raft, raft.peers[to])
+    on_commit.target_advanced(raft, raft.peers[to])
 
 
-def target_advanced(raft: Raft, peer: Progress) -> None:
-    """Lets the target start its election once it has the whole log, so that it wins.
-
-    For half of the time, it also waits until the log is committed: a deposed leader cannot tell the outcome of writes.
-    """
-    transfer, log = raft.transfer, raft.log
-    if transfer is None or transfer.to != peer.id or peer.match != log.last_index or transfer.sent_tick == raft.ticks:
-        return
-    if log.commit == log.last_index or 2 * (transfer.deadline - raft.ticks) <= raft.config.election_ticks:
-        raft.lease_given_up, transfer.sent_tick = True, raft.ticks
-        raft.messages.append(TimeoutNow(raft.id, peer.id, raft.term))
-
-
-def tick_transfer(raft: Raft) -> None:
+def tick_transfer(raft: RaftState) -> None:
     transfer = raft.transfer
     if transfer is None:
         return
     if raft.ticks >= transfer.deadline:
         raft.transfer = None
     else:
-        target_advanced(raft, raft.peers[transfer.to])
+        on_commit.target_advanced(raft, raft.peers[transfer.to])
 
 
-def on_timeout_now(raft: Raft, message: TimeoutNow) -> None:
+def on_timeout_now(raft: RaftState, message: TimeoutNow) -> None:
     """The leader asked this server to take over: it skips pre-vote, and others vote although a leader is alive."""
     if raft.role is RaftRole.FOLLOWER and raft.is_voter and not raft.is_incomplete:
         on_vote.campaign(raft, pre_vote=False, transfer=True)

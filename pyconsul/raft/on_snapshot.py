@@ -6,64 +6,25 @@ transfer survives lost messages, and a newer snapshot. Heartbeats continue meanw
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from pyconsul.errors import PeerError
-from pyconsul.raft import on_append, on_config
+from pyconsul.raft import on_commit, on_config
 from pyconsul.raft.config import Configurations, configurations_in
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta, SnapshotReply
+from pyconsul.raft.pending import Backoff, Incoming
 from pyconsul.raft.progress import Progress, SendState
 from pyconsul.raft.role import RaftRole
+from pyconsul.raft.state import RaftState
 from pyconsul.system.invariant import invariant
-
-if TYPE_CHECKING:
-    from pyconsul.raft.core import Raft
-
-
-class Incoming:
-    """A snapshot that is being received. ``next_offset``: bytes received. ``complete``: the driver is installing it.
-
-    A transfer is only continued for the same sender, metadata and size.
-    """
-
-    __slots__ = ("complete", "meta", "next_offset", "sender", "total")
-
-    def __init__(self, chunk: SnapshotChunk) -> None:
-        self.sender = chunk.sender
-        self.meta = chunk.meta
-        self.total = chunk.total
-        self.next_offset = 0
-        self.complete = False
-
-    def continues(self, chunk: SnapshotChunk) -> bool:
-        return self.sender == chunk.sender and self.meta == chunk.meta and self.total == chunk.total
-
-
-class Backoff:
-    """Exponential backoff before a follower accepts a snapshot again, after a corrupt one or a full disk."""
-
-    __slots__ = ("pause", "tick")
-
-    DOUBLED_MAX = 64
-
-    def __init__(self) -> None:
-        self.tick = 0
-        self.pause = 0
-
-    def defer(self, now: int, shortest: int) -> None:
-        self.pause = min(max(2 * self.pause, shortest), self.DOUBLED_MAX * shortest)
-        self.tick = now + self.pause
-
 
 # ---- the leader's side
 
 
-def start(raft: Raft, peer: Progress) -> None:
+def start(raft: RaftState, peer: Progress) -> None:
     peer.start_snapshot()
     _request_chunk(raft, peer)
 
 
-def _request_chunk(raft: Raft, peer: Progress) -> None:
+def _request_chunk(raft: RaftState, peer: Progress) -> None:
     if peer.snapshot_offset == 0:
         newest = raft.log.snapshot
         invariant(newest is not None, "entries were dropped without a snapshot", offset=raft.log.offset)
@@ -73,7 +34,7 @@ def _request_chunk(raft: Raft, peer: Progress) -> None:
     raft.chunk_requests.append(ChunkRequest(peer.id, raft.term, peer.snapshot_index, peer.snapshot_offset))
 
 
-def tick_chunks(raft: Raft) -> None:
+def tick_chunks(raft: RaftState) -> None:
     """Resends a chunk that was lost, or whose reply was lost, if the follower is still in contact."""
     for peer in raft.peers.values():
         overdue = raft.ticks - peer.chunk_tick >= raft.config.chunk_timeout_ticks
@@ -81,7 +42,7 @@ def tick_chunks(raft: Raft) -> None:
             _request_chunk(raft, peer)
 
 
-def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
+def on_snapshot_reply(raft: RaftState, message: SnapshotReply) -> None:
     peer = raft.peers.get(message.sender)
     if peer is None:
         return
@@ -93,8 +54,8 @@ def on_snapshot_reply(raft: Raft, message: SnapshotReply) -> None:
         if peer.state is SendState.SNAPSHOT and peer.match >= peer.snapshot_index:
             peer.end_snapshot()
         if advanced:
-            on_append.advance_commit(raft)
-            on_config.target_advanced(raft, peer)
+            on_commit.advance_commit(raft)
+            on_commit.target_advanced(raft, peer)
         return
     if peer.state is not SendState.SNAPSHOT or message.index < peer.snapshot_index:
         return
@@ -128,7 +89,7 @@ def check_chunk(message: SnapshotChunk) -> None:
         )
 
 
-def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
+def on_snapshot_chunk(raft: RaftState, message: SnapshotChunk) -> None:
     raft.heard_from_leader(message.sender)
     meta = message.meta
     raft.log.check_against_leader(meta.index, meta.term)
@@ -154,12 +115,12 @@ def on_snapshot_chunk(raft: Raft, message: SnapshotChunk) -> None:
         _reply_with_offset(raft, incoming)
 
 
-def _reply_with_offset(raft: Raft, incoming: Incoming) -> None:
+def _reply_with_offset(raft: RaftState, incoming: Incoming) -> None:
     reply = SnapshotReply(raft.id, incoming.sender, raft.term, incoming.meta.index, incoming.next_offset, False)
     raft.messages_after_sync.append(reply)
 
 
-def installed(raft: Raft, meta: SnapshotMeta) -> bool:
+def installed(raft: RaftState, meta: SnapshotMeta) -> bool:
     """See Raft.snapshot_installed."""
     incoming = raft.incoming
     invariant(
@@ -180,7 +141,7 @@ def installed(raft: Raft, meta: SnapshotMeta) -> bool:
     return kept
 
 
-def failed(raft: Raft, meta: SnapshotMeta) -> None:
+def failed(raft: RaftState, meta: SnapshotMeta) -> None:
     """See Raft.snapshot_failed."""
     incoming = raft.incoming
     if incoming is not None and incoming.meta == meta:

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from pyconsul.raft import on_read
 from pyconsul.raft.messages import ANYTHING, NOTHING, PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
 from pyconsul.raft.quorum import VoteOutcome, outcome
 from pyconsul.raft.role import RaftRole
-
-if TYPE_CHECKING:
-    from pyconsul.raft.core import Raft
+from pyconsul.raft.state import RaftState
 
 BOOTSTRAP_TERM = 1
 """The term of the first configuration, which is written without an election."""
 
 
-def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:
+def campaign(raft: RaftState, *, pre_vote: bool, transfer: bool = False) -> None:
     """Asks all voters for their vote; with ``pre_vote``, whether they would give it."""
     raft.reset_election_timer()
     raft.set_leader("")
@@ -40,7 +37,7 @@ def campaign(raft: Raft, *, pre_vote: bool, transfer: bool = False) -> None:
     _tally(raft)
 
 
-def _tally(raft: Raft) -> None:
+def _tally(raft: RaftState) -> None:
     result = outcome(raft.voters, raft.votes)
     if result is VoteOutcome.LOST:
         raft.become_follower(raft.term, "")
@@ -49,9 +46,10 @@ def _tally(raft: Raft) -> None:
             campaign(raft, pre_vote=False)
         else:
             raft.become_leader()
+            on_read.start_round(raft)
 
 
-def _may_lead(raft: Raft, message: PreVoteRequest | VoteRequest) -> bool:
+def _may_lead(raft: RaftState, message: PreVoteRequest | VoteRequest) -> bool:
     """Whether the candidate's log has all that this server may have acknowledged, also before it lost its disk.
 
     One that has not heard from a leader yet cannot know what that was. It may be new, too, and its vote be needed to
@@ -65,7 +63,7 @@ def _may_lead(raft: Raft, message: PreVoteRequest | VoteRequest) -> bool:
     return complete and raft.log.up_to_date(message.last_index, message.last_term)
 
 
-def on_pre_vote_request(raft: Raft, message: PreVoteRequest) -> None:
+def on_pre_vote_request(raft: RaftState, message: PreVoteRequest) -> None:
     if raft.protects_leader():
         return
     granted = message.term > raft.term and _may_lead(raft, message)
@@ -74,14 +72,14 @@ def on_pre_vote_request(raft: Raft, message: PreVoteRequest) -> None:
     raft.messages.append(PreVoteReply(raft.id, message.sender, term, granted))
 
 
-def on_pre_vote_reply(raft: Raft, message: PreVoteReply) -> None:
+def on_pre_vote_reply(raft: RaftState, message: PreVoteReply) -> None:
     if raft.role is not RaftRole.PRECANDIDATE or (message.granted and message.term != raft.term + 1):
         return
     raft.votes[message.sender] = message.granted
     _tally(raft)
 
 
-def on_vote_request(raft: Raft, message: VoteRequest) -> None:
+def on_vote_request(raft: RaftState, message: VoteRequest) -> None:
     """Gives one vote per term, to a candidate whose log is at least as complete as this one.
 
     It does not matter whether this server is a voter in its own log: it may be one in the candidate's (section 4.2.2).
@@ -96,7 +94,7 @@ def on_vote_request(raft: Raft, message: VoteRequest) -> None:
     raft.messages_after_sync.append(VoteReply(raft.id, message.sender, raft.term, granted))
 
 
-def on_vote_reply(raft: Raft, message: VoteReply) -> None:
+def on_vote_reply(raft: RaftState, message: VoteReply) -> None:
     if raft.role is not RaftRole.CANDIDATE:
         return
     raft.votes[message.sender] = message.granted

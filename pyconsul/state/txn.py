@@ -54,10 +54,7 @@ def is_read(ops: Sequence[TxnOp]) -> bool:
 
 def is_plain(ops: Sequence[TxnOp]) -> bool:
     """Whether all operations name a key and lock none. That is the common case, and needs no precheck."""
-    for op in ops:  # noqa: SIM110 - as above
-        if type(op) is not KVOp or not op.key or op.verb == "lock":
-            return False
-    return True
+    return all(type(op) is KVOp and op.key and op.verb != "lock" for op in ops)
 
 
 def precheck(ops: Sequence[TxnOp], lock_delayed: Callable[[bytes], bool] = lambda key: False) -> list[OpError]:

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-import msgspec
 from msgspec import structs
 
 from pyconsul.errors import CorruptionError, StorageError
@@ -24,6 +23,7 @@ from pyconsul.storage.segment import (
     MAX_FILE_BYTES,
     RESET,
     Batch,
+    Segment,
     SegmentDamage,
     SegmentHeader,
     UnknownVersion,
@@ -39,14 +39,6 @@ from pyconsul.storage.terms import UNKNOWN
 SUFFIX = ".wal"
 TEMPORARY = ".tmp"
 PROGRESS_EVERY_BYTES = 1 << 20
-
-
-class Segment(msgspec.Struct):
-    """A segment on disk. ``last``: the highest index of an entry in it that is still part of the log (0: none)."""
-
-    path: Path
-    header: SegmentHeader
-    last: int = 0
 
 
 def remedy(root: Path, truncated: bool = False) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from zlib import crc32
 
 import msgspec
@@ -44,6 +45,14 @@ ENTRY = 16  # 16 + kind of the entry; payload: data
 FLAG_CLOSED = 1  # the log was closed cleanly
 
 FrameTuple = tuple[int, int, int, bytes, int]  # kind, term, index, payload, offset in the file
+
+
+class Segment(msgspec.Struct):
+    """A segment on disk. ``last``: the highest index of an entry in it that is still part of the log (0: none)."""
+
+    path: Path
+    header: SegmentHeader
+    last: int = 0
 
 
 class SegmentDamage(Exception):

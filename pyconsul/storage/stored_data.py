@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
 from zlib import crc32
 
 from pyconsul.errors import CorruptionError
 from pyconsul.storage.files import Files, Guard, read_part
-from pyconsul.storage.segment import FRAME_BYTES
-
-if TYPE_CHECKING:
-    from pyconsul.storage.recovery import Segment
+from pyconsul.storage.segment import FRAME_BYTES, Segment
 
 LARGE_BYTES = 4096
 """From this size on it pays: the reference takes a few hundred bytes of memory, and a read takes 0.1 ms."""

@@ -14,7 +14,7 @@ from pyconsul.raft.messages import NORMAL, Entry, HardState
 from pyconsul.storage import stored_data
 from pyconsul.storage.files import Files, Guard, write_all
 from pyconsul.storage.log_end import LogEnd
-from pyconsul.storage.recovery import TEMPORARY, Replay, Segment, supersede
+from pyconsul.storage.recovery import TEMPORARY, Replay, supersede
 from pyconsul.storage.segment import (
     COMMIT_FRAME_BYTES,
     CONTINUE,
@@ -25,6 +25,7 @@ from pyconsul.storage.segment import (
     MAX_SEGMENT_BYTES,
     RESERVED_BYTES,
     RESET,
+    Segment,
     SegmentHeader,
     encode_batch,
 )

@@ -7,11 +7,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def lazy_exports(package: str, *dotted_names: str) -> Callable[[str], object]:
-    """The ``__getattr__`` of ``package``. It exports each of ``dotted_names`` under its last part."""
+def lazy_exports(package: str, *dotted_names: str, **former_names: str) -> Callable[[str], object]:
+    """The ``__getattr__`` of ``package``. It exports each of ``dotted_names`` under its last part.
+
+    ``former_names``: what a release has exported, each with its name today.
+    """
     modules = {name: module for module, _, name in (each.rpartition(".") for each in dotted_names)}
 
     def exported(name: str) -> object:
+        name = former_names.get(name, name)
         if name not in modules:
             raise AttributeError(f"module '{package}' has no attribute '{name}'")
         from importlib import import_module

@@ -13,7 +13,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.config.interfaces import InterfaceAddress, host_interfaces
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import host_interfaces
 from pyconsul.dns import wire
 from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.settings import DnsSettings

@@ -16,8 +16,8 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, AsyncHandler, Route
 from pyconsul.api.guards import filtered, own_node
 from pyconsul.api.schemas import map_of, ref
-from pyconsul.codec.fields import TEXT, Field, Reader, a_map
-from pyconsul.codec.filters import Filters, Predicate
+from pyconsul.codec.fields import TEXT, Field, Predicate, Reader, a_map
+from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError

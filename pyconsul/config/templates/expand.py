@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from pyconsul.codec.quote import quote
 from pyconsul.config.addresses import UNIX_PREFIX, HostNetwork, parse_ip
-from pyconsul.config.interfaces import IpAddress
+from pyconsul.config.interface_address import IpAddress
 from pyconsul.config.templates import legacy, sockaddr
 from pyconsul.errors import ConfigError
 

@@ -8,7 +8,7 @@ import msgspec
 
 from pyconsul.codec.go_numbers import parse_int, parse_uint
 from pyconsul.codec.quote import quote
-from pyconsul.config.interfaces import InterfaceAddress, IpAddress
+from pyconsul.config.interface_address import InterfaceAddress, IpAddress
 from pyconsul.config.templates.rfc_blocks import NOT_FORWARDABLE, blocks_of
 from pyconsul.errors import DecodeError
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from pyconsul.codec.go_numbers import parse_int
 from pyconsul.config.addresses import HostNetwork
-from pyconsul.config.interfaces import InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
 
 _ACTION = re.compile(r"\{\{(?:-\s)?(.*?)(?:\s-\}\}\s*|\}\})", re.DOTALL)
 _TRIMMED = re.compile(r"(?<!\s)\s+(?=\{\{-\s)")

@@ -141,7 +141,6 @@ class CoreDriver:
     def receive(self, data: bytes, source: tuple[bytes, int]) -> None:
         if not self._datagrams.add((data, source), len(data)):
             limit_reached("gossip.datagram_bytes", DATAGRAMS_MAX, "further datagrams are dropped")
-            self.core.counters.dropped_packets += 1
 
     def _handle(self, datagram: tuple[bytes, tuple[bytes, int]]) -> None:
         if not self.running:
@@ -151,7 +150,6 @@ class CoreDriver:
         try:
             core.receive(self._clock.monotonic(), data, source)
         except DecodeError as error:
-            core.counters.bad_packets += 1
             action = "Decrypt packet failed" if isinstance(error, NoKeyError) else "bad packet"
             self._log.bad(f"memberlist: {action}: {error} from={join_host_port(address_text(source[0]), source[1])}")
         finally:

@@ -90,7 +90,6 @@ class Exchanges:
         peer = peer_of(writer.transport) or "?"
 
         def failed(reason: object) -> None:
-            core.counters.bad_streams += 1
             self._log.bad(f"memberlist: failed to receive: {reason} from={peer}")
 
         with self._streams.open(initiator=False) as stream:

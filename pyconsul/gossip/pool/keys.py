@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Mapping
+from typing import Literal
 
 import msgspec
 
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.member import ALIVE
-from pyconsul.gossip.queries import QueryOptions
-from pyconsul.gossip.serf_messages import KeyRequest, KeyResponse, decode_serf
+from pyconsul.gossip.serf_messages import KeyResponse, decode_serf
 
 KeyOperation = Literal["list", "install", "use", "remove"]
 
-if TYPE_CHECKING:
-    from pyconsul.gossip.pool.pool import GossipPool  # which uses this module
 
-_QUERIES: dict[KeyOperation, str] = {
+KEY_QUERIES: dict[KeyOperation, str] = {
     "list": "_serf_list-keys",
     "install": "_serf_install-key",
     "use": "_serf_use-key",
@@ -41,13 +38,10 @@ class KeyringReport(msgspec.Struct):
     error: str = ""
 
 
-async def run_key_query(pool: GossipPool, operation: KeyOperation, key: bytes, relay_factor: int) -> KeyringReport:
-    """Raises CallerError if the query cannot be sent."""
-    nodes = sum(member.status == ALIVE for member in pool.members())
-    options = QueryOptions(relay_factor=relay_factor)
-    result = await pool.query(_QUERIES[operation], KeyRequest(key).encode(), options, enough=nodes)
+def keyring_report(responses: Mapping[str, bytes], nodes: int) -> KeyringReport:
+    """Sums up the responses to a key query, by node. ``nodes``: how many members should have responded."""
     report = KeyringReport({}, {}, {}, nodes)
-    for node, payload in result.responses.items():
+    for node, payload in responses.items():
         report.responses += 1
         _count(report, node, payload)
     if report.failures:

@@ -8,8 +8,6 @@ import logging
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 
-import msgspec
-
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.gossip.context import (
@@ -23,7 +21,7 @@ from pyconsul.gossip.packet import Security
 from pyconsul.gossip.pool.config import GossipConfig, address_filter
 from pyconsul.gossip.pool.driver import NOT_RUNNING, CoreDriver
 from pyconsul.gossip.pool.joining import Joining
-from pyconsul.gossip.pool.keys import KeyOperation, KeyringReport, run_key_query
+from pyconsul.gossip.pool.keys import KEY_QUERIES, KeyOperation, KeyringReport, keyring_report
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.query_results import QueryResult
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
@@ -31,7 +29,8 @@ from pyconsul.gossip.pool.snapshot_writer import BATCH_SECONDS, RecordWriter
 from pyconsul.gossip.pool.sockets import bind_both
 from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.gossip.queries import TO_ALL, QueryOptions
-from pyconsul.gossip.serf import SerfConfig
+from pyconsul.gossip.serf_base import SerfConfig
+from pyconsul.gossip.serf_messages import KeyRequest
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.net.stream import StreamServer
 from pyconsul.net.udp import UdpEndpoint
@@ -183,14 +182,6 @@ class GossipPool:
     # --- the agent's interface ---------------------------------------------------------------------------------
 
     @property
-    def local_address(self) -> str:
-        return self._address
-
-    @property
-    def local_port(self) -> int:
-        return self._port
-
-    @property
     def encrypted(self) -> bool:
         return self._security.enabled
 
@@ -323,7 +314,10 @@ class GossipPool:
 
     async def keyring(self, operation: KeyOperation, key: bytes = b"", relay_factor: int = 0) -> KeyringReport:
         """Lists or changes the keys of all members. Raises CallerError if the query cannot be sent."""
-        return await run_key_query(self, operation, key, relay_factor)
+        nodes = sum(member.status == ALIVE for member in self.members())
+        options = QueryOptions(relay_factor=relay_factor)
+        result = await self.query(KEY_QUERIES[operation], KeyRequest(key).encode(), options, enough=nodes)
+        return keyring_report(result.responses, nodes)
 
     def stats(self) -> dict[str, str]:
         """This pool's section in the output of ``consul info``."""
@@ -347,10 +341,6 @@ class GossipPool:
         }
         texts = {key: str(value) for key, value in numbers.items()} | {"encrypted": str(self.encrypted).lower()}
         return dict(sorted(texts.items()))
-
-    def counters(self) -> dict[str, int]:
-        """How many packets were received, and how many packets and streams were rejected."""
-        return {} if self._driver is None else msgspec.to_builtins(self._driver.core.counters)
 
     def coordinate(self) -> VivaldiCoordinate:
         return VivaldiCoordinate() if self._driver is None else self._driver.core.serf.coordinates.own

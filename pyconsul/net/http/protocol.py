@@ -6,20 +6,23 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import aclosing
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
 from pyconsul.errors import PyconsulError
+from pyconsul.net.admission import RefusalLog
+from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.direct_write import DirectWriter
-from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, ServerConnection
+from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, ConnectionSettings, ServerConnection
 from pyconsul.net.http.encoder import as_stream
-from pyconsul.net.http.request import READ_METHODS, without_token
+from pyconsul.net.http.outbox import FinishedRequests, Outbox
+from pyconsul.net.http.request import READ_METHODS, Request, without_token
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
+from pyconsul.net.http.settings import ServerSettings
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.net.http.upload import Upload
+from pyconsul.system.clock import Clock
 from pyconsul.system.failures import report
-
-if TYPE_CHECKING:
-    from pyconsul.net.http.server import HttpServer
+from pyconsul.system.time_slices import TimeSlices
 
 log = logging.getLogger("agent.http")
 
@@ -29,6 +32,45 @@ READ_AHEAD_BYTES = 65_536
 """How much a client may pipeline behind the request in progress; then reading pauses."""
 LINGER_SECONDS = 0.5
 """Lingering close: how long input is still read and discarded, so that the client gets the response, not a reset."""
+
+
+class Application(ConnectionSettings, Protocol):
+    """What a server serves."""
+
+    clock: Clock
+
+    @property
+    def settings(self) -> ServerSettings: ...
+
+    @property
+    def time_slices(self) -> TimeSlices:
+        """The time slices in which requests are handled."""
+
+    def handle(self, request: Request) -> Response | Deferred:
+        """Handles a request. Must not raise."""
+
+    def measure(self, finished: FinishedRequests, now: float) -> None:
+        """Records metrics for requests whose responses were sent ``now``, in monotonic seconds."""
+
+
+class ConnectionOwner(Protocol):
+    """What a connection needs of its ``HttpServer``."""
+
+    app: Application
+    loop: asyncio.AbstractEventLoop
+    outbox: Outbox
+    reading: set[HttpProtocol]
+    stuck: set[HttpProtocol]
+    half_closed: set[HttpProtocol]
+    unfinished: BufferBudget[HttpProtocol]
+    unread: BufferBudget[HttpProtocol]
+    refusals: RefusalLog
+
+    def opened(self, connection: HttpProtocol, peer: str, transport: asyncio.Transport) -> None: ...
+
+    def closed(self, connection: HttpProtocol, peer: str) -> None: ...
+
+    def close_later(self, transport: asyncio.Transport, seconds: float) -> None: ...
 
 
 class HttpProtocol(asyncio.Protocol):
@@ -44,7 +86,7 @@ class HttpProtocol(asyncio.Protocol):
         "stuck_bytes", "stuck_since_seconds",
     )  # fmt: skip
 
-    def __init__(self, server: HttpServer) -> None:
+    def __init__(self, server: ConnectionOwner) -> None:
         self._server = server
         self._outbox = server.outbox
         self._app = server.app

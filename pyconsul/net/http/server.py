@@ -9,21 +9,14 @@ import socket
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
 
 from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, accepting, are_descriptors_short
 from pyconsul.net.buffer_budget import BufferBudget
-from pyconsul.net.http.connection import ConnectionSettings
-from pyconsul.net.http.outbox import FinishedRequests, Outbox
-from pyconsul.net.http.protocol import HttpProtocol
-from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Deferred, Response
-from pyconsul.net.http.settings import ServerSettings
+from pyconsul.net.http.outbox import Outbox
+from pyconsul.net.http.protocol import Application, HttpProtocol
 from pyconsul.net.keepalive import keep_alive
 from pyconsul.net.tls import TlsServer
-from pyconsul.system.clock import Clock
 from pyconsul.system.fair_timers import FairTicker
-from pyconsul.system.time_slices import TimeSlices
 
 BACKLOG = 1024
 SWEEP_SECONDS = 1.0
@@ -34,25 +27,6 @@ TOO_MANY_CONNECTIONS = (
     b"Your IP is issuing too many concurrent connections, please rate limit your calls\n"
     b"(limits.http_max_conns_per_client is %d)\n"
 )
-
-
-class Application(ConnectionSettings, Protocol):
-    """What a server serves."""
-
-    clock: Clock
-
-    @property
-    def settings(self) -> ServerSettings: ...
-
-    @property
-    def time_slices(self) -> TimeSlices:
-        """The time slices in which requests are handled."""
-
-    def handle(self, request: Request) -> Response | Deferred:
-        """Handles a request. Must not raise."""
-
-    def measure(self, finished: FinishedRequests, now: float) -> None:
-        """Records metrics for requests whose responses were sent ``now``, in monotonic seconds."""
 
 
 class HttpServer:

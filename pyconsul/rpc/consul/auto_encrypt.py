@@ -22,7 +22,6 @@ from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
 from pyconsul.system.time_slices import TimeSlices
 
 SIGN, CONFIGURE = "AutoEncrypt.Sign", "AutoConfig.InitialConfiguration"
-WITHOUT_CERTIFICATE = (SIGN, CONFIGURE)
 
 
 class AutoEncrypt(msgspec.Struct):

@@ -133,10 +133,6 @@ class HttpService:
         rpc.register_connected(HTTP_END, self.on_end)
         rpc.on_close(self._on_close)
 
-    @property
-    def in_progress(self) -> int:
-        return sum(map(len, self._in_flight.values()))
-
     def on_call(self, connection: FrameConnection, call: HttpCall, reply: Reply) -> None:
         running = self._in_flight.setdefault(connection, {})
         if len(running) >= CALLS_MAX:

@@ -13,7 +13,7 @@ import logging
 import mmap
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Generic
+from typing import Any, Generic, Protocol
 
 import msgspec
 
@@ -31,6 +31,7 @@ from pyconsul.raft.messages import (
     NOOP,
     AnyMessage,
     AppendRequest,
+    ChunkRequest,
     Entry,
     Ready,
     SnapshotChunk,
@@ -44,7 +45,6 @@ from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave
 from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.raft_metrics import RaftMetrics
-from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.replication.ticks import Ticks
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, R, encode
@@ -94,6 +94,20 @@ class _Proposal(msgspec.Struct, Generic[R], eq=False):
     outcome: Any = None
 
 
+class SnapshotHandler(Protocol):
+    """Takes, sends and installs snapshots for the loop (snapshotter.py)."""
+
+    installing: bool
+
+    def attach(self, raft: RaftLoop) -> None: ...
+
+    def tick(self, now: float) -> None: ...
+
+    def send_chunk(self, request: ChunkRequest) -> None: ...
+
+    def receive(self, chunk: SnapshotChunk) -> None: ...
+
+
 class RaftLoop:
     """One running Raft server. ``machine`` is replaced when a snapshot is installed.
 
@@ -106,7 +120,7 @@ class RaftLoop:
         machine: StateMachine,
         writer: DiskWriter,
         transport: RaftTransport,
-        snapshots: Snapshotter,
+        snapshots: SnapshotHandler,
         clock: Clock,
         logger: logging.Logger,
         tick_seconds: float,

@@ -12,11 +12,11 @@ from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pyconsul.config.sections import RaftTiming
 from pyconsul.errors import DecodeError, DiskFullError, RetryError, StorageError
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
+from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshot_policy import is_due_by_bytes, is_due_by_entries
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
@@ -24,9 +24,6 @@ from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
-
-if TYPE_CHECKING:
-    from pyconsul.server.replication.raft_loop import RaftLoop
 
 CHUNK_BYTES = 256 * 1024
 """The size of a chunk on the network: small enough not to delay heartbeats."""

@@ -1,0 +1,51 @@
+"""The records in which the agent stores its services and checks (persistence.py)."""
+
+from __future__ import annotations
+
+import msgspec
+
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.model.catalog import Service
+
+FORMAT = 1
+
+
+class SavedService(msgspec.Struct):
+    """A stored service. ``format`` is increased when the meaning of the other fields changes. ``secret``: of the token
+    that registered it."""
+
+    service: Service
+    format: int = FORMAT
+    secret: str = ""
+
+    @property
+    def id(self) -> str:
+        return self.service.id
+
+
+class SavedCheck(msgspec.Struct):
+    """A stored check with its last saved status and output."""
+
+    definition: CheckDefinition
+    status: str
+    output: str
+    kind: str
+    format: int = FORMAT
+
+    @property
+    def id(self) -> str:
+        return self.definition.check_id
+
+
+class SavedReport(msgspec.Struct):
+    """The last update of a TTL check. ``until``: when its TTL expires, in whole seconds since 1970."""
+
+    check_id: str
+    status: str
+    output: str
+    until: float
+    format: int = FORMAT
+
+    @property
+    def id(self) -> str:
+        return self.check_id

@@ -1,0 +1,42 @@
+"""The leader's commit rule, and what follows when the commit index or a follower advances."""
+
+from __future__ import annotations
+
+from pyconsul.raft.messages import TimeoutNow
+from pyconsul.raft.progress import Progress
+from pyconsul.raft.state import RaftState
+
+
+def advance_commit(raft: RaftState) -> None:
+    """Commits what a majority of voters has on disk, once that includes an entry of this term.
+
+    Entries of earlier terms are not safe just because a majority has them (section 3.6.2).
+    """
+    index = raft.majority_of(lambda peer: peer.match, raft.log.stable)
+    if index > raft.log.commit and index >= raft.noop_index:
+        raft.log.commit = index
+        raft.uncommitted.committed(index)
+        committed(raft)
+
+
+def committed(raft: RaftState) -> None:
+    """Called when the commit index grew. A leader that was removed steps down when its removal is committed (section
+    4.2.2).
+    """
+    if not raft.is_voter and raft.configurations.index <= raft.log.commit:
+        raft.leaving = True
+    if raft.transfer is not None:
+        target_advanced(raft, raft.peers[raft.transfer.to])
+
+
+def target_advanced(raft: RaftState, peer: Progress) -> None:
+    """Lets the target start its election once it has the whole log, so that it wins.
+
+    For half of the time, it also waits until the log is committed: a deposed leader cannot tell the outcome of writes.
+    """
+    transfer, log = raft.transfer, raft.log
+    if transfer is None or transfer.to != peer.id or peer.match != log.last_index or transfer.sent_tick == raft.ticks:
+        return
+    if log.commit == log.last_index or 2 * (transfer.deadline - raft.ticks) <= raft.config.election_ticks:
+        raft.lease_given_up, transfer.sent_tick = True, raft.ticks
+        raft.messages.append(TimeoutNow(raft.id, peer.id, raft.term))

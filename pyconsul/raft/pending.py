@@ -1,0 +1,172 @@
+"""The work that a server has in progress: proposals, reads, a transfer of leadership, an incoming snapshot."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from pyconsul.errors import OverloadedError
+from pyconsul.raft.messages import SnapshotChunk
+from pyconsul.system.clock import Random
+
+
+class Uncommitted:
+    """The size of the proposals that are not committed yet."""
+
+    __slots__ = ("_proposals", "size")
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._proposals: deque[tuple[int, int]] = deque()
+
+    def add(self, last_index: int, size: int, limit: int) -> None:
+        """Raises OverloadedError above the limit. If nothing else is waiting, a proposal of any size is accepted."""
+        if self.size and self.size + size > limit:
+            raise OverloadedError(f"{self.size} bytes wait to be committed")
+        self.size += size
+        self._proposals.append((last_index, size))
+
+    def committed(self, index: int) -> None:
+        proposals = self._proposals
+        while proposals and proposals[0][0] <= index:
+            self.size -= proposals.popleft()[1]
+
+
+class Rounds:
+    """The leader's rounds in this term. ``begun``: (round, tick of its start) of the unconfirmed ones, oldest first."""
+
+    __slots__ = ("begun", "confirmed", "confirmed_tick", "newest")
+
+    # Only reached without check-quorum, when no follower replies; dropping old rounds is harmless.
+    LIMIT = 1024
+
+    def __init__(self) -> None:
+        self.newest = 0
+        self.confirmed = 0
+        self.confirmed_tick: int | None = None
+        self.begun: deque[tuple[int, int]] = deque(maxlen=self.LIMIT)
+
+    def begin(self, tick: int) -> int:
+        self.newest += 1
+        self.begun.append((self.newest, tick))
+        return self.newest
+
+    def confirm(self, number: int) -> None:
+        self.confirmed = number
+        begun = self.begun
+        while begun and begun[0][0] <= number:
+            self.confirmed_tick = begun.popleft()[1]
+
+
+class LeaderReads:
+    """Read requests at the leader, each as (requesting server, or empty for this one; context).
+
+    ``waiting`` ones have no round yet. ``sharing`` ones share ``round`` and the read index ``index``. ``leased`` ones
+    accept the lease as proof.
+    """
+
+    __slots__ = ("index", "leased", "round", "sharing", "waiting")
+
+    def __init__(self) -> None:
+        self.leased: list[tuple[str, int]] = []
+        self.waiting: list[tuple[str, int]] = []
+        self.sharing: list[tuple[str, int]] = []
+        self.round = 0
+        self.index = 0
+
+    def __len__(self) -> int:
+        return len(self.leased) + len(self.waiting) + len(self.sharing)
+
+    def take_all(self) -> list[tuple[str, int]]:
+        """Removes and returns all requests."""
+        taken = self.sharing + self.waiting + self.leased
+        self.leased = []
+        self.waiting = []
+        self.sharing = []
+        return taken
+
+
+class SentRequest:
+    """A follower's request for a read index, which all ``contexts`` share. ``tick``: when it was first sent."""
+
+    __slots__ = ("attempts", "contexts", "lease", "tick")
+
+    def __init__(self, contexts: list[int], lease: bool, tick: int) -> None:
+        self.contexts = contexts
+        self.lease = lease
+        self.tick = tick
+        self.attempts = 0
+
+
+class FollowerReads:
+    """Read requests at a follower.
+
+    ``waiting``: not sent yet. ``leased``: those that accept the leader's lease. ``inflight``: sent, by request number.
+    The numbers start at random, so that a reply to a request from before a restart is not mistaken for a new one.
+    """
+
+    __slots__ = ("inflight", "leased", "number", "waiting")
+
+    def __init__(self, random: Random) -> None:
+        self.leased: list[int] = []
+        self.waiting: list[int] = []
+        self.inflight: dict[int, SentRequest] = {}
+        self.number = random.getrandbits(40) << 20
+
+    def __len__(self) -> int:
+        unsent = len(self.waiting) + len(self.leased)
+        return unsent + sum(len(request.contexts) for request in self.inflight.values())
+
+    def take_all(self) -> list[int]:
+        """Removes all requests, and returns their contexts."""
+        sent = [context for request in self.inflight.values() for context in request.contexts]
+        taken = sent + self.waiting + self.leased
+        self.inflight = {}
+        self.leased = []
+        self.waiting = []
+        return taken
+
+
+class Transfer:
+    """The target, the tick at which the transfer is aborted, and that of the last TimeoutNow."""
+
+    __slots__ = ("deadline", "sent_tick", "to")
+
+    def __init__(self, to: str, deadline: int) -> None:
+        self.to = to
+        self.deadline = deadline
+        self.sent_tick = -1
+
+
+class Incoming:
+    """A snapshot that is being received. ``next_offset``: bytes received. ``complete``: the driver is installing it.
+
+    A transfer is only continued for the same sender, metadata and size.
+    """
+
+    __slots__ = ("complete", "meta", "next_offset", "sender", "total")
+
+    def __init__(self, chunk: SnapshotChunk) -> None:
+        self.sender = chunk.sender
+        self.meta = chunk.meta
+        self.total = chunk.total
+        self.next_offset = 0
+        self.complete = False
+
+    def continues(self, chunk: SnapshotChunk) -> bool:
+        return self.sender == chunk.sender and self.meta == chunk.meta and self.total == chunk.total
+
+
+class Backoff:
+    """Exponential backoff before a follower accepts a snapshot again, after a corrupt one or a full disk."""
+
+    __slots__ = ("pause", "tick")
+
+    DOUBLED_MAX = 64
+
+    def __init__(self) -> None:
+        self.tick = 0
+        self.pause = 0
+
+    def defer(self, now: int, shortest: int) -> None:
+        self.pause = min(max(2 * self.pause, shortest), self.DOUBLED_MAX * shortest)
+        self.tick = now + self.pause
