@@ -35,13 +35,13 @@ mutants:
 ROUNDS ?= 3
 bench:
 	python3 dev.py ready
-	.venv/bin/python -m compat.bench.bench --rounds $(ROUNDS)
+	.venv/bin/python -m compat.bench requests --rounds $(ROUNDS)
 
 # make fleet AGENTS=5000
 AGENTS ?= 1000
 fleet:
 	python3 dev.py ready
-	.venv/bin/python -m compat.bench.fleet streaming blocking forwarding gossip one-change --agents $(AGENTS)
+	.venv/bin/python -m compat.bench fleet streaming blocking forwarding gossip one-change --agents $(AGENTS)
 
 # As root. make sick-servers SICK="--rows hung-disk paused/leader"
 sick-servers:

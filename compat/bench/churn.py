@@ -1,9 +1,7 @@
 """Shows how memory goes while short-lived services, keys and sessions come and go: at the leader, a follower that is
 asked for all of them, and a client agent.
 
-    python -m compat.bench.churn [--minutes 60] [--rate 30] [--first-address 127.0.0.10]
-
-``--rate``: so many of each kind come and go in a second. One line a minute: the items so far, the resident memory of
+``--rate``: so many of each kind come and go in a second. One row a minute: the items so far, the resident memory of
 the three in MB, and the share of a core that the busiest of them took.
 """
 
@@ -13,13 +11,13 @@ import argparse
 import asyncio
 import json
 import re
-import sys
 import tempfile
 import time
 from collections.abc import Iterable
 from pathlib import Path
 
 from compat.bench.peers import Peer, Pyconsul, Server
+from compat.bench.results import Results, Table
 
 MB = 1_048_576
 LANES = 10
@@ -73,10 +71,9 @@ async def come_and_go(names: list[str], server: Server, agent: Server) -> None:
     await ask(agent, (("PUT", f"/v1/agent/service/deregister/{name}", b"") for name in names))
 
 
-async def churn(leader: Server, follower: Server, agent: Server, minutes: int, rate: int) -> None:
+async def churn(leader: Server, follower: Server, agent: Server, minutes: int, rate: int, table: Table) -> None:
     servers, items = (leader, follower, agent), 0
     await come_and_go(["first"], follower, agent)  # what only some work needs is loaded before anything is measured
-    print("minute    items   leader  follower   client  busiest", flush=True)
     for minute in range(minutes + 1):
         before = [server.processor_seconds() for server in servers]
         began = time.monotonic()
@@ -88,24 +85,23 @@ async def churn(leader: Server, follower: Server, agent: Server, minutes: int, r
             items += 3 * rate
             await asyncio.sleep(max(0.0, second + 1 - time.monotonic()))
         used = max(server.processor_seconds() - start for server, start in zip(servers, before, strict=True))
-        sizes = "  ".join(f"{server.rss_bytes() / MB:7.1f}" for server in servers)
-        print(f"{minute:6}  {items:7}  {sizes}  {used / 60:6.1%}", flush=True)
+        table.add(str(minute), "items", items)
+        for role, server in zip(("leader", "follower", "client"), servers, strict=True):
+            table.add(str(minute), role, server.rss_bytes() / MB, "MB")
+        table.add(str(minute), "busiest", 100 * used / 60, "%")
 
 
-def main(argv: list[str]) -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--minutes", type=int, default=60)
     parser.add_argument("--rate", type=int, default=30)
     parser.add_argument("--first-address", default="")
-    arguments = parser.parse_args(argv)
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     Peer.first_address = arguments.first_address
     with tempfile.TemporaryDirectory() as folder:
         peer = WithClient(Path(folder))
         with peer.running(3) as (*servers, agent):
             leader = next(server for server in servers if peer.is_leader(server))
             follower = next(server for server in servers if server is not leader)
-            asyncio.run(churn(leader, follower, agent, arguments.minutes, arguments.rate))
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+            asyncio.run(churn(leader, follower, agent, arguments.minutes, arguments.rate, results.table("minute")))

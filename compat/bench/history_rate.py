@@ -1,21 +1,18 @@
 """Shows writes per second of one server with and without the history of keys, in turns. Needs ``wrk``.
 
-    python -m compat.bench.history_rate [--rounds 15] [--seconds 2] [--keys 500,1000000000]
-
-``--keys``: so many are written in turn; with more than there are writes, each one is new. One line for each number: the
+``--keys``: so many are written in turn; with more than there are writes, each one is new. One row for each number: the
 medians of both rates, and of their difference in a round, with its quartiles.
 """
 
 from __future__ import annotations
 
 import argparse
-import statistics
-import sys
 import tempfile
 from pathlib import Path
 
 from compat.bench import load
 from compat.bench.peers import Pyconsul, Server
+from compat.bench.results import Results
 
 CONNECTIONS = 64
 
@@ -49,21 +46,20 @@ def measure(folder: Path, keys: int, rounds: int, seconds: int) -> list[tuple[fl
     return found[1:]  # at first, all changes are kept
 
 
-def main(argv: list[str]) -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=15)
     parser.add_argument("--seconds", type=int, default=2)
     parser.add_argument("--keys", default="500,1000000000")
-    arguments = parser.parse_args(argv)
-    print(f"{'keys':>10}  without/s   with/s  difference (quartiles)")
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
+    table = results.table("keys")
     for keys in map(int, arguments.keys.split(",")):
         with tempfile.TemporaryDirectory() as folder:
             found = measure(Path(folder), keys, arguments.rounds, arguments.seconds)
-        without, with_history = map(statistics.median, zip(*found, strict=True))
-        changes = sorted(second / first - 1 for first, second in found)
-        low, middle, high = (changes[len(changes) * quarter // 4] for quarter in (1, 2, 3))
-        print(f"{keys:10}  {without:9.0f}  {with_history:7.0f}  {middle:+.1%} ({low:+.1%} to {high:+.1%})", flush=True)
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+        for without, with_history in found:
+            table.add(f"{keys:,}", "without", without, "/s")
+            table.add(f"{keys:,}", "with", with_history, "/s")
+        changes = sorted(100 * (second / first - 1) for first, second in found)
+        for column, quarter in (("difference", 2), ("lower quartile", 1), ("upper quartile", 3)):
+            table.add(f"{keys:,}", column, changes[len(changes) * quarter // 4], "%")

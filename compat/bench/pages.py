@@ -1,8 +1,6 @@
 """Shows the time for a page of 100 keys, under prefixes of different sizes (docs/performance.md, "Pages of keys").
 
-    python -m compat.bench.pages [--keys 10000,1000000] [--requests 300]
-
-The keys are spread over 500 folders. Each cell has the median time of a request on one connection, and the server's
+The keys are spread over 500 folders. Each size has the median time of a request on one connection, and the server's
 CPU time for it, in milliseconds.
 """
 
@@ -13,15 +11,14 @@ import asyncio
 import http.client
 import json
 import statistics
-import sys
 import tempfile
 import time
-from collections import defaultdict
 from contextlib import closing
 from pathlib import Path
 
 from compat.bench import load
 from compat.bench.peers import Pyconsul, Server
+from compat.bench.results import Results
 
 PAGE_SIZE = 100
 FOLDERS = 500
@@ -60,24 +57,19 @@ def measure(server: Server, path: str, requests: int) -> tuple[float, float]:
     return statistics.median(times), (server.processor_seconds() - before) / requests
 
 
-def main(argv: list[str]) -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--keys", default="10000,1000000", help=f"multiples of {FOLDERS}")
     parser.add_argument("--requests", type=int, default=300, help=f"for each page, in each of {ROUNDS} rounds")
-    arguments = parser.parse_args(argv)
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     counts = list(map(int, arguments.keys.split(",")))
-    found: dict[str, list[tuple[float, float]]] = defaultdict(list)
+    table = results.table("page")
     with tempfile.TemporaryDirectory() as folder, Pyconsul(Path(folder)).running(1) as (server,):
         paths = [fill(server, count) for count in counts]
         for _ in range(ROUNDS):
             for page in paths[0]:
-                for path in (each[page] for each in paths):
-                    found[path].append(measure(server, path, arguments.requests))
-    print(f"{'':24}" + "".join(f"{count:>14}" for count in counts))
-    for page in paths[0]:
-        cells = (map(statistics.median, zip(*found[each[page]], strict=True)) for each in paths)
-        print(f"{' '.join(page):24}" + "".join(f"{wall * 1000:7.2f} ({cpu * 1000:.2f})" for wall, cpu in cells))
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+                for count, each in zip(counts, paths, strict=True):
+                    latency, cpu = measure(server, each[page], arguments.requests)
+                    table.add(", ".join(page), f"{count:,} keys", latency * 1000, "ms")
+                    table.add(", ".join(page), f"{count:,} keys, CPU", cpu * 1000, "ms")

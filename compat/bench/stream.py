@@ -1,8 +1,5 @@
 """Shows what one change under a watched prefix costs: by stream, by blocking query, and by etcd's watch.
 
-    python -m compat.bench.stream [--keys 10000] [--watchers 100] [--seconds 10] [--peer consul=PATH]
-    python -m compat.bench.stream --limits [--watchers 5000]
-
 One server of each peer; etcd if it is installed. A change is written when every watcher has the one before, and the
 run fails if one does not get it. CPU time is the server's, less what it takes meanwhile when idle.
 ``--limits`` shows many streams, and streams that are never read.
@@ -15,10 +12,8 @@ import asyncio
 import base64
 import json
 import random
-import resource
 import shutil
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import AsyncIterator, Sequence
@@ -27,8 +22,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from compat.bench import report
 from compat.bench.peers import Pyconsul, Server, peer_makers
+from compat.bench.results import Results, Table
 from compat.bench.watchers import BlockingQuery, CompressedBlockingQuery, EtcdWatch, Stream, Watcher
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.testing.processes import blocked_ms
@@ -52,11 +47,12 @@ class Cost(NamedTuple):
     latency: float
     idle: float
 
-    def __str__(self) -> str:
-        return f"{self.changes:8}{self.bytes:13,.0f}{self.cpu * 1e3:10.2f}{self.latency * 1e3:12.1f}{self.idle:9.1%}"
-
-
-TITLE = f"{'':38}{'changes':>8}{'bytes':>13}{'CPU, ms':>10}{'last, ms':>12}{'idle CPU':>9}"
+    def add_to(self, table: Table, row: str) -> None:
+        table.add(row, "changes", self.changes)
+        table.add(row, "bytes", self.bytes)
+        table.add(row, "CPU", self.cpu * 1e3, "ms")
+        table.add(row, "until the last watcher", self.latency * 1e3, "ms")
+        table.add(row, "idle CPU", self.idle * 100, "%")
 
 
 def new_value() -> bytes:
@@ -133,13 +129,13 @@ async def measure(server: Server, watchers: list[Watcher], seconds: float) -> Co
     return Cost(changes, sent / changes, used / changes, statistics.median(latencies), idle)
 
 
-async def compare(name: str, server: Server, keys: int, count: int, seconds: float) -> None:
+async def compare(table: Table, name: str, server: Server, keys: int, count: int, seconds: float) -> None:
     fill(server, keys)
     await settle(server)
-    print(f"{f'{name}, no watchers':38}{await measure(server, [], seconds)}", flush=True)
+    (await measure(server, [], seconds)).add_to(table, f"{name}, no watchers")
     for title, kind in KINDS.get(name, BLOCKING).items():
         async with watching(server, kind, [PREFIX] * count) as watchers:
-            print(f"{f'{name}, {title}':38}{await measure(server, watchers, seconds)}", flush=True)
+            (await measure(server, watchers, seconds)).add_to(table, f"{name}, {title}")
 
 
 class Unlimited(Pyconsul):
@@ -147,63 +143,60 @@ class Unlimited(Pyconsul):
         return [[*command, "-hcl=limits { http_max_conns_per_client = 0 }"] for command in super().commands(count)]
 
 
-async def many(title: str, server: Server, prefixes: list[str], seconds: float) -> None:
+async def many(table: Table, title: str, server: Server, prefixes: list[str], seconds: float) -> None:
     fill(server, 10)
     before = server.rss_bytes()
     async with watching(server, Stream, prefixes) as watchers:
         cost = await measure(server, watchers, seconds)
-        print(f"{title:38}{cost}  {growth_and_stalls(server, before)}", flush=True)
+        cost.add_to(table, title)
+        add_growth_and_stalls(table, title, server, before)
 
 
-async def stalled(server: Server, readers: int) -> None:
+async def stalled(table: Table, server: Server, readers: int) -> None:
     async with watching(server, Stream, [PREFIX] * readers) as watchers:
         for watcher in watchers:
             watcher.transport.pause_reading()
         before = server.rss_bytes()
         for _ in range(STALLED_MB * 10**6 // STALLED_VALUE_BYTES):
             write(server, {f"{PREFIX}large": random.randbytes(STALLED_VALUE_BYTES)})
-        print(f"{STALLED_MB} MB written, {readers} streams unread: {growth_and_stalls(server, before)}", flush=True)
+        add_growth_and_stalls(table, f"{STALLED_MB} MB written, {readers} streams unread", server, before)
 
 
-def growth_and_stalls(server: Server, rss_before: int) -> str:
+def add_growth_and_stalls(table: Table, row: str, server: Server, rss_before: int) -> None:
     stalls = [blocked_ms(line) for line in server.log.read_text().splitlines() if BLOCKED in line]
-    return f"peak memory {(server.rss_bytes(peak=True) - rss_before) / 1e6:+.0f} MB, steps over 50 ms: {stalls}"
+    table.add(row, "more memory", (server.rss_bytes(peak=True) - rss_before) / 1e6, "MB")
+    table.add(row, "longest step over 50 ms", max(stalls, default=0), "ms")
 
 
-def show_limits(folder: Path, count: int, seconds: float) -> None:
+def show_limits(table: Table, folder: Path, count: int, seconds: float) -> None:
     own = [PREFIX, *(f"other/{number}/" for number in range(1, count))]
     runs = [
-        partial(many, f"{count} streams of one prefix", prefixes=[PREFIX] * count, seconds=seconds),
-        partial(many, f"{count} streams, a prefix each", prefixes=own, seconds=seconds),
-        partial(stalled, readers=0),
-        partial(stalled, readers=STALLED_READERS),
+        partial(many, table, f"{count} streams of one prefix", prefixes=[PREFIX] * count, seconds=seconds),
+        partial(many, table, f"{count} streams, a prefix each", prefixes=own, seconds=seconds),
+        partial(stalled, table, readers=0),
+        partial(stalled, table, readers=STALLED_READERS),
     ]
-    for number, run in enumerate(runs):
+    for number, case in enumerate(runs):
         with Unlimited(folder / str(number)).running(1) as (server,):
-            asyncio.run(run(server))
+            asyncio.run(case(server))
 
 
-def main(argv: list[str]) -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--keys", type=int, default=10_000)
     parser.add_argument("--watchers", type=int)
     parser.add_argument("--seconds", type=float)
     parser.add_argument("--peer", action="append", default=[], metavar="NAME=PATH")
     parser.add_argument("--limits", action="store_true")
-    arguments = parser.parse_args(argv)
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     seconds = arguments.seconds or 10.0  # idle streams get one heartbeat in this time
-    print(report.machine(), TITLE, sep="\n")
+    table = results.table("one change")
     with tempfile.TemporaryDirectory() as folder:
         if arguments.limits:
-            show_limits(Path(folder), arguments.watchers or 5000, seconds)
+            show_limits(table, Path(folder), arguments.watchers or 5000, seconds)
             return
         for name, make in peer_makers(arguments.peer).items():
             if name != "etcd" or shutil.which("etcd"):
                 with make(Path(folder, name)).running(1) as (server,):
-                    asyncio.run(compare(name, server, arguments.keys, arguments.watchers or 100, seconds))
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+                    asyncio.run(compare(table, name, server, arguments.keys, arguments.watchers or 100, seconds))

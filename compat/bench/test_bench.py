@@ -1,4 +1,4 @@
-"""The benchmark in its smallest form, so that it never rots. It says nothing about speed."""
+"""The benchmarks in their smallest form, so that they keep working. This says nothing about speed."""
 
 from __future__ import annotations
 
@@ -9,20 +9,60 @@ from pathlib import Path
 
 import pytest
 
+from compat.bench.__main__ import BENCHMARKS, main
+from compat.bench.results import Results
 from tests.support.browser_settings import CHROMIUM
 from tests.support.paths import ROOT
+
+
+@pytest.fixture
+def bench(tmp_path):
+    """Runs a benchmark with one table, and returns its medians by row and column."""
+
+    def run(*arguments):
+        command = [sys.executable, "-m", "compat.bench", *arguments, f"--out={tmp_path}"]
+        ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=880)
+        assert ended.returncode == 0, ended.stdout + ended.stderr[-5000:]
+        results = Results.read(tmp_path / "results.json")
+        assert ended.stdout == results.markdown() == (tmp_path / "results.md").read_text()
+        (table,) = results.tables.values()
+        return {row: {column: cell.median for column, cell in cells.items()} for row, cells in table.rows.items()}
+
+    return run
+
+
+def test_results_show_medians_and_are_completed_by_an_earlier_run():
+    earlier, results = Results("", ""), Results("bench", "two cores")
+    for peer in ("ours", "theirs"):
+        earlier.table("work").add("GET", peer, 7, "/s")
+    for rate in (1000, 9000, 2000):
+        results.table("work").add("GET", "ours", rate, "/s")
+    results.table("work").add("start", "ours", 0.12345, "s")
+    results.fill_from(earlier)
+    assert results.markdown().splitlines()[2:] == [
+        "| work | ours | theirs |",
+        "| --- | --: | --: |",
+        "| GET | 2,000/s | 7/s |",
+        "| start | 0.123 s | – |",
+        "",
+        "Medians of up to 3 measurements.",
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", BENCHMARKS)
+def test_each_benchmark_loads_and_has_help(name, capsys):
+    with pytest.raises(SystemExit, match="0"):
+        main([name, "--help"])
+    assert "--out FOLDER" in capsys.readouterr().out
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
 @pytest.mark.timeout(900)
-def test_tiny(tmp_path: Path) -> None:
+def test_all_groups_of_requests_are_measured(bench, tmp_path):
     groups = "frequent,one,access,https,three,services,many-services,growth"
-    command = [sys.executable, "-m", "compat.bench.bench", "--tiny", "--rounds=1", "--peers=pyconsul"]
-    command += [f"--groups={groups}", f"--out={tmp_path}"]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=880)
-    assert ended.returncode == 0, ended.stderr
-    table = (tmp_path / "table.md").read_text()
+    rows = bench("requests", "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}")
     for title in (
         "renewal of a session",
         "one server, GET",
@@ -31,61 +71,45 @@ def test_tiny(tmp_path: Path) -> None:
         "A of a node",
         "start with 1,000,000 keys",
     ):
-        assert title in table
+        assert any(title in row for row in rows)
     assert (tmp_path / "chart.svg").read_text().startswith("<svg")
 
 
 @pytest.mark.slow
-def test_memory_is_shown() -> None:
-    command = [sys.executable, "-m", "compat.bench.churn", "--minutes=0"]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
-    assert ended.returncode == 0, ended.stderr
-    title, row = ended.stdout.splitlines()
-    assert title.split() == ["minute", "items", "leader", "follower", "client", "busiest"]
-    assert all(10 < float(size) < 200 for size in row.split()[2:5])
+def test_churn_shows_the_memory_of_each_agent(bench):
+    (row,) = bench("churn", "--minutes=0").values()
+    assert all(10 < row[role] < 200 for role in ("leader", "follower", "client"))
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("wrk"), reason="wrk is not installed")
-def test_writes_with_and_without_the_history_are_shown() -> None:
-    command = [sys.executable, "-m", "compat.bench.history_rate", "--rounds=1", "--seconds=1", "--keys=10"]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
-    assert ended.returncode == 0, ended.stderr
-    title, row = ended.stdout.splitlines()
-    assert title.split()[:3] == ["keys", "without/s", "with/s"]
-    assert all(float(rate) > 0 for rate in row.split()[1:3])
+def test_writes_with_and_without_the_history_are_shown(bench):
+    (row,) = bench("history-rate", "--rounds=1", "--seconds=1", "--keys=10").values()
+    assert row["without"] > 0 and row["with"] > 0
 
 
 @pytest.mark.slow
-def test_the_time_of_pages_is_shown() -> None:
-    command = [sys.executable, "-m", "compat.bench.pages", "--keys=500,1000", "--requests=1"]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
-    assert ended.returncode == 0, ended.stderr
-    title, *rows = ended.stdout.splitlines()
-    assert title.split() == ["500", "1000"]
-    assert len(rows) == 9 and all(float(wall) > 0 for row in rows for wall in row.split()[2::2])
+def test_the_time_of_pages_is_shown(bench):
+    rows = bench("pages", "--keys=500,1000", "--requests=1")
+    assert len(rows) == 9 and all(row["500 keys"] > 0 and row["1,000 keys"] > 0 for row in rows.values())
 
 
 @pytest.mark.slow
-def test_the_cost_of_a_watched_change_is_shown() -> None:
-    command = [sys.executable, "-m", "compat.bench.stream", "--keys=100", "--watchers=2", "--seconds=0.01"]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
-    assert ended.returncode == 0, ended.stderr
-    sent = {row[:38].strip(): int(row.split()[-4].replace(",", "")) for row in ended.stdout.splitlines()[2:]}
+def test_the_cost_of_a_watched_change_is_shown(bench):
+    rows = bench("stream", "--keys=100", "--watchers=2", "--seconds=0.01")
+    sent = {title: row["bytes"] for title, row in rows.items()}
     assert 0 < sent["pyconsul, stream"] < sent["pyconsul, blocking query, gzip"] < sent["pyconsul, blocking query"]
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="Chromium is not installed")
-def test_the_cost_of_the_web_ui_is_shown() -> None:
+def test_the_cost_of_the_web_ui_is_shown(bench):
     pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
-    command = [sys.executable, "-m", "compat.bench.web_ui", "--nodes=5", "--seconds=0.2"]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
-    assert ended.returncode == 0, ended.stderr
-    assert [row.split()[0] for row in ended.stdout.splitlines()[1:]] == [
-        "no",
-        "overview",
-        "services",
-        "nodes",
-        "service",
-    ]
+    assert list(bench("web-ui", "--nodes=5", "--seconds=0.2")) == ["no tab", "overview", "services", "nodes", "service"]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_no_request_blocks_the_loop_of_a_large_server(bench):
+    """The benchmark fails if a step is too long."""
+    assert "the server starts again and leads" in bench("longest-steps")

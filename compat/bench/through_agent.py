@@ -1,19 +1,17 @@
 """GET and PUT through a client agent of Consul, whose three servers are pyconsul's and Consul's in turn.
 
-    python -m compat.bench.through_agent PATH/consul [--rounds 3]
-
 Needs ``wrk``.
 """
 
 from __future__ import annotations
 
 import argparse
-import statistics
 import tempfile
 from pathlib import Path
 
-from compat.bench import load, report
+from compat.bench import load
 from compat.bench.peers import Consul, Peer, Pyconsul, Server
+from compat.bench.results import Results
 from compat.bench.rows import Values
 
 SERVERS = 3
@@ -48,22 +46,18 @@ def measure(peer: Peer, consul: str) -> Values:
     return values
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("consul")
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("consul", help="the path of its program")
     parser.add_argument("--rounds", type=int, default=3)
-    arguments = parser.parse_args()
-    ours, theirs = list[Values](), list[Values]()
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
+    table = results.table("through a client agent of Consul")
     for _ in range(arguments.rounds):
         with tempfile.TemporaryDirectory() as root:
-            ours.append(measure(Pyconsul(Path(root, "pyconsul")), arguments.consul))
-            theirs.append(measure(Consul(Path(root, "consul"), arguments.consul), arguments.consul))
-    print(f"{report.machine()}; medians of {arguments.rounds} rounds, load from the same machine\n")
-    print("| work | pyconsul | consul | ratio |\n| --- | --- | --- | --- |")
-    for row in ours[0]:
-        here, there = (statistics.median(values[row] for values in rounds) for rounds in (ours, theirs))
-        print(f"| {row} | {here:,.0f}/s | {there:,.0f}/s | {here / there:.2f} |")
-
-
-if __name__ == "__main__":
-    main()
+            ours = measure(Pyconsul(Path(root, "pyconsul")), arguments.consul)
+            theirs = measure(Consul(Path(root, "consul"), arguments.consul), arguments.consul)
+        for row in ours:
+            table.add(row, "pyconsul", ours[row], "/s")
+            table.add(row, "consul", theirs[row], "/s")
+            table.add(row, "ratio", ours[row] / theirs[row])

@@ -1,8 +1,5 @@
 """What one open tab of the web UI costs with a large catalog or large folders (docs/performance.md, "The web UI").
 
-    python -m compat.bench.web_ui [--program /opt/old/bin/pyconsul]
-    python -m compat.bench.web_ui --keys 1000000
-
 Needs Chromium and the extra ``ui-test``. The nodes are registered in the catalog; they are no members of the gossip
 pool.
 """
@@ -26,6 +23,7 @@ from playwright.sync_api import sync_playwright
 
 from compat.bench import load
 from compat.bench.peers import Server
+from compat.bench.results import Results
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AddressBlock, blocked_ms, request, wait_for
 from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS
@@ -53,9 +51,10 @@ API_BYTES = """performance.getEntriesByType("resource").filter((each) => each.na
 """What the tab has received from the API, uncompressed. It is read before anything changes."""
 KEYS_PER_TRANSACTION = 50
 KEYS_PER_SUBFOLDER = 1000
-COLUMNS = (
-    "drawn s", "browser CPU s", "server CPU s", "idle %", "changing %", "browser %", "blocked ms", "first kB", "heap MB"
-)  # fmt: skip
+COLUMNS = {
+    "drawn": "s", "browser CPU": "s", "server CPU": "s", "idle": "%", "changing": "%", "browser": "%", "blocked": "ms",
+    "first load": "kB", "heap": "MB",
+}  # fmt: skip
 
 Write = tuple[str, bytes]
 """The path and the body of a PUT."""
@@ -169,34 +168,29 @@ class Measurement:
         return [*values, blocked, first_kb, metric("JSHeapUsedSize") / 1e6]
 
 
-def show(title: str, values: Sequence[float | str]) -> None:
-    cells = (f"{value:15.2f}" if isinstance(value, float) else f"{value:>15}" for value in values)
-    print(f"{title:12}", *cells, sep="", flush=True)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=int, default=5000, help="each has four instances")
     parser.add_argument("--keys", type=int, help="instead of nodes: so many keys in a folder, and again in subfolders")
     parser.add_argument("--seconds", type=float, default=10, help="of each measurement of CPU time")
     parser.add_argument("--program", type=shlex.split, default=PYCONSUL, help="another build of pyconsul")
-    options = parser.parse_args()
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     write: Callable[[int], Write]
     change: Callable[[int], Write]
-    count, write, pages = options.nodes * INSTANCES_PER_NODE, registration, PAGES
+    count, write, pages = arguments.nodes * INSTANCES_PER_NODE, registration, PAGES
     change = partial(check_change, instances=count)
-    if options.keys:
-        count, write, change, pages = options.keys // KEYS_PER_TRANSACTION, key_transaction, key_change, KEY_PAGES
-    with filled_server(options.program, count, write) as server, sync_playwright() as playwright:
+    if arguments.keys:
+        count, write, change, pages = arguments.keys // KEYS_PER_TRANSACTION, key_transaction, key_change, KEY_PAGES
+    with filled_server(arguments.program, count, write) as server, sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
-        measurement = Measurement(server, change, options.seconds)
-        show("", COLUMNS)
-        show("no tab", ["", "", "", *(measurement.server_percent(time.sleep, changing) for changing in (False, True))])
+        measurement = Measurement(server, change, arguments.seconds)
+        table = results.table("page")
+        for column, changing in (("idle", False), ("changing", True)):
+            table.add("no tab", column, measurement.server_percent(time.sleep, changing), "%")
         for title, (path, drawn) in pages.items():
             with browser.new_context(viewport=DESKTOP) as context:
-                show(title, measurement.of_page(context.new_page(), path, drawn))
+                values = measurement.of_page(context.new_page(), path, drawn)
+            for (column, unit), value in zip(COLUMNS.items(), values, strict=True):
+                table.add(title, column, value, unit)
         browser.close()
-
-
-if __name__ == "__main__":
-    main()

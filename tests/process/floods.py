@@ -1,19 +1,10 @@
-"""Loads the leader of three servers with the worst work that clients may ask for, and shows what it costs consensus.
-
-    python -m tests.process.floods [NAME …]
-
-For each flood: the longest time for which one piece of work kept the leader's event loop (0: below 50 ms), how long a
-follower heard nothing of the leader, and how many elections there were. A heartbeat is due every 100 ms, and followers
-look for a new leader after 700.
-"""
+"""Floods of the worst work that clients may ask for, and what they cost the consensus of three servers."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import re
-import sys
-import tempfile
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -209,18 +200,3 @@ def costs(folder: Path, names: Sequence[str], seconds: float) -> Iterator[tuple[
         fill(cluster.leader())
         for name in names:
             yield name, cost_of(cluster, FLOODS[name], seconds)
-
-
-def main(names: Sequence[str]) -> None:
-    shown = ["| flood | blocked ms | silent ms | elections | MB answered | where |"]
-    shown.append("| --- | --: | --: | --: | --: | --- |")
-    with tempfile.TemporaryDirectory() as folder:
-        for name, cost in costs(Path(folder), names or list(FLOODS), SECONDS):
-            numbers = (cost.blocked_ms, cost.silent_ms, cost.elections, cost.answered_bytes // 10**6)
-            shown.append(f"| {name} | {' | '.join(map(str, numbers))} | {cost.where} |")
-            print(shown[-1], file=sys.stderr, flush=True)
-    print("\n".join(shown))
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])

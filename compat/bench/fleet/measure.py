@@ -10,62 +10,47 @@ from compat.bench.fleet.plan import LEADER_KILLED, Plan, Tally
 from compat.bench.fleet.player import playing
 from compat.bench.fleet.servers import COUNT, Servers
 
-Column = dict[str, str]
-"""Cells by the title of their row."""
+AddRow = Callable[[str, float, str], None]
+"""Takes the title of a row, its value and the unit."""
 
-UNFINISHED = "not finished"
+LONG_STEPS = "steps over 50 ms"
 
 
-def measure(servers: Servers, plan: Plan, phases: Sequence[str]) -> Column:
-    """Stops after a phase that does not finish. The totals leave out the phase in which the leader is killed."""
-    column: Column = {}
+def measure(servers: Servers, plan: Plan, phases: Sequence[str], add: AddRow) -> str:
+    """Stops after a phase that does not finish, and returns it. The totals leave out the loss of the leader."""
     with servers.running(COUNT):
         plan = servers.admit(plan)
-        term, steps = servers.term(), servers.long_steps()
-        totals: Column = {}
+        term, steps, unfinished = servers.term(), servers.long_steps(), ""
         with playing(plan) as play:
-            for phase in phases:
-                if phase == LEADER_KILLED:
-                    totals = _totals(servers, plan, term, steps)
-                    servers.kill_leader()
-                tally = _measure_phase(servers, plan, phase, play, column)
-                if not tally.finished:
+            for phase in (each for each in phases if each != LEADER_KILLED):
+                if not _measure_phase(servers, plan, phase, play, add):
+                    unfinished = phase
                     break
                 servers.closed_connections(plan)
-            return column | (totals or _totals(servers, plan, term, steps))
+            peak = max(server.rss_bytes(peak=True) for server in servers.servers)
+            add("peak memory of the largest server", peak / 1e6, "MB")
+            add("elections that nobody caused", servers.term() - term, "")
+            add("connections closed by the servers", servers.closed_connections(plan), "")
+            add(LONG_STEPS, servers.long_steps() - steps, "")
+            if unfinished or LEADER_KILLED not in phases:
+                return unfinished
+            servers.kill_leader()
+            return "" if _measure_phase(servers, plan, LEADER_KILLED, play, add) else LEADER_KILLED
 
 
-def _measure_phase(servers: Servers, plan: Plan, phase: str, play: Callable[[str], Tally], column: Column) -> Tally:
+def _measure_phase(servers: Servers, plan: Plan, phase: str, play: Callable[[str], Tally], add: AddRow) -> bool:
+    """Returns whether it has finished."""
     began, before = time.monotonic(), servers.processor_seconds()
     tally = play(phase)
     seconds, used = time.monotonic() - began, servers.processor_seconds() - before
-    duration = f"{seconds:.1f} s" if tally.finished else f"{UNFINISHED} in {seconds:.0f} s"
-    cells = {f"{phase}: CPU (duration)": f"{used:.2f} s ({duration})"}
+    add(f"{phase}: CPU", used, "s")
+    add(f"{phase}: {'duration' if tally.finished else 'given up after'}", seconds, "s")
     if phase == "changes":
-        cells["changes: CPU for each"] = f"{used / plan.changes * 1000:.1f} ms"
+        add("changes: CPU for each", used / plan.changes * 1000, "ms")
     if tally.delivered:
-        cells[f"{phase}: p50, p99 until a watcher knows"] = f"{tally.p50_ms:,.0f} ms, {tally.p99_ms:,.0f} ms"
-    cells[f"{phase}: errors"] = f"{tally.errors:,}"
-    print(f"  {phase}:", "; ".join(cells.values()), "errors", tally.last_error, file=sys.stderr)
-    column |= cells
-    return tally
-
-
-def _totals(servers: Servers, plan: Plan, first_term: int, steps_before: int) -> Column:
-    peak = max(server.rss_bytes(peak=True) for server in servers.servers)
-    return {
-        "peak memory of the largest server": f"{peak / 1e6:,.0f} MB",
-        "elections that nobody caused": str(servers.term() - first_term),
-        "connections closed by the servers": f"{servers.closed_connections(plan):,}",
-        "steps over 50 ms": str(servers.long_steps() - steps_before),
-    }
-
-
-def table(title: str, columns: dict[str, Column]) -> str:
-    """Markdown. A phase has a row of errors only if there were any."""
-    lines = [[title, *columns], ["---", *["--:"] * len(columns)]]
-    for row in dict.fromkeys(row for column in sorted(columns.values(), key=len, reverse=True) for row in column):
-        cells = [column.get(row, "–") for column in columns.values()]
-        if not (row.endswith(": errors") and set(cells) <= {"0", "–"}):
-            lines.append([row, *cells])
-    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+        add(f"{phase}: p50 until a watcher knows", tally.p50_ms, "ms")
+        add(f"{phase}: p99 until a watcher knows", tally.p99_ms, "ms")
+    if tally.errors:
+        add(f"{phase}: errors", tally.errors, "")
+        print(f"  the last one: {tally.last_error}", file=sys.stderr)
+    return tally.finished

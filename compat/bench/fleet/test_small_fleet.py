@@ -74,12 +74,12 @@ def test_played_members_join_and_fail(tmp_path: Path) -> None:
 
 
 def test_the_table_shows_the_loss_of_the_leader() -> None:
-    command = [sys.executable, "-m", "compat.bench.fleet", "forwarding", "--agents=10", "--seconds=0.2"]
+    command = [sys.executable, "-m", "compat.bench", "fleet", "forwarding", "--agents=10", "--seconds=0.2"]
     command += ["--secure", "--kill-leader"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert "| 10 agents, forwarding, TLS and ACLs | pyconsul |" in ended.stdout
-    assert "| leader killed: p50, p99 until a watcher knows |" in ended.stdout
+    assert "| leader killed: p99 until a watcher knows |" in ended.stdout
 
 
 def test_only_loopback_is_played() -> None:

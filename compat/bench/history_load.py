@@ -1,7 +1,5 @@
 """What forgetting, searching and undoing cost a server whose history is full: a table for each size.
 
-    python -m tests.process.history_load [MIB …]
-
 The server's address space is capped at 1,400 MiB. Each key has been written four times, with 200 random hexadecimal
 digits. Processor time is that of all threads, until the server is idle again. The longest wait is that of a client that
 reads one key all the time, so it needs a quiet machine.
@@ -9,12 +7,12 @@ reads one key all the time, so it needs a quiet machine.
 
 from __future__ import annotations
 
+import argparse
 import base64
 import http.client
 import json
 import os
 import resource
-import sys
 import tempfile
 import threading
 import time
@@ -24,6 +22,7 @@ from contextlib import closing
 from itertools import islice
 from pathlib import Path
 
+from compat.bench.results import Results, Table
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess, request, wait_for, whole_cluster
 
 MIB = 1 << 20
@@ -78,7 +77,7 @@ def settle(agent: AgentProcess) -> None:
             return
 
 
-def measure(agent: AgentProcess, name: str, work: Callable[[], bytes]) -> None:
+def measure(table: Table, agent: AgentProcess, name: str, work: Callable[[], bytes]) -> None:
     done, longest = threading.Event(), 0.0
 
     def read() -> None:
@@ -101,7 +100,10 @@ def measure(agent: AgentProcess, name: str, work: Callable[[], bytes]) -> None:
             done.set()
         reader.result()
     seconds, memory = processor_seconds(agent) - seconds, mebibytes(agent, "VmHWM") - memory
-    print(f"| {name} | {size:,} | {seconds:.2f} s | {memory} MiB | {longest * 1000:.0f} ms |", flush=True)
+    table.add(name, "bytes returned", size)
+    table.add(name, "CPU time", seconds, "s")
+    table.add(name, "more memory", memory, "MiB")
+    table.add(name, "longest wait", longest * 1000, "ms")
 
 
 def forget(agent: AgentProcess, targets: Iterable[str]) -> bytes:
@@ -109,15 +111,14 @@ def forget(agent: AgentProcess, targets: Iterable[str]) -> bytes:
         return b"".join(pool.map(lambda target: ask(agent, "DELETE", f"/v1/history/{target}"), targets))
 
 
-def run(agent: AgentProcess, size_mib: int) -> None:
+def measure_all(agent: AgentProcess, size_mib: int, results: Results) -> None:
     wait_for("the history begins", lambda: agent.request("GET", "/v1/history/a").status == 200)
     resource.prlimit(agent.pid, resource.RLIMIT_AS, (CAP_BYTES, CAP_BYTES))
     keys = KEYS_PER_MIB * size_mib
     fill(agent, keys)
     settle(agent)
     pages = sum(page.stat().st_size for page in (agent.data_dir / "raft" / "history").iterdir())
-    print(f"\n{keys:,} keys, {pages / MIB:.0f} MiB of pages, {mebibytes(agent, 'VmRSS')} MiB of memory\n")
-    print("| | bytes returned | processor time | more memory | longest wait |\n| --- | --: | --: | --: | --: |")
+    table = results.table(f"{keys:,} keys, {pages / MIB:.0f} MiB of pages, {mebibytes(agent, 'VmRSS')} MiB of memory")
     middle = json.loads(ask(agent, "GET", f"/v1/history/{key(0)}"))["Changes"][1]["Index"] - 1
     for name, method, path in (
         ("nothing", "GET", "/v1/status/leader"),
@@ -129,17 +130,22 @@ def run(agent: AgentProcess, size_mib: int) -> None:
         ("undoing a tenth of the keys", "PUT", f"/v1/undo/app/3/?recurse&facts&to={middle}"),
         ("deleting and forgetting a tenth", "DELETE", "/v1/erase/app/4/?recurse"),
     ):
-        measure(agent, name, lambda method=method, path=path: ask(agent, method, path))
-    measure(agent, "forgetting 1,000 keys", lambda: forget(agent, map(key, range(1000))))
-    measure(agent, "forgetting 1,000 prefixes", lambda: forget(agent, (f"{key(n)[:10]}?recurse" for n in range(1000))))
+        measure(table, agent, name, lambda method=method, path=path: ask(agent, method, path))
+    measure(table, agent, "forgetting 1,000 keys", lambda: forget(agent, map(key, range(1000))))
+    measure(
+        table,
+        agent,
+        "forgetting 1,000 prefixes",
+        lambda: forget(agent, (f"{key(n)[:10]}?recurse" for n in range(1000))),
+    )
 
 
-def main() -> None:
-    for size_mib in map(int, sys.argv[1:] or ["16", "160"]):
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("sizes", nargs="*", type=int, default=[16, 160], metavar="MIB")
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
+    for size_mib in arguments.sizes:
         settings = ["-hcl", f"key_history {{ max_size = {size_mib * MIB} }}"]
         with tempfile.TemporaryDirectory() as folder, whole_cluster(Path(folder), 1, settings) as cluster:
-            run(cluster.agents[0], size_mib)
-
-
-if __name__ == "__main__":
-    main()
+            measure_all(cluster.agents[0], size_mib, results)

@@ -1,17 +1,16 @@
 """Compares the plugin's networks with Docker's own overlay networks, on the same hosts at the same time.
 
-    python -m compat.docker_engine.throughput
-
 Containers on two hosts are in one network of each kind, and send to each other by turns in each network.
 """
 
 from __future__ import annotations
 
-import statistics
+import argparse
 import sys
 import tempfile
 from pathlib import Path
 
+from compat.bench.results import Results, Table
 from compat.docker_engine import package
 from compat.docker_engine.engine import with_cluster_store
 from compat.docker_engine.plugin import CONFIG, PluginHost, plugin_hosts
@@ -48,16 +47,16 @@ def gigabits_per_second(sender: PluginHost, receiver: PluginHost, network: str) 
     return sent * 8 / SECONDS / 1e9
 
 
-def main() -> None:
+def run(arguments: argparse.Namespace, results: Results) -> None:
     with tempfile.TemporaryDirectory(prefix="throughput-") as name:
         folder = Path(name)
         package.write_image(folder / "image.tar")
         path = package.fetched_engine(*package.OLD)
         with plugin_hosts(folder, path, folder / "image.tar", lambda host: CONFIG | with_cluster_store(host)) as hosts:
-            compare(hosts[0], hosts[1])
+            compare(hosts[0], hosts[1], results.table("between two hosts"))
 
 
-def compare(one: PluginHost, other: PluginHost) -> None:
+def compare(one: PluginHost, other: PluginHost, table: Table) -> None:
     one.create_network("by_plugin")
     wait_for("both have the network", lambda: "by_plugin" in other.engine.networks())
     wait_for("both engines have met", lambda: one.engine.has_met(other.engine) and other.engine.has_met(one.engine))
@@ -65,15 +64,9 @@ def compare(one: PluginHost, other: PluginHost) -> None:
     for host in (one, other):
         host.run_container("by_plugin")
         host.docker("network", "connect", "by_docker", host.container)
-    found: dict[str, list[float]] = {"by_docker": [], "by_plugin": []}
     for number in range(ROUNDS):
-        for network in sorted(found, reverse=number % 2 == 1):
-            found[network].append(gigabits_per_second(one, other, network))
-    for network, speeds in found.items():
-        print(f"{network}: {statistics.median(speeds):.2f} Gbit/s (median of {ROUNDS})")
-    ratios = [mine / theirs for mine, theirs in zip(found["by_plugin"], found["by_docker"], strict=True)]
-    print(f"by_plugin / by_docker: {statistics.median(ratios):.2f} (median of the rounds)")
-
-
-if __name__ == "__main__":
-    main()
+        networks = sorted(("by_docker", "by_plugin"), reverse=number % 2 == 1)
+        speeds = {network: gigabits_per_second(one, other, network) for network in networks}
+        table.add("TCP", "Docker", speeds["by_docker"], "Gbit/s")
+        table.add("TCP", "plugin", speeds["by_plugin"], "Gbit/s")
+        table.add("TCP", "ratio", speeds["by_plugin"] / speeds["by_docker"])

@@ -1,14 +1,11 @@
-"""What the history of keys costs: processor time of a write with and without it, in turns, and a day's churn on disk.
-
-Run it: python -m tests.process.history_cost
-"""
+"""What the key history costs: CPU time of a write with and without it, in turns, and a day's churn on disk."""
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import logging
 import random
-import statistics
 import tempfile
 import time
 from functools import partial
@@ -17,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from compat.bench.results import Results, Table
 from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
 from pyconsul.model.catalog import Node
@@ -67,26 +65,26 @@ async def cost(of: ConsensusServer, numbers: count[int], keys: int) -> float:
     return (time.process_time() - began) / WRITES * 1e6
 
 
-async def writes() -> None:
+async def writes(table: Table) -> None:
     for what, keys in (("500 keys in turn", 500), ("new keys", 1 << 60)):
         with tempfile.TemporaryDirectory() as folder:
             servers = {name: await server(Path(folder) / name, name == "with") for name in ("with", "without")}
-            numbers, found = count(), {name: [0.0] * 0 for name in servers}
+            numbers = count()
             for turn in range(ROUNDS + 2):
                 for name in sorted(servers, reverse=bool(turn % 2)):
                     taken = await cost(servers[name], numbers, keys)
                     if turn > 1:  # at first, all changes are kept
-                        found[name].append(taken)
+                        table.add(what, name, taken, "µs")
             for each in servers.values():
                 await each.stop()
-        least, middle = ({name: f(taken) for name, taken in found.items()} for f in (min, statistics.median))
-        print(f"{what}: {least['with'] - least['without']:.1f} µs more; least {least}, median {middle}")
+        least = {name: min(table.rows[what][name].values) for name in servers}
+        table.add(what, "difference of the least", least["with"] - least["without"], "µs")
 
 
 # A day
 
 
-def day() -> None:
+def day(table: Table) -> None:
     """Docker's heartbeats, Patroni, locks with names of their own, and people who edit their configuration."""
     draw, machine = random.Random(1), StateMachine(Store())
     machine.store.use_format(3)
@@ -119,12 +117,14 @@ def day() -> None:
     known = partial(HistoryReader, machine.store, recurse=True)
     found, _ = known(b"config/").changes(100_000)
     others = len(known(b"").changes(100_000)[0]) - len(found)
-    print(
-        f"a day: {next(numbers):,} writes, {edits:,} edits, of which {len(found):,} are known; {others} other changes"
-    )
-    print(f"{history.size:,} bytes in pages, {len(history.open)} changes in memory")
+    counts = {
+        "writes": next(numbers), "edits": edits, "edits that are known": len(found), "other changes": others,
+        "bytes in pages": history.size, "changes in memory": len(history.open),
+    }  # fmt: skip
+    for row, value in counts.items():
+        table.add(row, "count", value)
 
 
-if __name__ == "__main__":
-    day()
-    asyncio.run(writes())
+def run(arguments: argparse.Namespace, results: Results) -> None:
+    day(results.table("a day"))
+    asyncio.run(writes(results.table("CPU time of a write")))

@@ -1,7 +1,5 @@
 """Asks a server with a large catalog for everything, and shows for how long each request keeps its event loop.
 
-    python -m tests.process.longest_steps [PART OF A NAME …]
-
 There are 5,000 nodes, 25,000 instances, as many checks, and tens of thousands of keys, sessions and tokens. A step is
 an iteration of the loop: nothing else can happen meanwhile. It is measured in processor time of the loop's thread, so
 that other programs hardly count. Requests with a step that is too long are repeated on a new server, since a busy
@@ -10,12 +8,12 @@ machine may have caused it. Ends with 1 if any is too long each time.
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import http.client
 import json
 import signal
 import socket
-import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -28,6 +26,7 @@ from typing import Any
 
 import dns.message
 
+from compat.bench.results import Results, Table
 from pyconsul import Server
 from pyconsul.acl.rules import parse_rules
 from pyconsul.agent.gc_tuning import tune_gc
@@ -259,7 +258,7 @@ async def wait_for_leader(address: str) -> None:
             await asyncio.sleep(0.05)
 
 
-async def too_long(is_wanted: Callable[[str], bool]) -> list[str]:
+async def too_long(is_wanted: Callable[[str], bool], table: Table) -> list[str]:
     """Measures the wanted requests on a new server. Returns the names of those with a step that is too long."""
     watch, block = StepWatch(), AddressBlock()
     found: list[str] = []
@@ -276,9 +275,10 @@ async def too_long(is_wanted: Callable[[str], bool]) -> list[str]:
             ms, where = await watch.longest(work())
             if is_too_long(ms):
                 found.append(name)
-            print(f"| {name} | {ms:.0f} | {where if ms > 30 else ''} |", flush=True)
+            table.add(name, "longest step", ms, "ms")
+            if ms > 30:
+                table.notes.append(f"{name}: {where}")
 
-    print("| request | ms | where |\n| --- | --: | --- |")
     with tempfile.TemporaryDirectory() as folder:
         async with Server(folder, bind=address, config=config) as server:
             await wait_for_leader(address)
@@ -303,16 +303,19 @@ async def too_long(is_wanted: Callable[[str], bool]) -> list[str]:
     return found
 
 
-async def main(parts: Sequence[str]) -> int:
+async def too_long_each_time(parts: Sequence[str], table: Table) -> list[str]:
     tune_gc()
-    found = await too_long(lambda name: all(part in name for part in parts))
+    found = await too_long(lambda name: all(part in name for part in parts), table)
     for _ in range(ATTEMPTS - 1):
-        found = await too_long(found.__contains__) if found else []
-    if found:
-        print("Too long each time:", *found, sep="\n", file=sys.stderr)
-    return int(bool(found))
+        found = await too_long(found.__contains__, table) if found else []
+    return found
 
 
-if __name__ == "__main__":
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("parts", nargs="*", metavar="PART", help="only requests whose name has all of these")
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        sys.exit(runner.run(main(sys.argv[1:])))
+        found = runner.run(too_long_each_time(arguments.parts, results.table("request")))
+    results.failures += [f"{name} was too long each time" for name in found]

@@ -1,15 +1,11 @@
-"""Measures pyconsul beside etcd in turn, ABAB, and prints the table. ``--peer`` adds Consul or an earlier version.
+"""Measures pyconsul beside etcd in turn, ABAB. ``--peer`` adds Consul or an earlier version.
 
-    python -m compat.bench.bench [--rounds 3] [--groups one,three] [--out DIR]
-
-Needs ``wrk`` and ``dnsperf``, and ``etcd`` for the comparison with it. ``--out`` also writes table.md,
-chart.svg and results.json there.
+Needs ``wrk`` and ``dnsperf``, and ``etcd`` for the comparison with it.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import shutil
 import sys
 import tempfile
@@ -18,26 +14,25 @@ from contextlib import ExitStack, closing
 from itertools import zip_longest
 from pathlib import Path
 
-from compat.bench import report
 from compat.bench.peers import Peer, PeerMaker, peer_makers
-from compat.bench.rows import GROUPS, Settings, Values, folder_of
+from compat.bench.results import Results, Table
+from compat.bench.rows import GROUPS, ROWS, Settings, Values, folder_of
 
 SERVERS_MAX = 3
+_SCALE = {"µs": 1e6, "ms": 1e3, "MB": 1e-6}
 
 
 def measure(
-    groups: list[str], makers: dict[str, PeerMaker], rounds: int, settings: Settings, root: Path
-) -> report.Results:
+    groups: list[str], makers: dict[str, PeerMaker], rounds: int, settings: Settings, root: Path, table: Table
+) -> None:
     """Every group by every peer in turn, so that what disturbs the machine disturbs all of them."""
-    results: report.Results = {}
     for group in groups:
         for round_ in range(rounds):
             print(f"{group}: round {round_ + 1} of {rounds}", file=sys.stderr, flush=True)
             peers = {name: make(folder_of(root, group, name, round_)) for name, make in makers.items()}
             for name, values in _in_turn(group, peers, settings):
-                for row, value in values.items():
-                    results.setdefault(name, {}).setdefault(row, []).append(value)
-    return results
+                for row in (each for each in ROWS if each.name in values):
+                    table.add(row.title, name, values[row.name] * _SCALE.get(row.unit, 1.0), row.unit)
 
 
 def _in_turn(group: str, peers: dict[str, Peer], settings: Settings) -> Iterator[tuple[str, Values]]:
@@ -61,8 +56,7 @@ def _in_turn(group: str, peers: dict[str, Peer], settings: Settings) -> Iterator
             yield from ((name, values) for name, values in zip(peers, found, strict=True) if values)
 
 
-def main(argv: list[str]) -> int:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=4, help="of each load")
     parser.add_argument("--groups", default=",".join(GROUPS), help="of " + ", ".join(GROUPS))
@@ -70,34 +64,17 @@ def main(argv: list[str]) -> int:
     others = "consul; release, to measure the cost of a change; or a pyconsul by any other name"
     parser.add_argument("--peer", action="append", default=[], metavar="NAME=PATH", help=others)
     parser.add_argument("--tiny", action="store_true")
-    parser.add_argument("--out", type=Path)
-    parser.add_argument("--add", type=Path, metavar="FILE", help="results.json of an earlier run, to be shown as well")
     parser.add_argument("--first-address", default="", help="of the servers (default: any in 127.64.0.0/10)")
     parser.add_argument("--folder", type=Path, help="where the servers keep their data (default: a temporary folder)")
-    arguments = parser.parse_args(argv)
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     Peer.first_address = arguments.first_address
     wanted = [*arguments.peers.split(","), *(text.partition("=")[0] for text in arguments.peer)]
     makers = {name: make for name, make in peer_makers(arguments.peer).items() if name in wanted}
     for program in ["wrk", "dnsperf", *(["etcd"] if "etcd" in makers else [])]:
         if shutil.which(program) is None:
-            print(f"{program} is not installed (Debian: wrk, dnsperf, etcd-server)", file=sys.stderr)
-            return 1
+            raise SystemExit(f"{program} is not installed (Debian: wrk, dnsperf, etcd-server)")
     with tempfile.TemporaryDirectory(dir=arguments.folder) as root:
         settings = Settings(arguments.tiny, arguments.seconds)
-        results = measure(arguments.groups.split(","), makers, arguments.rounds, settings, Path(root))
-    if arguments.add:
-        for name, rows in json.loads(arguments.add.read_text(encoding="utf-8")).items():
-            results[name] = rows | results.get(name, {})
-    how = f"medians of {report.rounds(results)} measurements, load from the same machine"
-    text = f"{report.machine()}; {how}\n\n{report.table(results)}"
-    print(text)
-    if arguments.out:
-        arguments.out.mkdir(parents=True, exist_ok=True)
-        (arguments.out / "table.md").write_text(text + "\n", encoding="utf-8")
-        (arguments.out / "chart.svg").write_text(report.chart(results), encoding="utf-8")
-        (arguments.out / "results.json").write_text(json.dumps(results, indent=1), encoding="utf-8")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+        measure(arguments.groups.split(","), makers, arguments.rounds, settings, Path(root), results.table("work"))

@@ -1,11 +1,13 @@
-"""Prints what hashing the state costs one server, for docs/performance.md: python -m tests.process.verification_cost"""
+"""What hashing the state costs one server."""
 
 from __future__ import annotations
 
+import argparse
 import gc
 from itertools import pairwise
 from time import thread_time
 
+from compat.bench.results import Results
 from pyconsul.config.sections import RaftVerification
 from pyconsul.config.setting import default
 from pyconsul.model.catalog import Check, Node, Service
@@ -25,8 +27,9 @@ def instance(number: int) -> Command[bool]:
     return Register(Node("", node, "10.0.0.1", "dc1"), service, [Check(node, name, name, "passing", service_id=name)])
 
 
-def main() -> None:
+def run(arguments: argparse.Namespace, results: Results) -> None:
     gc.disable()
+    table = results.table("state")
     for count, what, command in ((10_000, "keys", key), (1_000_000, "keys", key), (100_000, "instances", instance)):
         machine = StateMachine(Store())
         for number in range(count):
@@ -36,8 +39,7 @@ def main() -> None:
         times += [thread_time(), *(thread_time() for _ in digests.steps())]
         total, longest = times[-1] - times[0], max(after - before for before, after in pairwise(times))
         share = total / default(RaftVerification).interval_seconds
-        print(f"| {count:,} {what} | {total * 1000:,.0f} ms | {longest * 1000:.1f} ms | {share * 100:.3f} % |")
-
-
-if __name__ == "__main__":
-    main()
+        row = f"{count:,} {what}"
+        table.add(row, "CPU time", total * 1000, "ms")
+        table.add(row, "longest step", longest * 1000, "ms")
+        table.add(row, "share of a core", share * 100, "%")

@@ -1,15 +1,14 @@
 """Measures the pause that programs see while ``pyconsul migrate -agents`` moves 20 agents of Consul. Takes a minute.
 
-    .venv/bin/python -m compat.real_consul.move_pause [-back]
-
 At each agent, a write, a read and a DNS lookup are repeated. A pause lasts from one success to the next, so it is too
-long by up to ``EVERY_S``. With ``-back``, the way back to Consul is measured, too.
+long by up to ``EVERY_S``.
 """
 
 from __future__ import annotations
 
-import os
+import argparse
 import socket
+import statistics
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -20,6 +19,7 @@ from tempfile import TemporaryDirectory
 
 import dns.message
 
+from compat.bench.results import Results
 from compat.real_consul import consul_release
 from compat.real_consul.moving_fleet import MANAGEMENT, MANY_HOSTS, Fleet, put
 from pyconsul.testing.processes import CLOCK, PYCONSUL, AgentProcess
@@ -77,13 +77,16 @@ def pauses(hosts: Sequence[AgentProcess]) -> Iterator[dict[str, list[float]]]:
             thread.join()
 
 
-def main() -> None:
-    os.environ["CHECKPOINT_DISABLE"] = "1"
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--back", action="store_true", help="measure the way back to Consul, too")
+
+
+def run(arguments: argparse.Namespace, results: Results) -> None:
     with TemporaryDirectory() as folder, ExitStack() as stack:
         fleet = Fleet(stack, Path(folder), consul_release.program(), MANY_HOSTS)
         for host in fleet.hosts:
             put(host, "/v1/agent/token/default", {"Token": MANAGEMENT})  # for DNS
-        for name, program in [("pyconsul", PYCONSUL), ("consul", fleet.consul)][: 2 if "-back" in sys.argv else 1]:
+        for name, program in [("pyconsul", PYCONSUL), ("consul", fleet.consul)][: 2 if arguments.back else 1]:
             servers = fleet.start.servers(name, program)
             with pauses(fleet.hosts) as found:
                 code, _ = fleet.migrate(servers)
@@ -91,10 +94,5 @@ def main() -> None:
                 sys.exit(code)
             fleet.servers = servers
             for kind, each in found.items():
-                each.sort()
-                median = each[len(each) // 2]
-                print(f"To {name}, {kind}: least {each[0]:.1f} s, median {median:.1f} s, most {each[-1]:.1f} s")
-
-
-if __name__ == "__main__":
-    main()
+                for column, pick in (("least", min), ("median", statistics.median), ("most", max)):
+                    results.table(f"to {name}").add(kind, column, pick(each), "s")

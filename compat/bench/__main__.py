@@ -1,0 +1,92 @@
+"""Runs a benchmark. It prints Markdown tables, and its progress to standard error."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import resource
+import shlex
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import msgspec
+
+from compat.bench.chart import chart
+from compat.bench.results import Results, machine
+
+PROGRAM = "python -m compat.bench"
+BENCHMARKS = {
+    "requests": ("requests", "throughput, latency and CPU time, beside etcd, Consul or another build"),
+    "through-agent": ("through_agent", "requests through a client agent of Consul"),
+    "fleet": ("fleet.scenarios", "thousands of client agents"),
+    "stream": ("stream", "watching a prefix"),
+    "pages": ("pages", "pages of keys"),
+    "web-ui": ("web_ui", "a tab of the web UI"),
+    "churn": ("churn", "memory over an hour"),
+    "history-rate": ("history_rate", "writes per second with and without the key history"),
+    "history-cost": ("history_cost", "the key history's CPU time per write, and its size after a day"),
+    "history-load": ("history_load", "searching, undoing and forgetting in a full key history"),
+    "verification": ("verification", "hashing the replicated state"),
+    "longest-steps": ("longest_steps", "how long each request blocks the event loop of a large server"),
+    "floods": ("floods", "what floods of requests cost consensus"),
+    "gossip": ("gossip", "failure detection and events in simulated clusters"),
+    "overlay": ("overlay", "throughput of the network plugin, beside Docker's overlay driver"),
+    "move-pause": ("move_pause", "the pause while agents are migrated from Consul"),
+}
+"""The module and the subject of each. A module has ``run(arguments, results)``, and perhaps ``add_arguments(parser)``.
+Only the chosen one is imported, because some need optional packages.
+"""
+
+
+def _earlier_results(path: str) -> Results:
+    try:
+        return Results.read(Path(path))
+    except (OSError, msgspec.DecodeError) as error:
+        raise argparse.ArgumentTypeError(f"{path}: {error}. Give a results.json that --out has written") from error
+
+
+def parse_arguments(argv: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(PROGRAM, description=__doc__)
+    choices = parser.add_subparsers(metavar="BENCHMARK", required=True)
+    for name, (module_name, subject) in BENCHMARKS.items():
+        own = choices.add_parser(name, help=subject, formatter_class=argparse.RawDescriptionHelpFormatter)
+        if name in argv[:1]:
+            module = import_module(f"compat.bench.{module_name}")
+            own.description = module.__doc__
+            own.set_defaults(run=module.run)
+            if hasattr(module, "add_arguments"):
+                module.add_arguments(own)
+            own.add_argument("--out", type=Path, metavar="FOLDER", help="also write results.md and results.json there")
+            own.add_argument("--add", type=_earlier_results, metavar="FILE", help="also show an earlier results.json")
+    return parser.parse_args(argv)
+
+
+def main(argv: list[str]) -> int:
+    arguments = parse_arguments(argv)
+    os.environ["CHECKPOINT_DISABLE"] = "1"
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    if arguments.out:
+        arguments.out.mkdir(parents=True, exist_ok=True)
+    results = Results(f"{PROGRAM} {shlex.join(argv)}", machine())
+    try:
+        arguments.run(arguments, results)
+    finally:  # a long run that fails or is interrupted keeps what it has measured
+        if results.tables:
+            _report(results, arguments)
+    return int(bool(results.failures))
+
+
+def _report(results: Results, arguments: argparse.Namespace) -> None:
+    if arguments.add:
+        results.fill_from(arguments.add)
+    print(results.markdown(), end="")
+    if arguments.out:
+        results.write(arguments.out)
+        if svg := chart(results):
+            (arguments.out / "chart.svg").write_text(svg, encoding="utf-8")
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
