@@ -1,0 +1,1 @@
+"""The test kits: agents in memory, agents in processes, and virtual time."""
