@@ -8,8 +8,8 @@
         assert elapsed() == pytest.approx(3600)
 
 While the loop runs, ``SystemClock`` shows its time; the module ``time`` does not. So create what holds a clock in the
-test or in an async fixture. Work takes no time: no time slice ends by itself, and a loop of ``sleep(0)`` stops the clock.
-It also stands still during a job of ``run_in_executor``, but not for other threads.
+test or in an async fixture. Work takes no time: no time slice ends by itself, and a loop of ``sleep(0)`` stops the
+clock. It also stands still during a job of ``run_in_executor``, but not for other threads.
 """
 
 from __future__ import annotations
@@ -81,6 +81,9 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         job.add_done_callback(self._virtual.jobs.discard)
         return job
 
+    def block(self, seconds: float) -> None:
+        self._virtual.now += seconds
+
     def when_idle(self) -> asyncio.Future[None]:
         self._virtual.idle_waiters.append(waiter := self.create_future())
         return waiter
@@ -95,6 +98,11 @@ def virtual_loop() -> VirtualTimeLoop:
 def elapsed() -> float:
     """The virtual seconds since the test began."""
     return virtual_loop().time() - START_SECONDS
+
+
+def block(seconds: float) -> None:
+    """Moves the clock while nothing else runs, as slow work does."""
+    virtual_loop().block(seconds)
 
 
 async def settle() -> None:

@@ -1,4 +1,4 @@
-"""Servers are tested on the event loop that they run on."""
+"""Unless a test is on virtual time, it has the event loop that servers run on."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import uvloop
 
 from pyconsul.config.sections import RaftTiming
 from pyconsul.config.setting import default
-from tests.unit.server.small_cluster import Cluster
+from tests.kit.cluster import Cluster
 
 SMALL = default(RaftTiming, snapshot_threshold=200, snapshot_interval_seconds=0.0, trailing_logs=10)
 
@@ -24,8 +24,5 @@ def pytest_asyncio_loop_factories(
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
-    cluster = Cluster(tmp_path, 3, 2, raft=SMALL)
-    yield cluster
-    for server in cluster.running:
-        await server.stop()
-    assert cluster.fatal == []
+    async with Cluster(tmp_path, raft=SMALL) as cluster:
+        yield cluster

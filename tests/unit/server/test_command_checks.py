@@ -17,7 +17,10 @@ from pyconsul.server.command_checks import as_logged
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import CONFIG_ENTRIES, HISTORY, KEYS
-from tests.unit.server.small_cluster import Cluster
+from tests.kit.cluster import Cluster
+
+pytestmark = pytest.mark.virtual_time
+
 
 NODE = Node("", "n", "10.0.0.1", "dc1")
 

@@ -33,7 +33,10 @@ from pyconsul.server.replication import raft_loop, snapshot_policy, snapshotter
 from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import random_uuid
-from tests.unit.server.small_cluster import HOLD_SECONDS, Cluster, until
+from tests.kit.cluster import HOLD_SECONDS, Cluster
+from tests.kit.virtual_time import block, until
+
+pytestmark = pytest.mark.virtual_time
 
 
 async def value(server: ConsensusServer, key: bytes, mode: ReadMode = ReadMode.DEFAULT) -> bytes | None:
@@ -53,9 +56,7 @@ async def test_a_server_that_was_asked_for_its_vote_is_not_bootstrapped(cluster:
 
 
 async def test_only_members_are_listened_to(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    await cluster.start_voters()
     server, member = cluster.running[0].raft, cluster.running[1].raft.core.id
     term = server.core.term
     for stranger in ("stranger", server.core.id):
@@ -69,9 +70,7 @@ async def test_only_members_are_listened_to(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("term", [2**64 - 1, 2**63 - 1, 2**62])
 async def test_no_term_in_a_message_ends_the_cluster(cluster: Cluster, term: int) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    await cluster.start_voters()
     for server, other in itertools.pairwise([*cluster.running, cluster.running[0]]):
         forged = VoteRequest(other.raft.core.id, server.raft.core.id, term, term, term, True)
         with contextlib.suppress(DecodeError):  # which closes the connection
@@ -85,9 +84,9 @@ async def test_no_term_in_a_message_ends_the_cluster(cluster: Cluster, term: int
 
 
 async def test_two_expected_servers_elect_and_the_third_becomes_a_voter(cluster: Cluster) -> None:
-    cluster.hold(0.5)
+    cluster.configure(rpc_hold_seconds=0.5)
     await cluster.start(0)
-    cluster.hold(HOLD_SECONDS)
+    cluster.configure(rpc_hold_seconds=HOLD_SECONDS)
     with pytest.raises(NoLeaderError, match="No cluster leader"):
         await cluster.servers[0].consensus.read(ReadMode.CONSISTENT)  # type: ignore[union-attr]
     for number in (1, 2):
@@ -106,23 +105,18 @@ async def test_two_expected_servers_elect_and_the_third_becomes_a_voter(cluster:
     assert sum(peer.leader for peer in peers) == 1
 
 
-async def test_a_lone_server_confirms_reads_itself_until_there_is_another_voter(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, 2, 1)
+async def test_a_lone_server_confirms_reads_itself_until_there_is_another_voter(cluster: Cluster) -> None:
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     first = await cluster.start(0)
     await until(lambda: first.consensus.read_now(ReadMode.CONSISTENT) is not None, "a read without a question")
-    second = await cluster.start(1)
+    await cluster.start(1)
     await cluster.voters(2)
     assert first.consensus.read_now(ReadMode.CONSISTENT) is None
     assert await value(first, b"k", ReadMode.CONSISTENT) is None
-    await second.stop()
-    await first.stop()
 
 
 async def test_a_lost_leader_is_replaced_and_comes_back_by_a_snapshot(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    old = await cluster.leader()
+    old = await cluster.start_voters()
     number, known = cluster.servers.index(old), old.raft.core.last_index
     await cluster.stop(number)
     left = cluster.running
@@ -138,18 +132,17 @@ async def test_a_lost_leader_is_replaced_and_comes_back_by_a_snapshot(cluster: C
     assert await back.consensus.write(KVCas(b"while", b"again", 0, 0)) is False
 
 
-async def test_few_large_writes_are_worth_a_snapshot_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_few_large_writes_are_worth_a_snapshot_too(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot_policy, "LOG_BYTES", 1 << 20)
-    cluster = Cluster(tmp_path, 1, 1)
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     server = await cluster.start(0)
     for number in range(30):
         await server.consensus.write(KVSet(b"large", b"%d" % number * 50_000))
     await until(lambda: server.snapshots.last_index > 0, "a snapshot")
-    await server.stop()
 
 
-async def test_a_reload_changes_when_snapshots_are_taken_and_what_stays_of_the_log(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, 1, 1)
+async def test_a_reload_changes_when_snapshots_are_taken_and_what_stays_of_the_log(cluster: Cluster) -> None:
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     server = await cluster.start(0)
     timing = default(RaftTiming, snapshot_threshold=20, snapshot_interval_seconds=0.01, trailing_logs=3)
     server.configure(msgspec.structs.replace(server.config, raft=timing))
@@ -157,7 +150,6 @@ async def test_a_reload_changes_when_snapshots_are_taken_and_what_stays_of_the_l
         await server.consensus.write(KVSet(b"key", b"%d" % number))
     await until(lambda: server.snapshots.last_index > 0, "a snapshot")
     await until(lambda: len(server.raft.core.log.entries) < 40, "a shorter log")
-    await server.stop()
 
 
 async def test_large_writes_are_read_from_the_disk_for_a_server_that_was_away(cluster: Cluster) -> None:
@@ -173,8 +165,8 @@ async def test_large_writes_are_read_from_the_disk_for_a_server_that_was_away(cl
     assert back.snapshots.last_index == 0
 
 
-async def test_a_leader_ends_that_cannot_read_its_log_again(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, 3, 2)
+async def test_a_leader_ends_that_cannot_read_its_log_again(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.configure(raft=default(RaftTiming))
     leader, away = await cluster.lose_a_follower()
     await leader.consensus.write(KVSet(b"large", b"x" * 50_000))
     (segment,) = (tmp_path / f"n{cluster.servers.index(leader)}" / "raft").glob("*.wal")
@@ -184,13 +176,11 @@ async def test_a_leader_ends_that_cannot_read_its_log_again(tmp_path: Path) -> N
         file.write(b"y")
     await cluster.start(away)
     await until(lambda: len(cluster.fatal) > 0, "the end of the leader")
-    assert re.search(r"wal is damaged at byte \d+: the checksum of a record is wrong", str(cluster.fatal[0]))
-    for server in cluster.running:
-        await server.stop()
+    assert re.search(r"wal is damaged at byte \d+: the checksum of a record is wrong", str(cluster.fatal.pop()))
 
 
-async def test_a_server_ends_that_does_not_know_a_command_of_a_newer_version(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, 1, 1)
+async def test_a_server_ends_that_does_not_know_a_command_of_a_newer_version(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     server = await cluster.start(0)
     await server.consensus.write(KVSet(b"a", b"1"))
     await cluster.stop(0)
@@ -201,16 +191,15 @@ async def test_a_server_ends_that_does_not_know_a_command_of_a_newer_version(tmp
     storage.close()
     server = await cluster.start(0)
     await until(lambda: len(cluster.fatal) > 0, "the end of the server")
-    assert re.match(rf"entry {index + 1} of the log .* start the newer version that wrote it", str(cluster.fatal[0]))
+    assert re.match(rf"entry {index + 1} of the log .* start the newer version that wrote it", str(cluster.fatal.pop()))
     assert server.raft.machine.applied_index == index
     assert server.consensus.store.kv.get(b"b") is None
-    await cluster.stop(0)
 
 
 async def test_a_turn_of_the_event_loop_has_one_stretch_of_applying(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = Cluster(tmp_path, 1, 1)
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     server = await cluster.start(0)
     await asyncio.gather(*(server.consensus.write(KVSet(b"%d" % number, b"")) for number in range(5000)))
     await cluster.stop(0)
@@ -219,17 +208,15 @@ async def test_a_turn_of_the_event_loop_has_one_stretch_of_applying(
     core = server.raft.core
     applied = [core.applied_index]
     while applied[-1] < 5000:
+        block(1e-5)  # or the disk would never finish
         await asyncio.sleep(0)
         applied.append(core.applied_index)
-    await server.stop()
     assert applied[0] < 2500
     assert max(after - before for before, after in itertools.pairwise(applied)) == 1
 
 
 async def test_everything_is_there_after_all_stopped(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    await cluster.start_voters()
     await asyncio.gather(*(cluster.running[n % 3].consensus.write(KVSet(b"%d" % n, b"x" * n)) for n in range(300)))
     for number in range(3):
         await cluster.stop(number)
@@ -240,10 +227,8 @@ async def test_everything_is_there_after_all_stopped(cluster: Cluster) -> None:
 
 
 async def test_without_a_majority_writes_fail_and_stale_reads_go_on(cluster: Cluster) -> None:
-    cluster.hold(1.0)
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    cluster.configure(rpc_hold_seconds=1.0)
+    await cluster.start_voters()
     assert await cluster.running[0].consensus.write(KVSet(b"kept", b"v")) is True
     follower = next(server for server in cluster.running if not server.consensus.is_leader)
     assert await value(follower, b"kept") == b"v"
@@ -273,9 +258,7 @@ async def test_a_leader_counts_as_in_contact_for_as_long_as_it_leads(cluster: Cl
 async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    await cluster.start_voters()
     follower = next(server for server in cluster.running if not server.consensus.is_leader)
     away, known = cluster.servers.index(follower), follower.raft.core.last_index
     await cluster.stop(away)
@@ -319,10 +302,7 @@ async def test_a_leader_replaces_its_damaged_snapshot_when_a_follower_refused_it
 
 
 async def test_reads_and_renewals_are_confirmed_one_by_one_after_a_transfer_that_failed(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     await leader.consensus.write(KVSet(b"a", b"1"))
     leader.raft.core.lease_given_up = True  # the target did not take over; its election might still come
     assert leader.consensus.read_now(ReadMode.DEFAULT) is None
@@ -337,10 +317,7 @@ async def test_reads_and_renewals_are_confirmed_one_by_one_after_a_transfer_that
 
 
 async def test_a_write_during_a_transfer_of_leadership_waits_for_the_next_leader(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     transfer = asyncio.ensure_future(leader.operators.transfer_leadership(""))
     await until(lambda: leader.raft.core.transferring or transfer.done(), "the transfer to begin")
     written = await asyncio.gather(*(server.consensus.write(KVSet(b"a", b"1")) for server in cluster.running))
@@ -350,10 +327,7 @@ async def test_a_write_during_a_transfer_of_leadership_waits_for_the_next_leader
 
 
 async def test_accepted_writes_on_a_full_disk_are_answered_and_new_ones_refused(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     for server in cluster.running:
         if server is not leader:
             await cluster.stop(cluster.servers.index(server))
@@ -384,8 +358,8 @@ async def test_more_writes_than_the_queue_takes_are_refused(cluster: Cluster) ->
     assert await leader.consensus.write(KVSet(b"later", b"")) is True
 
 
-async def test_whoever_can_write_files_at_the_leader_may_bootstrap_access_again(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, 2, 2, initial_management="")
+async def test_whoever_can_write_files_at_the_leader_may_bootstrap_access_again(cluster: Cluster) -> None:
+    cluster.configure(raft=default(RaftTiming), initial_management="")
     for number in range(2):
         await cluster.start(number)
     leader = await cluster.leader()
@@ -407,14 +381,12 @@ async def test_whoever_can_write_files_at_the_leader_may_bootstrap_access_again(
     assert not file.exists()
     assert acl.bootstrap_index == second.create_index
     assert {"s1", "s2"} < {token.secret for token in acl.tokens.values()}
-    for server in cluster.running:
-        await server.stop()
 
 
-async def test_the_last_server_that_leaves_refuses_requests_at_once(tmp_path: Path) -> None:
-    alone = Cluster(tmp_path, 1, 1)
-    server = await alone.start(0)
-    await alone.leader()
+async def test_the_last_server_that_leaves_refuses_requests_at_once(cluster: Cluster) -> None:
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
+    server = await cluster.start(0)
+    await cluster.leader()
     begun = [asyncio.ensure_future(server.consensus.write(KVSet(b"%d" % number, b"x"))) for number in range(100)]
     await asyncio.sleep(0)  # all of them begin in this turn of the loop; the leader may have been writing before
     assert server.raft.is_writing
@@ -426,15 +398,13 @@ async def test_the_last_server_that_leaves_refuses_requests_at_once(tmp_path: Pa
         with pytest.raises(NoLeaderError):
             await asyncio.wait_for(request, HOLD_SECONDS / 2)
     assert await value(server, b"99", ReadMode.STALE) == b"x"
-    await alone.stop(0)
 
 
-async def test_a_read_on_its_way_is_answered_when_the_last_server_leaves(tmp_path: Path) -> None:
-    alone = Cluster(tmp_path, 1, 1)
-    raft = (await alone.start(0)).raft
-    await alone.leader()
+async def test_a_read_on_its_way_is_answered_when_the_last_server_leaves(cluster: Cluster) -> None:
+    cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
+    raft = (await cluster.start(0)).raft
+    await cluster.leader()
     answers: list[bool] = []
     raft.read_index(answers.append, lease=True)
     raft.resign()
     await until(lambda: answers == [False], "the answer", 10)
-    await alone.stop(0)

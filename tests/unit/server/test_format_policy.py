@@ -15,8 +15,11 @@ from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.timeline_duties import begin_timeline
 from pyconsul.state.fsm.commands import KVDelete
-from tests.unit.server.small_cluster import Cluster, until
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
 from tests.unit.server.test_history_retention import DAY, Leader
+
+pytestmark = pytest.mark.virtual_time
 
 
 async def format_after(seconds: float, leader: Leader, formats: FormatPolicy) -> int:
@@ -84,9 +87,7 @@ async def test_the_format_stays_until_what_must_precede_it_is_written() -> None:
 
 
 async def test_all_servers_of_a_new_cluster_have_one_timeline_also_after_a_failover(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    await cluster.start_voters()
     await until(lambda: all(each.consensus.store.timeline.is_set for each in cluster.running), "a timeline")
     first = await cluster.leader()
     timeline, number = first.consensus.store.timeline.id, cluster.servers.index(first)

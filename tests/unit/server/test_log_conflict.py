@@ -9,23 +9,27 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from pyconsul.config.sections import RaftTiming
+from pyconsul.config.setting import default
 from pyconsul.errors import LogConflictError
 from pyconsul.raft.messages import NOOP, NORMAL, AppendRequest, Entry, HardState
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm.commands import KVSet, encode
 from pyconsul.storage.raft_storage import RaftStorage
-from tests.unit.server.small_cluster import Cluster, until
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
 
 LATE = 2
 UNCONFIRMED = 50
 
 
-async def recovered(root: Path, later_terms: int) -> Cluster:
+async def prepare_recovery(cluster: Cluster, root: Path, later_terms: int) -> None:
     """Three stopped servers with ``peers.json``. ``LATE`` has further entries, of a term so much later."""
-    cluster = Cluster(root, 3, 3)
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    cluster.configure(bootstrap_expect=3, raft=default(RaftTiming))
+    await cluster.start_voters()
     peers = [
         {"id": each.id, "address": each.address} for each in (await cluster.leader()).raft.core.configuration.servers
     ]
@@ -37,16 +41,14 @@ async def recovered(root: Path, later_terms: int) -> Cluster:
     command = encode(KVSet(b"unconfirmed", b""))
     storage.save(HardState(term), [Entry(term, last + 1 + each, NORMAL, command) for each in range(UNCONFIRMED)])
     storage.close()
-    return cluster
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("writes", [1, 2 * UNCONFIRMED], ids=["shorter log at the leader", "longer log at the leader"])
 @pytest.mark.parametrize("later_terms", [0, 1, 5])
 async def test_the_late_server_serves_no_read_and_stops_until_its_log_is_moved_away(
-    tmp_path: Path, writes: int, later_terms: int
+    cluster: Cluster, tmp_path: Path, writes: int, later_terms: int
 ) -> None:
-    cluster = await recovered(tmp_path, later_terms)
+    await prepare_recovery(cluster, tmp_path, later_terms)
     for number in range(LATE):
         await cluster.start(number)
     leader = await cluster.leader()
@@ -67,13 +69,10 @@ async def test_the_late_server_serves_no_read_and_stops_until_its_log_is_moved_a
     await late.consensus.read(ReadMode.CONSISTENT)
     assert late.consensus.store.kv.get(b"after") is not None
     assert late.consensus.store.kv.get(b"unconfirmed") is None
-    for number in range(3):
-        await cluster.stop(number)
-    assert cluster.fatal == []
 
 
-async def test_a_heartbeat_does_not_allow_stale_reads_of_a_recovered_log(tmp_path: Path) -> None:
-    cluster = await recovered(tmp_path, 0)
+async def test_a_heartbeat_does_not_allow_stale_reads_of_a_recovered_log(cluster: Cluster, tmp_path: Path) -> None:
+    await prepare_recovery(cluster, tmp_path, 0)
     late = await cluster.start(LATE)
     core = late.raft.core
     leader, term = next(voter for voter in core.voters if voter != core.id), core.term + 1

@@ -13,7 +13,9 @@ from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS, Store
-from tests.unit.server.small_cluster import Cluster
+from tests.kit.cluster import Cluster
+
+pytestmark = pytest.mark.virtual_time
 
 
 def state_after(*commands: c.AnyCommand) -> StateMachine:

@@ -13,7 +13,11 @@ from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import AclSet, ConfigEntrySet, FormatSet, KVOp, KVSet, Register, Txn
-from tests.unit.server.small_cluster import Cluster, until
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
 
 ENTRY = ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"}))
 WITH_NEW_VERB = Txn([KVOp("get-or-empty", b"none"), KVOp("set", b"by transaction", b"x")])
@@ -36,9 +40,7 @@ async def all_have(cluster: Cluster, key: bytes) -> None:
 @pytest.fixture
 async def mixed(cluster: Cluster) -> Cluster:
     """The server n2 is of the first release; the leader is another one."""
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
+    await cluster.start_voters()
     cluster.announce(2, format=str(FORMAT_1), pyconsul="0.1.0")
     leader = await cluster.leader()
     if leader is cluster.servers[2]:
@@ -110,10 +112,7 @@ async def test_a_server_that_is_gone_counts_with_what_it_said_last(mixed: Cluste
 
 
 async def test_the_log_tells_from_where_on_it_is_in_a_newer_format(cluster: Cluster) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     assert leader.consensus.store.format == FORMAT_2
     assert await leader.consensus.write(FormatSet(FORMAT_3, "0.2.0")) is True
     assert leader.consensus.store.format == FORMAT_3
@@ -134,10 +133,7 @@ async def test_an_older_server_does_not_join_newer_data(cluster: Cluster) -> Non
 
 async def test_an_older_leader_is_not_asked_what_it_takes_over_from_other_datacenters(cluster: Cluster) -> None:
     """It takes over nothing, and does not know the question."""
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     follower = next(server for server in cluster.running if server is not leader)
     await follower.consensus.write(KVSet(b"connected", b""))
     cluster.announce(int(leader.config.node_name[1:]), format=str(FORMAT_2))

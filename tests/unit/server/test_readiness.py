@@ -10,13 +10,13 @@ from pyconsul.server import readiness
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.readiness import why_not_ready
 from pyconsul.state.fsm.commands import KVSet
-from tests.unit.server.small_cluster import Cluster
+from tests.kit.cluster import Cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.virtual_time
 
 
 async def reports(server: ConsensusServer, *reasons: str, node: str = "") -> None:
-    """Asks again, since on a busy machine the leader's confirmation may come too late."""
+    """Waits until the server gives one of these reasons for not being ready. "" stands for ready."""
     async with asyncio.timeout(60):
         while (found := await why_not_ready(server, node)) not in reasons:
             print(found)

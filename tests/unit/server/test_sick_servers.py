@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 
@@ -12,27 +11,26 @@ from pyconsul.formats import FORMAT_4
 from pyconsul.model.server_health import DISK_STALLED
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import KVSet
+from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
-from tests.unit.server.small_cluster import Cluster, until
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
 from tests.unit.server.test_readiness import reports
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.virtual_time
 
 
 def health_gauges(server: ConsensusServer) -> list[float]:
     metrics = Metrics()
-    ServerGauges(metrics, server, time.monotonic).set()
+    ServerGauges(metrics, server, SystemClock().monotonic).set()
     return [metrics.gauges[each, ()] for each in (names.HEALTH_READS, names.HEALTH_STORAGE, names.HEALTH_STALENESS)]
 
 
 async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    sick = await cluster.leader()
+    sick = await cluster.start_voters()
     monkeypatch.setattr(sick.raft.writer, "save", lambda batch: None)
     await sick.consensus.write(KVSet(b"a", b"", 0))
     await until(lambda: not sick.raft.is_leader, "another leader")
@@ -60,10 +58,7 @@ async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
 async def test_a_leader_with_a_stalled_disk_is_ready_while_writes_are_committed(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     monkeypatch.setattr(leader._sick_leader, "_transfer", lambda *arguments: None)
     monkeypatch.setattr(leader.raft.writer, "save", lambda batch: None)
     await leader.consensus.write(KVSet(b"a", b"", 0))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -13,7 +12,11 @@ from pyconsul.errors import DiskFullError, LeadershipLostError, PyconsulError, S
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.storage.snapshots import SnapshotStore
-from tests.unit.server.small_cluster import Cluster, until
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
 
 FailOnce = Callable[[str, PyconsulError], list[PyconsulError]]
 """The next call of this method of SnapshotStore raises the error. Returns a list that holds the error until then."""
@@ -22,12 +25,11 @@ FailOnce = Callable[[str, PyconsulError], list[PyconsulError]]
 @pytest.fixture
 def fail_once(monkeypatch: pytest.MonkeyPatch) -> FailOnce:
     def inject(name: str, error: PyconsulError) -> list[PyconsulError]:
-        method, pending, lock = getattr(SnapshotStore, name), [error], threading.Lock()
+        method, pending = getattr(SnapshotStore, name), [error]
 
         def faulty(*arguments: Any) -> Any:
-            with lock:  # each server has threads of its own
-                if pending:
-                    raise pending.pop()
+            if pending:
+                raise pending.pop()
             return method(*arguments)
 
         monkeypatch.setattr(SnapshotStore, name, faulty)

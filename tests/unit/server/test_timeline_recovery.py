@@ -13,7 +13,10 @@ from pyconsul.formats import FORMAT_2
 from pyconsul.server.leadership import timeline_duties
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.state.timeline import RECOVERED
-from tests.unit.server.small_cluster import LOGGER, Cluster, until
+from tests.kit.cluster import LOGGER, Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
 
 
 async def recover_alone(cluster: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""Verification and repair, with servers that have real sockets and disks."""
+"""Verification and repair in a cluster of three servers."""
 
 from __future__ import annotations
 
@@ -20,17 +20,18 @@ from pyconsul.server.replication import snapshotter
 from pyconsul.server.verification import comparison
 from pyconsul.state.archive.container import ArchiveReader, state_in
 from pyconsul.state.fsm.commands import KVSet
-from tests.unit.server.small_cluster import Cluster, until
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
 
 NO_REPAIR = default(RaftVerification, repair=False)
 
 
 async def three(cluster: Cluster) -> tuple[ConsensusServer, ConsensusServer, ConsensusServer]:
     """The leader and two followers, all with the key ``k``."""
-    for number in range(3):
-        await cluster.start(number)
-    await cluster.voters(3)
-    leader = await cluster.leader()
+    leader = await cluster.start_voters()
     await leader.consensus.write(KVSet(b"k", b"right"))
     await until(lambda: all(value(each) == b"right" for each in cluster.running), "the key")
     one, other = (each for each in cluster.running if each is not leader)

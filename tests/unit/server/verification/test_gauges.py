@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
-import time
+from types import SimpleNamespace
+
+import pytest
 
 from pyconsul.agent.gauges import ServerGauges
 from pyconsul.config.sections import RaftVerification
 from pyconsul.config.setting import default
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry.metrics import Metrics
-from tests.unit.server.small_cluster import Cluster
+from tests.kit.cluster import Cluster
 from tests.unit.server.verification.test_cluster import NO_REPAIR, corrupt, repaired, three
+
+pytestmark = pytest.mark.virtual_time
+
 
 PREFIX = "raft.verification."
 
 
 def gauges(server: ConsensusServer) -> dict[str, float]:
     metrics = Metrics()
-    ServerGauges(metrics, server, time.monotonic).set()
+    ServerGauges(metrics, server, SystemClock().monotonic).set()
     named = {metric.name: value for (metric, _), value in metrics.gauges.items()}
     return {name.removeprefix(PREFIX): value for name, value in named.items() if name.startswith(PREFIX)}
 
 
-async def test_gauges_follow_a_difference_and_its_repair(cluster: Cluster) -> None:
+async def test_gauges_follow_a_difference_and_its_repair(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyconsul.agent.gauges.time", SimpleNamespace(time=SystemClock().wall))
     leader, follower, other = await three(cluster)
     assert gauges(follower) == {"out_of_service": 0, "repairs": 0}
     follower.verifier.settings = NO_REPAIR

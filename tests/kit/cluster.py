@@ -1,29 +1,40 @@
-"""Servers in one process, with real sockets and disks and a stand-in for gossip."""
+"""A cluster of real consensus servers on virtual time, without sockets and threads, and with a fake for gossip.
+
+    async with Cluster(tmp_path) as cluster:    # tests/unit/server has it as the fixture ``cluster``
+        leader = await cluster.start_voters()
+        await leader.consensus.write(KVSet(b"a", b"1"))
+
+Node IDs and election timeouts are the same in each run. Each start of a server gives it a new port.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
 from pathlib import Path
+from typing import Self
+from uuid import UUID
 
 import msgspec
+import pytest
 
 from pyconsul.gossip.member import ALIVE, VERSIONS, Member
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.membership import Membership
 from pyconsul.server.tags import server_tags
-from pyconsul.system.clock import SystemClock, random_uuid, system_random
+from pyconsul.system.clock import SystemClock, seeded_random
+from tests.kit.cluster_host import LATENCY_SECONDS, replace_host
+from tests.kit.virtual_time import until
 
 LOGGER = logging.getLogger("test")
 LOOPBACK = bytes([127, 0, 0, 1])
 SERF_PORT = 8301
 HOLD_SECONDS = 60.0
-"""On a busy machine an election may take long. Where nobody can be elected, tests wait for less."""
+"""How long requests wait for a leader."""
 
 
-class Gossip:
+class FakeGossip:
     """A pool in which all are told of each other: everybody who was announced is alive."""
 
     running = True
@@ -49,24 +60,41 @@ class Gossip:
 
 
 class Cluster:
-    def __init__(self, root: Path, count: int, expect: int, **settings: object) -> None:
-        self.gossip = Gossip()
-        self.servers: list[ConsensusServer | None] = [None] * count
+    """Three servers, which are not started yet. Two are enough to bootstrap. ``settings``: of ``ServerConfig``.
+
+    ``fatal``: the errors that have stopped a server. Those that a test leaves there fail it.
+    """
+
+    def __init__(self, root: Path, **settings: object) -> None:
+        self._random = seeded_random(1)
+        self._patch = pytest.MonkeyPatch()
+        self.gossip = FakeGossip()
+        self.servers: list[ConsensusServer | None] = [None] * 3
         self.fatal: list[Exception] = []
         self.tags: dict[int, dict[str, str]] = {}
         """What a server says of itself by gossip, instead of the truth."""
         self._configs = [
             ServerConfig(
-                node_name=f"n{number}", node_id=random_uuid(), datacenter="dc1", data_dir=root / f"n{number}",
-                bind_address="127.0.0.1", advertise_address="127.0.0.1", rpc_port=0, bootstrap_expect=expect,
-                rpc_hold_seconds=HOLD_SECONDS, session_ttl_min_seconds=10.0, **settings,  # type: ignore[arg-type]
+                node_name=f"n{number}", node_id=str(UUID(int=self._random.getrandbits(128), version=4)),
+                datacenter="dc1", data_dir=root / f"n{number}",
+                bind_address="127.0.0.1", advertise_address="127.0.0.1", rpc_port=0, bootstrap_expect=2,
+                rpc_hold_seconds=HOLD_SECONDS, session_ttl_min_seconds=10.0,
             )
-            for number in range(count)
+            for number in range(3)
         ]  # fmt: skip
+        self.configure(**settings)
 
-    def hold(self, seconds: float) -> None:
-        """How long servers that are started from now on wait for a leader."""
-        self.configure(rpc_hold_seconds=seconds)
+    async def __aenter__(self) -> Self:
+        replace_host(self._patch)
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        try:
+            for server in self.running:
+                await server.stop()
+        finally:
+            self._patch.undo()
+        assert not self.fatal, f"a server has failed: {self.fatal}"
 
     def configure(self, **settings: object) -> None:
         """Of servers that are started from now on."""
@@ -74,7 +102,7 @@ class Cluster:
 
     async def start(self, number: int) -> ConsensusServer:
         config = self._configs[number]
-        server = ConsensusServer(config, SystemClock(), system_random(), LOGGER, self.fatal.append)
+        server = ConsensusServer(config, SystemClock(), self._random, LOGGER, self.fatal.append)
         server.membership = Membership(self.gossip)
         await server.open()
         await server.start()
@@ -97,13 +125,18 @@ class Cluster:
         assert server is not None
         self.servers[number] = None
         await server.stop()
+        await asyncio.sleep(2 * LATENCY_SECONDS)  # until the others have seen its connections close
 
-    async def lose_a_follower(self) -> tuple[ConsensusServer, int]:
-        """Starts three servers and stops one: the leader, and the number of the one that is away."""
+    async def start_voters(self) -> ConsensusServer:
+        """Starts all three servers, and returns the leader when each knows that all are voters."""
         for number in range(3):
             await self.start(number)
         await self.voters(3)
-        leader = await self.leader()
+        return await self.leader()
+
+    async def lose_a_follower(self) -> tuple[ConsensusServer, int]:
+        """Starts three servers and stops one: the leader, and the number of the one that is away."""
+        leader = await self.start_voters()
         away = next(number for number, server in enumerate(self.servers) if server is not leader)
         await self.stop(away)
         return leader, away
@@ -123,12 +156,5 @@ class Cluster:
         return found[0]
 
     async def voters(self, count: int) -> None:
-        leader = await self.leader()
-        await until(lambda: len(leader.raft.core.voters) == count, f"{count} voters")
-
-
-async def until(condition: Callable[[], bool], what: str, seconds: float = 60.0) -> None:
-    deadline = asyncio.get_running_loop().time() + seconds
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline, f"waited {seconds} s for {what}"
-        await asyncio.sleep(0.01)
+        await self.leader()
+        await until(lambda: all(len(each.raft.core.voters) == count for each in self.running), f"{count} voters")
