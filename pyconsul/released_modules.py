@@ -17,6 +17,7 @@ MOVED: dict[str, tuple[str, ...]] = {
     "api.response": ("net.http.response",),
     "api.server": ("net.http.server",),
     "client.errors": ("client.http.errors",),
+    "client.holders": ("client.locks",),
     "client.http1": ("client.http.dial", "client.http.errors", "client.http.http1"),
     "client.oserrors": ("system.oserrors",),
     "client.settings": ("client.http.environment", "client.http.settings"),

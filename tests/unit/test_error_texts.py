@@ -1,0 +1,54 @@
+"""Other agents and clients get our errors as text. If one is reworded, they must still recognise it."""
+
+import pytest
+
+from pyconsul import errors, peer_errors
+from pyconsul.client.http import error_texts
+from pyconsul.server.verification.repair import DIVERGED
+from tests.kit.memory import MemoryAgent
+
+UUID = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"
+
+
+@pytest.mark.parametrize(
+    ("error", "kind", "text"),
+    [
+        (errors.NoLeaderError(), errors.RemoteNoLeaderError, error_texts.NO_LEADER),
+        (errors.NoPathError(), errors.NoPathError, error_texts.NO_PATH),
+        (errors.PermissionDeniedError(), errors.PermissionDeniedError, error_texts.PERMISSION_DENIED),
+        (errors.NoServersError(), errors.CallerError, error_texts.NO_SERVERS),
+        (errors.NotLeaderError(), errors.CallerError, error_texts.NOTHING_DONE),
+        (DIVERGED, errors.CallerError, error_texts.DIVERGED),
+    ],
+)
+def test_an_error_keeps_its_kind_over_two_hops(error, kind, text):
+    for hops in range(3):
+        sent = peer_errors.FORWARDED_PREFIX * hops + str(error)
+        assert type(peer_errors.remote_error(sent)) is kind
+        assert text.matches(sent.encode())
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "kind"),
+    [
+        ("GET", "/v1/query/none/execute", errors.NotFoundError),
+        ("GET", f"/v1/connect/intentions/{UUID}", errors.NotFoundError),
+        ("GET", f"/v1/kv/a?token={UUID}", errors.AclNotFoundError),
+        ("DELETE", f"/v1/acl/binding-rule/{UUID}", errors.AclNotFoundError),
+        ("GET", "/v1/kv/a?dc=nowhere", errors.NoPathError),
+    ],
+)
+async def test_the_error_of_a_forwarded_request_is_recognised(method, target, kind):
+    reply = await (await MemoryAgent().with_acls()).forward(method, target)
+    assert peer_errors.kind_of_response(reply.status, reply.body) is kind
+
+
+async def test_a_missing_endpoint_is_recognised():
+    reply = await MemoryAgent().forward("GET", "/v1/of-a-later-version")
+    assert peer_errors.lacks_endpoint(reply.status, reply.body) and error_texts.NO_ENDPOINT.matches(reply.body)
+
+
+def test_a_server_is_not_left_because_a_remote_datacenter_has_no_leader():
+    text = str(errors.NoLeaderError())
+    assert peer_errors.lacks_leader(500, text.encode())
+    assert not peer_errors.lacks_leader(500, peer_errors.with_rpc_prefix(text).encode())
