@@ -93,6 +93,7 @@ def with_cache_status(info: ResponseInfo, age_seconds: float | None) -> Response
     return replace(info, cache_hit=age_seconds is not None, age_seconds=int(age_seconds or 0))
 
 
+_INDEX_DIGITS_MAX = 20
 _FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
     b"X-Consul-Index": ("index", int),
     b"X-Consul-Knownleader": ("known_leader", b"true".__eq__),
@@ -109,9 +110,18 @@ _FIELDS: dict[bytes, tuple[str, Callable[[bytes], Any]]] = {
 }
 
 
-@lru_cache(maxsize=256)
 def parse_head(head: bytes) -> tuple[bytes, ResponseInfo]:
     """Splits the header lines that another agent has sent into the rest and the info. Raises DecodeError."""
+    before, _, after = head.partition(b"\r\nX-Consul-Index: ")
+    index, _, after = after.partition(b"\r\n")
+    if not (index.isdigit() and len(index) <= _INDEX_DIGITS_MAX):
+        return _parse_lines(head)
+    rest, info = _parse_lines(b"%b\r\n%b" % (before, after))  # without the index, it is nearly always cached
+    return rest, replace(info, index=int(index))
+
+
+@lru_cache(maxsize=256)
+def _parse_lines(head: bytes) -> tuple[bytes, ResponseInfo]:
     rest, fields = [], {}
     for line in head.splitlines():
         name, _, value = line.partition(b": ")
