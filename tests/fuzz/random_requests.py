@@ -16,34 +16,28 @@ from typing import Any
 
 import msgpack
 
-from pyconsul.api.app import App
 from pyconsul.api.call import Call
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.formats import FORMAT, RELEASES
-from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
-from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, RpcEndpoints
+from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods import METHODS
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.server.command_checks import KEY_WRITES, as_logged
 from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta, state_in
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.audit_header import with_header
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import response_of
-from pyconsul.testing.local_backend import LocalBackend, local_server
+from pyconsul.testing.local_backend import LocalBackend
 from tests.fuzz.random_commands import ODD_NUMBERS, ODD_TEXTS, UUIDS
 from tests.fuzz.replicas import AUTHOR, Replicas
+from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.permissions_table import METHOD, SITE, TABLE
 
 ARCHIVES = sorted((Path(__file__).parents[1] / "unit/state/archive/data").glob("*.snap"))
 REPLY_SECONDS = 30
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 CONFIG = agent_config(connect={"enabled": True}, acl={"enabled": True})
 
 NODE = {"ID": UUIDS[0], "Node": "n1", "Address": "10.0.0.1", "TaggedAddresses": {"lan": "::1"}}
@@ -161,7 +155,7 @@ def archive_of(records: list[Any], index: int = 1) -> bytes:
     return writer.begin(Meta(index=index, size=len(state))) + writer.write(state) + writer.end()
 
 
-class Server:
+class RequestFuzzer:
     """The API over ``Replicas``. ``failures``: what they raised. ``logged``: how many commands they applied."""
 
     def __init__(self, random: Random) -> None:
@@ -171,20 +165,16 @@ class Server:
         self.request: object = None
         """The one that is being served."""
         self._random = random
-        self._backend = LocalBackend(management_secret=MANAGEMENT)
+        self._backend = LocalBackend()
         self._backend.consensus.machine = self.replicas.leader
         self._backend.consensus.apply = self._apply  # type: ignore[method-assign]
         self._backend.agent.write_coordinates = self._apply
-        self._app: App
-        self._dispatcher: RpcDispatcher
+        self._agent = MemoryAgent(CONFIG, backend=self._backend)
 
     async def start(self) -> None:
         self._apply(c.FormatSet(FORMAT, RELEASES[FORMAT]))
         self._apply(c.HistoryKeep(True))
-        self._app = (await local_server(CONFIG, self._backend)).app
-        resolver = self._app.api.resolver
-        http = ForwardedHttp(self._backend, CONFIG, SystemClock(), seeded_random(1), Metrics(), resolver=resolver)
-        self._dispatcher = RpcDispatcher(RpcEndpoints(http, self._backend.datacenter))
+        await self._agent.with_acls(default_allow=True)
         for method, target, body in SITE:
             response = await self.send(method, target, json.dumps(body).encode())
             assert response.status == 200, (target, response.body)
@@ -208,8 +198,7 @@ class Server:
     async def send(self, method: str, target: str, body: bytes) -> Response:
         sessions = self.replicas.leader.store.sessions.list()
         target = target.replace("SESSION", sessions[0].id if sessions else UUIDS[0])
-        request = Request(method.encode(), target.encode(), {b"x-consul-token": MANAGEMENT.encode()}, body, len(body))
-        response = await asyncio.wait_for(response_of(self._app.handle(request)), REPLY_SECONDS)
+        response = await asyncio.wait_for(self._agent.respond(method, target, body), REPLY_SECONDS)
         self._backend.agent.write_coordinates_now()
         return response
 
@@ -226,7 +215,7 @@ class Server:
             argument = mutated({**_unpack(_pack(fields))[0], "Token": MANAGEMENT}, self._random, ODD_IN_MSGPACK)
             self.request = method, argument
             reply: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-            self._dispatcher.begin(
+            self._agent.dispatcher.begin(
                 RpcCall(method, 1, _unpack(_pack(argument))[0]), TimeSlices(SystemClock()), reply.set_result
             )
             await asyncio.wait_for(reply, REPLY_SECONDS)
@@ -243,9 +232,9 @@ class Server:
             return Response(200)
 
         method, target, body = write
-        self._app.api.forward_dc = forward
+        self._agent.api.forward_dc = forward
         await self.send(method, f"{target}{'&' if '?' in target else '?'}dc=other", json.dumps(body).encode())
-        self._app.api.forward_dc = None
+        self._agent.api.forward_dc = None
         return calls
 
     async def send_archive(self) -> None:
@@ -261,7 +250,7 @@ class Server:
         header = mutated(header, random, ODD_IN_MSGPACK) if random.random() < 0.1 else header
         index = random.choice([*ODD_NUMBERS, *[1] * 40])
         self.request = header, index, changed
-        self._app.api.resolver = None
+        self._agent.api.resolver = None
         await self.send(
             "PUT", "/v1/snapshot", archive_of([header, *(each for pair in records for each in pair)], index)
         )
@@ -279,14 +268,14 @@ class Server:
 
 async def send_requests(seed: int, count: int, archives: int) -> int:
     """Sends ``count`` requests by HTTP and by RPC each, then archives. Returns how many commands they led to."""
-    server = Server(Random(seed))
-    await server.start()
+    fuzzer = RequestFuzzer(Random(seed))
+    await fuzzer.start()
     for _ in range(count):
-        await server.send_by_http()
-        await server.send_by_rpc()
-        server.replicas.restart()
-    server.check()
+        await fuzzer.send_by_http()
+        await fuzzer.send_by_rpc()
+        fuzzer.replicas.restart()
+    fuzzer.check()
     for _ in range(archives):
-        await server.send_archive()
-        server.check()
-    return server.logged
+        await fuzzer.send_archive()
+        fuzzer.check()
+    return fuzzer.logged

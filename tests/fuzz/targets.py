@@ -58,9 +58,7 @@ from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage, Configuration, HardState, Server
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.port import GRPC, MULTIPLEXED_CALLS, SNAPSHOT, protocols
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.client import ClientConnection
 from pyconsul.server.archives import Archives
 from pyconsul.server.rpc_methods import APPLY
@@ -73,6 +71,7 @@ from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
+from tests.kit.memory import MemoryAgent
 
 Turn = Callable[[], None]
 Target = Callable[[bytes, Turn], None]
@@ -181,8 +180,7 @@ def _of_consul(first: int) -> Target:
     def target(data: bytes, turn: Turn) -> None:
         async def serve() -> None:
             backend, clock = LocalBackend(), SystemClock()
-            http = ForwardedHttp(backend, AGENT, clock, seeded_random(1), Metrics())
-            endpoints = RpcEndpoints(http, "dc1")
+            endpoints = MemoryAgent(AGENT, backend=backend).rpc_endpoints
             connection = protocols(endpoints, TimeSlices(clock), AutoEncrypt(), RpcDispatcher(endpoints))[first]()
             await _received(cast(asyncio.Protocol, connection), data, turn)
             backend.consensus.close()

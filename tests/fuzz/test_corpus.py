@@ -15,13 +15,13 @@ INPUTS = [path for path in sorted(CORPUS.rglob("*")) if path.is_file()]
 
 
 @pytest.mark.parametrize("path", INPUTS, ids=[path.relative_to(CORPUS).as_posix() for path in INPUTS])
-def test_input(path: Path) -> None:
+def test_a_corpus_input_stays_within_the_limits_and_raises_nothing_unexpected(path: Path) -> None:
     judge(TARGETS[path.parent.name], path.read_bytes())
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", LARGE)
-def test_large_input(name: str) -> None:
+def test_a_large_input_stays_within_the_limits_and_raises_nothing_unexpected(name: str) -> None:
     judge(TARGETS[name.partition("/")[0]], LARGE[name]())
 
 
@@ -29,7 +29,7 @@ def test_every_target_has_inputs() -> None:
     assert {path.parent.name for path in INPUTS} == set(TARGETS)
 
 
-def test_the_judge_sees_work_memory_and_surprises(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_judge_reports_excess_work_excess_memory_and_unexpected_exceptions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.fuzz.limits.STEPS_MAX", 1000)
 
     def busy(data: bytes, turn: Turn) -> None:

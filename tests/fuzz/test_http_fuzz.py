@@ -166,12 +166,12 @@ def fuzzed() -> Iterator[Fuzzed]:
 
 @settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
 @given(STREAMS)
-def test_any_bytes(fuzzed: Fuzzed, data: bytes) -> None:
+def test_the_http_server_survives_arbitrary_bytes(fuzzed: Fuzzed, data: bytes) -> None:
     fuzzed.runner.run(fuzzed.check(data))
 
 
 @pytest.mark.slow
 @settings(max_examples=5000, deadline=None, suppress_health_check=list(HealthCheck))
 @given(STREAMS)
-def test_any_bytes_for_long(fuzzed: Fuzzed, data: bytes) -> None:
+def test_the_http_server_survives_a_long_run_of_arbitrary_bytes(fuzzed: Fuzzed, data: bytes) -> None:
     fuzzed.runner.run(fuzzed.check(data))

@@ -41,7 +41,7 @@ from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
 from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.client_side import ClientRpc
-from pyconsul.rpc.forwarding.http_messages import HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
@@ -160,10 +160,10 @@ class MemoryAgent:
 
     # ACLs
 
-    async def with_acls(self, *, default_allow: bool = False) -> Self:
-        """Turns ACLs on. Call it before the first request."""
+    async def with_acls(self, *, token: str = MANAGEMENT, default_allow: bool = False) -> Self:
+        """Turns ACLs on. Call it before the first request. ``token``: sent with the requests that name none."""
         self.api.resolver = await tokens_of(self.backend, MANAGEMENT, default=default_allow)
-        self.token = MANAGEMENT
+        self.token = token
         return self
 
     async def create_token(self, rules: str, policy: str = "p") -> Any:
@@ -226,7 +226,8 @@ class MemoryAgent:
     def forward(self, *request: Any, node: str = "client", **options: Any) -> Awaitable[Reply]:
         """Begins a request at once, as if the client agent ``node`` had forwarded it."""
         sent = self.request(*request, **options)
-        call = HttpCall(1, node, sent.method, sent.target, sent.headers, sent.body, sent.announced, False)
+        headers = {**sent.headers, CLIENT_HEADER: sent.peer.encode()}
+        call = HttpCall(1, node, sent.method, sent.target, headers, sent.body, sent.announced, False)
         answered: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self.forwarded.serve(call, TimeSlices(SystemClock()), None, lambda *answer: answered.set_result(answer))
 

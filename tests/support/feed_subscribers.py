@@ -15,21 +15,18 @@ from pyconsul.api.query import ReadOptions
 from pyconsul.codec.protobuf import integer, read, sized, text
 from pyconsul.model.acl import Policy
 from pyconsul.model.catalog import write_health
-from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints, joined_body
+from pyconsul.rpc.consul.endpoints import EndpointRequest, joined_body
 from pyconsul.rpc.consul.subscription import subscribe
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.rpc.wire.grpc_status import ABORTED
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.fsm.commands import AclSet
-from pyconsul.system.clock import seeded_random
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import Metric
-from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.memory_server import MovableClock
+from tests.kit.memory import MemoryAgent
 from tests.support.settable_health import SettableHealth
 
 View = dict[tuple[bytes, bytes], bytes]
@@ -44,16 +41,15 @@ class FeedServer:
     """``resolver``: makes the server's resolver of its local one; None: ACLs are disabled."""
 
     def __init__(self, resolver: Callable[[FeedServer, Resolver], Resolver] | None = lambda _, local: local) -> None:
-        backend, self.clock, self.metrics = LocalBackend(), MovableClock(), Metrics()
+        backend, self.clock = LocalBackend(), MovableClock()
+        agent = MemoryAgent(backend=backend, clock=self.clock)
+        self.metrics = agent.api.metrics
         self.consensus, self.apply = backend.consensus, backend.consensus.apply
         self.health = self.consensus.health = SettableHealth()
         local = TokenResolver(lambda: self.consensus.store, self.clock, "dc1", default=False)
-        http = ForwardedHttp(
-            backend, agent_config(), self.clock, seeded_random(1), self.metrics,
-            resolver=None if resolver is None else resolver(self, local),
-        )  # fmt: skip
-        self.endpoints, self.time_slices = RpcEndpoints(http, "dc1"), TimeSlices(self.clock)
-        self.publisher, self.app = self.endpoints.publisher, http.app
+        agent.api.resolver = None if resolver is None else resolver(self, local)
+        self.endpoints, self.time_slices = agent.rpc_endpoints, TimeSlices(self.clock)
+        self.publisher, self.app = self.endpoints.publisher, agent.forwarded.app
 
     def count(self, metric: Metric) -> int:
         return int(self.metrics.count(metric).total)

@@ -12,6 +12,7 @@ import pytest
 from pyconsul.agent.certificate_expiry import DAY_SECONDS, expiring_soon, warn_of_expiry
 from pyconsul.system.clock import SystemClock
 from pyconsul_cli.certificates import create_ca
+from tests.kit.virtual_time import until
 
 
 def files_with(folder: Path, days: int) -> list[str]:
@@ -22,7 +23,9 @@ def files_with(folder: Path, days: int) -> list[str]:
 
 
 @pytest.mark.parametrize(("passed", "left"), [(0, None), (9, None), (10, 29), (39, 0), (41, -2)])
-def test_days_left(tmp_path: Path, passed: int, left: int | None) -> None:
+def test_certificates_are_reported_from_30_days_before_they_expire(
+    tmp_path: Path, passed: int, left: int | None
+) -> None:
     files = files_with(tmp_path, 40)
     expected = [] if left is None else [(files[0], left)]
     assert expiring_soon(files, time.time() + passed * DAY_SECONDS + 60) == expected
@@ -37,11 +40,12 @@ def test_certificates_in_any_form_are_looked_at(tmp_path: Path) -> None:
         assert expiring_soon([file], time.time()) == [(file, 19)]
 
 
-async def test_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+async def test_the_expiry_warning_names_the_file_and_the_days_left(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     files = files_with(tmp_path, 5)
     task = asyncio.ensure_future(warn_of_expiry(lambda: files, SystemClock(), logging.getLogger("agent")))
-    while not caplog.records:
-        await asyncio.sleep(0.01)
+    await until(lambda: caplog.records, "the warning")
     task.cancel()
     (record,) = caplog.records
     assert record.message == "A certificate ends soon, replace it"

@@ -80,7 +80,7 @@ def test_a_weight_that_is_not_given_is_one_and_a_single_check_comes_last() -> No
     ]  # fmt: skip
 
 
-def test_what_a_sidecar_may_not_have() -> None:
+def test_forbidden_fields_of_a_sidecar_are_refused() -> None:
     text = 'service { name = "a" connect { sidecar_service { id = "x" connect { sidecar_service {} } } } }'
     with pytest.raises(ConfigError, match=r"2 errors occurred:\n\t\* A SidecarService cannot specify an ID"):
         configured_services(config(text), {})
@@ -109,7 +109,7 @@ def test_without_a_range_a_sidecar_needs_a_port_of_its_own() -> None:
         configured_services(config(text % ""), {})
 
 
-def test_tokens_of_definitions() -> None:
+def test_services_sidecars_and_checks_get_the_token_of_their_definition() -> None:
     text = """
     services { id = "w1" name = "web" token = "a" check { ttl = "10s" } connect { sidecar_service {} } }
     services { name = "api" token = "b" connect { sidecar_service { token = "c" } } }

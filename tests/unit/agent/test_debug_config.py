@@ -65,7 +65,7 @@ def test_names_types_and_values_are_those_of_consul() -> None:
         """retry_join = ["provider=a secret_key=\\"a SECRET\\" b=c"]""",
     ],
 )
-def test_no_secret_is_told(more: str) -> None:
+def test_secrets_are_redacted(more: str) -> None:
     assert SECRET not in json.dumps(shown("-hcl", more.replace("SECRET", SECRET)))
 
 
@@ -74,7 +74,7 @@ def test_a_password_may_be_a_number() -> None:
     assert found["Services"][2]["Proxy"]["Config"] == {"password": "hidden"}
 
 
-def test_what_is_no_secret_is_told() -> None:
+def test_values_that_are_not_secret_are_shown() -> None:
     more = 'watches { type = "key" key = "a" } checks { name = "a" http = "http://me:b@c/d" interval = "1s" }'
     found = shown("-hcl", more)
     assert found["Watches"][1] == {"type": "key", "key": "a"}

@@ -62,5 +62,5 @@ def test_a_wrong_service_is_refused(service: str, error: str) -> None:
 
 
 @pytest.mark.parametrize("service", ["port = 1", 'kind = "unknown"', PROXY % 'mode = "direct"', 'socket_path = "/x"'])
-def test_a_right_one_is_not(service: str) -> None:
+def test_a_valid_service_is_accepted(service: str) -> None:
     refuse(f'service {{ name = "p" {service} }}')

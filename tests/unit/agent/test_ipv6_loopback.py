@@ -70,7 +70,7 @@ async def test_which_ipv6_addresses_are_served(hcl: str, expected: str, monkeypa
 @pytest.mark.parametrize(
     ("error", "warnings"), [(errno.EAFNOSUPPORT, 0), (errno.EADDRNOTAVAIL, 0), (errno.EADDRINUSE, 3)]
 )
-async def test_the_agent_starts_without_it_unless_it_is_listed(
+async def test_the_agent_starts_without_ipv6_loopback_unless_it_is_configured(
     error: int, warnings: int, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     opened = await listeners('client_addr = "0.0.0.0"', monkeypatch, error)

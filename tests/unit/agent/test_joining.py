@@ -31,7 +31,7 @@ class Pool:
         return self.joins, ["no route to host"] if self.joins == 1 else []
 
 
-async def test_who_reached_only_itself_tries_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_join_that_reached_only_the_agent_itself_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     async def sleep(seconds: float) -> None:
         """No time passes."""
 

@@ -13,7 +13,7 @@ from pyconsul.server.leaderless import Leaderless
 WAITS, LOST = Leaderless("It waits.", "Help it."), Leaderless("One is lost.", "Run this", "pyconsul x")
 
 
-async def test_each_lasting_reason_is_told_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_each_lasting_reason_for_having_no_leader_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     found = [None, WAITS, WAITS, WAITS, None, LOST, WAITS, WAITS, None, None, LOST, LOST]
     looks = iter(found)
     over = asyncio.Event()

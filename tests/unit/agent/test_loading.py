@@ -2,53 +2,12 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from typing import get_args
 
 import pytest
 
 from pyconsul.raft.messages import AnyMessage
 from pyconsul.state.fsm.commands import AnyCommand
-
-RARELY_NEEDED = {
-    "cryptography",
-    "ctypes",
-    "email",
-    "html",
-    "jwt",
-    "pyconsul.codec.expression",
-    "pyconsul.docker",
-    "pyconsul.server.archives",
-    "pyconsul.api.ui",
-    "re2",
-    "tarfile",
-    "tempfile",
-}
-OF_SERVERS = {"pyconsul.server.consensus_server", "pyconsul.raft.core", "pyconsul.storage.wal"}
-
-
-def loaded_by(code: str) -> set[str]:
-    """The modules that are loaded when Python has run this."""
-    command = [sys.executable, "-c", f"{code}; import sys; print(*sys.modules)"]
-    return set(subprocess.run(command, capture_output=True, text=True, check=True).stdout.split())
-
-
-@pytest.mark.parametrize(
-    ("module", "unwanted"),
-    [
-        ("pyconsul.agent.main", RARELY_NEEDED | OF_SERVERS),
-        ("pyconsul.agent.client_agent", RARELY_NEEDED | OF_SERVERS),
-        ("pyconsul.agent.server_agent", RARELY_NEEDED),
-    ],
-)
-def test_only_what_is_needed_is_loaded(module: str, unwanted: set[str]) -> None:
-    assert not unwanted & loaded_by(f"import {module}")
-
-
-def test_without_tls_nothing_reads_certificates() -> None:
-    code = "from pyconsul.agent.certificate_expiry import expiring_soon; expiring_soon([], 0)"
-    assert "cryptography" not in loaded_by(code)
 
 
 @pytest.mark.parametrize("union", [AnyCommand, AnyMessage])

@@ -12,8 +12,8 @@ from pyconsul.api.state_query import RunningQuery
 from pyconsul.local.check_runner import CheckRunner, StatusThreshold
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import PASSING
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
 from tests.support.faults import raise_once
 
 
@@ -47,7 +47,7 @@ async def test_a_check_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("method", ["has_changed", "respond"])
 async def test_a_blocking_query_fails_with_an_internal_error(monkeypatch: pytest.MonkeyPatch, method: str) -> None:
-    api = LocalApi()
+    api = MemoryAgent()
     await api.ask("PUT", "/v1/kv/a")
     [entry] = await api.ask("GET", "/v1/kv/a")
     blocked = asyncio.ensure_future(api.respond("GET", f"/v1/kv/a?index={entry['ModifyIndex']}"))

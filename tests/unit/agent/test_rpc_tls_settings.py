@@ -104,7 +104,7 @@ async def may_do(port: int, config: RuntimeConfig) -> str:
     return may
 
 
-async def test_who_may_do_what(folder: Path) -> None:
+async def test_rpc_access_follows_the_tls_settings_and_the_callers_certificate(folder: Path) -> None:
     server = listener()
     port = await server.start("127.0.0.1", 0)
     found: dict[str, list[str]] = {}
@@ -161,7 +161,7 @@ async def test_an_agent_of_consul_that_asks_for_a_certificate_is_asked_for_none(
     await server.stop()
 
 
-async def test_whom_a_caller_trusts(folder: Path) -> None:
+async def test_outgoing_tls_settings_decide_which_servers_are_trusted(folder: Path) -> None:
     server = listener()
     port = await server.start("127.0.0.1", 0)
     found = {}

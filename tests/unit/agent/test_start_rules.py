@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import io
 import logging
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
+from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.agent.node_id import setup_node_id
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.agent.validation import check_after_banner, check_before_banner
@@ -97,6 +98,17 @@ def validate(file: str) -> str:
     return "" if code == 0 else told.removeprefix("Config validation failed: ").removesuffix("\n")
 
 
+@pytest.fixture(autouse=True)
+def no_lookups(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Real ones would start processes that ask the metadata service of a cloud."""
+
+    async def lookups(entry: str, timeout_seconds: float) -> AsyncIterator[DiscoveryError]:
+        while True:
+            yield DiscoveryError("there is no cloud")
+
+    monkeypatch.setattr("pyconsul.agent.joining.lookups", lookups)
+
+
 async def start(file: str) -> str:
     """Why an agent does not start; "" if it does."""
     agent = None
@@ -116,7 +128,7 @@ async def start(file: str) -> str:
 
 
 @pytest.mark.parametrize("text", REFUSED)
-async def test_what_keeps_an_agent_from_starting_is_not_valid(folder: Path, address: str, text: str) -> None:
+async def test_validate_refuses_what_keeps_an_agent_from_starting(folder: Path, address: str, text: str) -> None:
     file = write(folder, address, text)
     why = validate(file)
     assert why.startswith(REFUSED[text].rstrip("\n"))
@@ -124,7 +136,9 @@ async def test_what_keeps_an_agent_from_starting_is_not_valid(folder: Path, addr
 
 
 @pytest.mark.parametrize("text", TAKEN)
-async def test_what_is_valid_starts(folder: Path, address: str, text: str) -> None:
+async def test_an_agent_starts_with_a_configuration_that_validate_accepts(
+    folder: Path, address: str, text: str
+) -> None:
     file = write(folder, address, text)
     assert validate(file) == ""
     assert await start(file) == ""

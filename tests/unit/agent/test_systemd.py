@@ -34,7 +34,7 @@ def listener(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[s
         yield made, address
 
 
-def test_states(listener: tuple[socket.socket, str]) -> None:
+def test_systemd_is_notified_of_each_state(listener: tuple[socket.socket, str]) -> None:
     systemd, address = listener
     environ = {"NOTIFY_SOCKET": address, "HOME": "/"}
     here = Systemd(environ, StoppedClock(), LOGGER)

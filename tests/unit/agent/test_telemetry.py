@@ -58,7 +58,7 @@ class Datagrams(asyncio.DatagramProtocol):
         ("dogstatsd_address", b"consul.raft.peers:3.000000|g|#a:b\nconsul.raft.apply:2.000000|c|#a:b\n"),
     ],
 )
-async def test_datagrams(receiver: str, expected: bytes) -> None:
+async def test_metrics_are_sent_over_udp(receiver: str, expected: bytes) -> None:
     loop = asyncio.get_running_loop()
     transport, server = await loop.create_datagram_endpoint(Datagrams, local_addr=("127.0.0.1", 0))
     host, port = transport.get_extra_info("sockname")
@@ -80,7 +80,7 @@ async def test_a_unix_socket_and_a_port_without_a_host(tmp_path: Path) -> None:
     transport.close()
 
 
-async def test_a_stream() -> None:
+async def test_metrics_are_sent_over_tcp() -> None:
     received: asyncio.Queue[bytes] = asyncio.Queue()
 
     async def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -95,7 +95,7 @@ async def test_a_stream() -> None:
     server.close()
 
 
-async def test_a_receiver_that_is_away_is_named_in_the_log(caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_unreachable_sink_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     server = await asyncio.start_server(lambda reader, writer: None, "127.0.0.1", 0)
     host, port = server.sockets[0].getsockname()
     server.close()
@@ -104,7 +104,7 @@ async def test_a_receiver_that_is_away_is_named_in_the_log(caplog: pytest.LogCap
     assert [record.message for record in caplog.records] == ["Failed to send metrics"]
 
 
-def test_the_hosts_name_is_for_those_outside() -> None:
+def test_the_hostname_is_added_only_for_external_sinks() -> None:
     assert naming_of(config(), lambda: "host1").name_with_host(RAFT_PEERS) == "consul.raft.peers"
     shared = config(prometheus_retention_seconds=60.0)
     assert naming_of(shared, lambda: "host1").name_with_host(RAFT_PEERS) == "consul.host1.raft.peers"

@@ -14,7 +14,9 @@ from tests.unit.local.listening import listening
 LOGGER = logging.getLogger("watch")
 
 
-async def test_an_odd_url(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_handler_url_is_escaped_and_gives_no_second_authorization_header(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     requests: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

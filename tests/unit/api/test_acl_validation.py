@@ -11,32 +11,29 @@ import pytest
 
 from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID
-from pyconsul.testing.local_api import LocalApi
-from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MANAGEMENT, MemoryAgent
 
-ADMIN = "11111111-2222-3333-4444-555555555555"
 ACCESSOR, SECRET, OTHER = (f"{letter * 8}-2222-3333-4444-555555555555" for letter in "abc")
-TOKEN, MANAGEMENT = f"token/{ACCESSOR}", f"policy/{MANAGEMENT_ID}"
+TOKEN, MANAGEMENT_POLICY = f"token/{ACCESSOR}", f"policy/{MANAGEMENT_ID}"
 OTHER_RULES = {"Name": "global-management", "Rules": 'acl = "read"'}
 
 
 @pytest.fixture
-async def site() -> LocalApi:
+async def agent() -> MemoryAgent:
     """With the policy ``p``, the role ``r``, and a token that has neither."""
-    site = LocalApi()
-    site.api.resolver = await tokens_of(site.backend, ADMIN)
+    agent = await MemoryAgent().with_acls(token="")
     for path, body in (
         ("policy", {"Name": "p"}),
         ("role", {"Name": "r"}),
         ("token", {"AccessorID": ACCESSOR, "SecretID": SECRET}),
     ):
-        await site.ask("PUT", f"/v1/acl/{path}", body, token=ADMIN)
-    return site
+        await agent.ask("PUT", f"/v1/acl/{path}", body, token=MANAGEMENT)
+    return agent
 
 
-async def records(site: LocalApi) -> list[Any]:
+async def records(agent: MemoryAgent) -> list[Any]:
     return [
-        await site.ask("GET", f"/v1/acl/{kind}", token=ADMIN)
+        await agent.ask("GET", f"/v1/acl/{kind}", token=MANAGEMENT)
         for kind in ("tokens", "policies", "roles", "auth-methods")
     ]
 
@@ -70,9 +67,9 @@ REFUSED = [
     ("policy", {"Name": "q" * 129}, 500, "Length must be"),
     ("policy", {"Name": "a b"}, 500, "Only alphanumeric characters"),
     ("policy", {"Name": "P"}, 500, "already exists"),
-    (MANAGEMENT, {"ID": OTHER, "Name": "q"}, 400, "in URL and payload do not match"),
-    (MANAGEMENT, OTHER_RULES, 500, "Changing the Rules for the builtin"),
-    (MANAGEMENT, {**OTHER_RULES, "Datacenters": ["dc2"]}, 500, "Changing the Datacenters"),
+    (MANAGEMENT_POLICY, {"ID": OTHER, "Name": "q"}, 400, "in URL and payload do not match"),
+    (MANAGEMENT_POLICY, OTHER_RULES, 500, "Changing the Rules for the builtin"),
+    (MANAGEMENT_POLICY, {**OTHER_RULES, "Datacenters": ["dc2"]}, 500, "Changing the Datacenters"),
     ("role", {}, 500, "no Name is set"),
     ("role", {"Name": "a b"}, 500, "Only alphanumeric characters"),
     ("role", {"Name": "R"}, 500, "already exists"),
@@ -83,18 +80,20 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("path", "body", "status", "error"), REFUSED)
-async def test_a_refused_write_changes_nothing(site: LocalApi, path: str, body: Any, status: int, error: str) -> None:
-    before = await records(site)
-    assert error in await site.ask("PUT", f"/v1/acl/{path}", body, status, token=ADMIN)
-    assert await records(site) == before
+async def test_a_refused_write_changes_nothing(
+    agent: MemoryAgent, path: str, body: Any, status: int, error: str
+) -> None:
+    before = await records(agent)
+    assert error in await agent.ask("PUT", f"/v1/acl/{path}", body, status, token=MANAGEMENT)
+    assert await records(agent) == before
 
 
-async def test_operators_cannot_delete_what_lets_them_in(site: LocalApi) -> None:
-    before = await records(site)
-    own = await site.ask("GET", "/v1/acl/token/self", token=ADMIN)
-    for path in (MANAGEMENT, f"token/{ANONYMOUS_ID}", f"token/{own['AccessorID']}"):
-        assert "not permitted" in await site.ask("DELETE", f"/v1/acl/{path}", status=500, token=ADMIN)
-    assert await records(site) == before
+async def test_operators_cannot_delete_what_lets_them_in(agent: MemoryAgent) -> None:
+    before = await records(agent)
+    own = await agent.ask("GET", "/v1/acl/token/self", token=MANAGEMENT)
+    for path in (MANAGEMENT_POLICY, f"token/{ANONYMOUS_ID}", f"token/{own['AccessorID']}"):
+        assert "not permitted" in await agent.ask("DELETE", f"/v1/acl/{path}", status=500, token=MANAGEMENT)
+    assert await records(agent) == before
 
 
 @pytest.mark.parametrize(
@@ -105,21 +104,21 @@ async def test_operators_cannot_delete_what_lets_them_in(site: LocalApi) -> None
         ('service_prefix "" { policy = "write" }', False),
     ],
 )
-async def test_whether_any_intention_may_be_written(site: LocalApi, rules: str, allowed: bool) -> None:
-    await site.ask("PUT", "/v1/acl/policy", {"Name": "some", "Rules": rules}, token=ADMIN)
-    token = await site.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "some"}]}, token=ADMIN)
+async def test_whether_any_intention_may_be_written(agent: MemoryAgent, rules: str, allowed: bool) -> None:
+    await agent.ask("PUT", "/v1/acl/policy", {"Name": "some", "Rules": rules}, token=MANAGEMENT)
+    token = await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "some"}]}, token=MANAGEMENT)
     asked = [{"Resource": "intention", "Access": "write-any"}]
-    for secret, expected in ((token["SecretID"], allowed), (ADMIN, True)):
-        assert (await site.ask("POST", "/v1/internal/acl/authorize", asked, token=secret))[0]["Allow"] == expected
+    for secret, expected in ((token["SecretID"], allowed), (MANAGEMENT, True)):
+        assert (await agent.ask("POST", "/v1/internal/acl/authorize", asked, token=secret))[0]["Allow"] == expected
 
 
-async def test_identities_permit_their_own_service_and_node_in_their_datacenters(site: LocalApi) -> None:
+async def test_identities_permit_their_own_service_and_node_in_their_datacenters(agent: MemoryAgent) -> None:
     web, db = {"ServiceName": "web"}, {"ServiceName": "db", "Datacenters": ["dc2"]}
     here, remote = {"NodeName": "n1", "Datacenter": "dc1"}, {"NodeName": "n2", "Datacenter": "dc2"}
     identities = {"ServiceIdentities": [web, db, web], "NodeIdentities": [here, remote, here]}
-    token = await site.ask("PUT", f"/v1/acl/{TOKEN}", identities, token=ADMIN)
+    token = await agent.ask("PUT", f"/v1/acl/{TOKEN}", identities, token=MANAGEMENT)
     assert len(token["ServiceIdentities"]) == len(token["NodeIdentities"]) == 2
     names = {"service": ("web", "web-sidecar-proxy", "web2", "db"), "node": ("n1", "n2")}
     writes = [{"Resource": kind, "Segment": name, "Access": "write"} for kind in names for name in names[kind]]
-    decisions = await site.ask("POST", "/v1/internal/acl/authorize", writes, token=SECRET)
+    decisions = await agent.ask("POST", "/v1/internal/acl/authorize", writes, token=SECRET)
     assert [each["Segment"] for each in decisions if each["Allow"]] == ["web", "web-sidecar-proxy", "n1"]

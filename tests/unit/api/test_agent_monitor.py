@@ -17,6 +17,8 @@ from pyconsul.logs.agent_log import AgentLog
 from pyconsul.net.http.server import HttpServer
 from pyconsul.telemetry.names import API_HTTP, CLIENT_RPC, RAFT_PEERS
 from pyconsul.testing.local_backend import LocalBackend, local_server
+from tests.kit.memory import DEFAULT_CONFIG
+from tests.kit.virtual_time import until
 
 ROOT = "agent.monitored"
 DEADLINE_S = 10
@@ -32,7 +34,7 @@ CONFIG = LogConfig(
 )
 
 
-class Site:
+class MonitoredAgent:
     """A server with a log, and connections to it."""
 
     def __init__(self, server: HttpServer, host: str, port: int, log: AgentLog) -> None:
@@ -59,11 +61,11 @@ class Site:
 
 
 @pytest.fixture
-async def site() -> AsyncIterator[Site]:
-    server = await local_server(backend=LocalBackend("s1", "dc1", "127.0.0.1"))
+async def site() -> AsyncIterator[MonitoredAgent]:
+    server = await local_server(DEFAULT_CONFIG, LocalBackend("s1", "dc1", "127.0.0.1"))
     bound = await server.start(["127.0.0.1"], 0)
     log = AgentLog(CONFIG, io.BytesIO(), root=ROOT)
-    yield Site(server, *bound[0], log)
+    yield MonitoredAgent(server, *bound[0], log)
     await server.close(0)
     log.stop()
 
@@ -73,7 +75,7 @@ async def chunk(reader: asyncio.StreamReader) -> bytes:
     return (await asyncio.wait_for(reader.readexactly(size + 2), DEADLINE_S))[:-2]
 
 
-async def test_lines_come_as_they_are_written(site: Site) -> None:
+async def test_lines_come_as_they_are_written(site: MonitoredAgent) -> None:
     head, reader, writer = await site.ask("/v1/agent/monitor")
     assert head.startswith(b"HTTP/1.1 200 OK\r\n") and b"\r\nTransfer-Encoding: chunked\r\n" in head
     site.logger.debug("not of this level")
@@ -85,7 +87,7 @@ async def test_lines_come_as_they_are_written(site: Site) -> None:
     writer.close()
 
 
-async def test_a_level_below_the_logs_own(site: Site) -> None:
+async def test_a_monitor_may_be_more_verbose_than_the_log(site: MonitoredAgent) -> None:
     _, reader, writer = await site.ask("/v1/agent/monitor?loglevel=debug&logjson=true")
     assert site.logger.isEnabledFor(logging.DEBUG)
     site.logger.debug("small")
@@ -94,7 +96,7 @@ async def test_a_level_below_the_logs_own(site: Site) -> None:
     await until(lambda: not site.logger.isEnabledFor(logging.DEBUG))
 
 
-async def test_the_end_of_the_server_ends_the_stream(site: Site) -> None:
+async def test_the_end_of_the_server_ends_the_stream(site: MonitoredAgent) -> None:
     _, reader, writer = await site.ask("/v1/agent/monitor")
     site.logger.info("last words")
     await asyncio.gather(site.server.close(5), ended(reader))
@@ -107,7 +109,7 @@ async def ended(reader: asyncio.StreamReader) -> None:
     assert await asyncio.wait_for(reader.read(), DEADLINE_S) == b"0\r\n\r\n"
 
 
-async def test_old_clients_get_plain_lines(site: Site) -> None:
+async def test_old_clients_get_plain_lines(site: MonitoredAgent) -> None:
     head, reader, writer = await site.ask("/v1/agent/monitor", "1.0")
     assert head.startswith(b"HTTP/1.0 200 OK\r\n") and b"chunked" not in head
     site.logger.info("plain")
@@ -115,7 +117,7 @@ async def test_old_clients_get_plain_lines(site: Site) -> None:
     writer.close()
 
 
-async def test_who_does_not_read_misses_lines_and_costs_bounded_memory(site: Site) -> None:
+async def test_a_stalled_monitor_misses_lines_and_costs_bounded_memory(site: MonitoredAgent) -> None:
     _, reader, writer = await site.ask("/v1/agent/monitor")
     writer.transport.pause_reading()  # type: ignore[attr-defined]
     connection = next(iter(site.server.connections))
@@ -130,27 +132,21 @@ async def test_who_does_not_read_misses_lines_and_costs_bounded_memory(site: Sit
     writer.close()
 
 
-async def fill(site: Site, full: Any) -> None:
+async def fill(site: MonitoredAgent, full: Any) -> None:
     while not full():
         for _ in range(50):
             site.logger.info("x" * 10_000)
         await asyncio.sleep(0)
 
 
-async def test_an_unknown_level(site: Site) -> None:
+async def test_an_unknown_log_level_is_refused(site: MonitoredAgent) -> None:
     head, reader, writer = await site.ask("/v1/agent/monitor?loglevel=loud")
     assert head.startswith(b"HTTP/1.1 400 ")
     assert await reader.readexactly(23) == b"Unknown log level: loud"
     writer.close()
 
 
-async def until(probe: Any) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not probe():
-            await asyncio.sleep(0.01)
-
-
-async def test_the_host(site: Site) -> None:
+async def test_agent_host_reports_facts_of_the_machine(site: MonitoredAgent) -> None:
     found = await site.json("/v1/agent/host")
     assert found["Memory"]["total"] > found["Memory"]["free"] > 0
     assert len(found["CPU"]) >= 1
@@ -159,7 +155,7 @@ async def test_the_host(site: Site) -> None:
     assert found["CollectionTime"] > 10**18 and found["Errors"] is None
 
 
-async def test_requests_are_measured(site: Site) -> None:
+async def test_requests_are_measured(site: MonitoredAgent) -> None:
     for path in ("kv/?keys", "kv/a?keys", "agent/host", "status/leader"):
         _, _, writer = await site.ask(f"/v1/{path}")
         writer.close()
@@ -171,7 +167,7 @@ async def test_requests_are_measured(site: Site) -> None:
     assert found["Timestamp"].endswith("0 +0000 UTC")
 
 
-async def test_answers_that_come_later_are_measured(site: Site) -> None:
+async def test_answers_that_come_later_are_measured(site: MonitoredAgent) -> None:
     reader, writer = await asyncio.open_connection(site.host, site.port)
     writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx")
     await reader.readuntil(b"true")
@@ -180,14 +176,14 @@ async def test_answers_that_come_later_are_measured(site: Site) -> None:
     assert site.api.metrics.count(CLIENT_RPC).total == 1
 
 
-async def test_prometheus_format_is_off(site: Site) -> None:
+async def test_prometheus_format_is_empty_without_a_retention_time(site: MonitoredAgent) -> None:
     head, _, writer = await site.ask("/v1/agent/metrics?format=prometheus")
     assert head.startswith(b"HTTP/1.1 200 ") and b"\r\nContent-Length: 0\r\n" in head
     assert b"\r\nX-Consul-Reason: Prometheus is not enabled since its retention time is not positive\r\n" in head
     writer.close()
 
 
-async def test_prometheus_format(site: Site) -> None:
+async def test_metrics_are_served_in_prometheus_format(site: MonitoredAgent) -> None:
     site.api.metrics.retention_seconds = 60
     head, reader, writer = await site.ask("/v1/agent/metrics?format=prometheus")
     assert b"\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\n" in head
@@ -195,7 +191,7 @@ async def test_prometheus_format(site: Site) -> None:
     writer.close()
 
 
-async def test_the_stream_has_each_interval(site: Site) -> None:
+async def test_the_stream_has_each_interval(site: MonitoredAgent) -> None:
     metrics = site.api.metrics
     _, reader, writer = await site.ask("/v1/agent/metrics/stream")
     await until(lambda: metrics.watchers)
@@ -210,7 +206,7 @@ async def test_the_stream_has_each_interval(site: Site) -> None:
     writer.close()
 
 
-async def test_usage_counts_the_catalog(site: Site) -> None:
+async def test_usage_counts_the_catalog(site: MonitoredAgent) -> None:
     found = await site.json("/v1/operator/usage")
     assert found["Usage"]["dc1"] == {
         "Nodes": 1,

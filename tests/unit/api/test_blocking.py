@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import random
-from collections.abc import Callable
 
 import pytest
 
-from pyconsul.api.app import App
 from pyconsul.api.blocking import BlockedRequest, response_of
-from pyconsul.api.context import Api
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.net.http.request import Request
@@ -29,36 +24,16 @@ from pyconsul.state.fsm.commands import (
     SessionDestroy,
     Txn,
 )
-from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend
-
-
-class Site:
-    def __init__(self, settings: RuntimeConfig = agent_config()) -> None:  # noqa: B008 (immutable)
-        self.backend = LocalBackend()
-        self.apply = self.backend.consensus.apply
-        self.events = EventBuffer()
-        self.app = App(Api(self.backend, settings, self.events, SystemClock(), random.Random(1)))
-
-    @property
-    def watches(self) -> int:
-        return len(self.backend.consensus.store.watches)
-
-    @property
-    def index(self) -> int:
-        return self.backend.consensus.machine.applied_index
-
-    def ask(self, target: str) -> Pending:
-        answer = self.app.handle(Request(b"GET", target.encode()))
-        assert isinstance(answer, (Deferred, Response))
-        return Pending(answer)
+from tests.kit.memory import MemoryAgent, index_of
+from tests.kit.virtual_time import until
 
 
 class Pending:
-    """An answer that may be there or not."""
+    """A GET whose response may be there or not."""
 
-    def __init__(self, answer: Deferred | Response) -> None:
+    def __init__(self, agent: MemoryAgent, target: str) -> None:
+        answer = agent.begin("GET", target)
         self.deferred = answer if isinstance(answer, Deferred) else None
         self.response = answer if isinstance(answer, Response) else None
         if self.deferred is not None:
@@ -75,8 +50,7 @@ class Pending:
     @property
     def answer_index(self) -> int:
         assert self.response is not None
-        lines = dict(line.split(b": ") for line in self.response.head.split(b"\r\n") if line)
-        return int(lines[b"X-Consul-Index"])
+        return index_of(self.response)
 
 
 async def settle() -> None:
@@ -85,129 +59,124 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    deadline = asyncio.get_running_loop().time() + 10
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline
-        await asyncio.sleep(0.001)
-
-
 async def test_a_key_wakes_its_reader_only() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    pending = site.ask(f"/v1/kv/a?index={site.index}")
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    pending = Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}")
     for command in (KVSet(b"b", b"1"), KVSet(b"a", b"1"), KVDelete(b"none"), KVSet(b"ab", b"1")):
-        site.apply(command)
+        agent.apply(command)
         await settle()
         assert not pending.done
-    site.apply(KVSet(b"a", b"2"))
+    agent.apply(KVSet(b"a", b"2"))
     await settle()
-    assert pending.answer_index == site.index
-    assert site.watches == 0
+    assert pending.answer_index == agent.store.applied_index
+    assert len(agent.store.watches) == 0
 
 
 async def test_a_transaction_is_seen_whole() -> None:
-    site = Site()
-    site.apply(KVSet(b"a/1", b"1"))
-    pending = site.ask(f"/v1/kv/a?recurse&index={site.index}")
-    site.apply(Txn([KVOp("set", b"a/1", b"2"), KVOp("set", b"a/2", b"2"), KVOp("delete", b"a/1")]))
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a/1", b"1"))
+    pending = Pending(agent, f"/v1/kv/a?recurse&index={agent.store.applied_index}")
+    agent.apply(Txn([KVOp("set", b"a/1", b"2"), KVOp("set", b"a/2", b"2"), KVOp("delete", b"a/1")]))
     await settle()
     assert pending.response is not None
     assert [entry["Key"] for entry in json.loads(pending.response.body)] == ["a/2"]
 
 
 async def test_a_delete_wakes_the_lists_above_it() -> None:
-    site = Site()
-    site.apply(KVSet(b"a/x/1", b"1"))
-    index = site.index
-    above, keys, beside = (site.ask(f"/v1/kv/{target}&index={index}") for target in ("a?recurse", "a?keys", "b?keys"))
-    site.apply(KVDeleteTree(b"a/x/"))
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a/x/1", b"1"))
+    index = agent.store.applied_index
+    above, keys, beside = (
+        Pending(agent, f"/v1/kv/{target}&index={index}") for target in ("a?recurse", "a?keys", "b?keys")
+    )
+    agent.apply(KVDeleteTree(b"a/x/"))
     await settle()
     assert above.done and keys.done and above.response is not None and above.response.status == 404
-    assert above.answer_index == site.index
+    assert above.answer_index == agent.store.applied_index
     beside_deferred = beside.deferred
     assert not beside.done and beside_deferred is not None
     beside_deferred.cancel()
-    assert site.watches == 0
+    assert len(agent.store.watches) == 0
 
 
 async def test_an_old_index_does_not_wait() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    assert site.ask(f"/v1/kv/a?index={site.index - 1}&wait=10m").done
-    assert site.ask("/v1/kv/a?index=0&wait=10m").done
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    assert Pending(agent, f"/v1/kv/a?index={agent.store.applied_index - 1}&wait=10m").done
+    assert Pending(agent, "/v1/kv/a?index=0&wait=10m").done
 
 
-async def test_the_end_of_the_time_gives_the_same_answer() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    pending = site.ask(f"/v1/kv/a?raw&index={site.index}&wait=1ms")
+async def test_a_blocking_query_that_times_out_returns_the_unchanged_result() -> None:
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    pending = Pending(agent, f"/v1/kv/a?raw&index={agent.store.applied_index}&wait=1ms")
     await until(lambda: pending.done)
     assert pending.response is not None and pending.response.body == b"1"
-    assert pending.answer_index == site.index
-    assert site.watches == 0
+    assert pending.answer_index == agent.store.applied_index
+    assert len(agent.store.watches) == 0
 
 
 async def test_a_future_index_waits_and_answers_with_the_lower_one() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    pending = site.ask("/v1/kv/a?index=18446744073709551615&wait=5m")
-    site.apply(KVSet(b"a", b"2"))
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    pending = Pending(agent, "/v1/kv/a?index=18446744073709551615&wait=5m")
+    agent.apply(KVSet(b"a", b"2"))
     await settle()
     assert not pending.done and pending.deferred is not None
     pending.deferred.hurry()  # as at the end of its time
-    assert pending.answer_index == site.index
+    assert pending.answer_index == agent.store.applied_index
 
 
 async def test_a_restored_snapshot_wakes_everybody() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    chunks = list(site.backend.consensus.machine.snapshot())
-    site.apply(KVSet(b"a", b"2"))
-    early = site.index - 1
-    pending = site.ask(f"/v1/kv/a?index={site.index}&wait=5m")
-    site.backend.consensus.machine.restore(chunks)
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    chunks = list(agent.backend.consensus.machine.snapshot())
+    agent.apply(KVSet(b"a", b"2"))
+    early = agent.store.applied_index - 1
+    pending = Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}&wait=5m")
+    agent.backend.consensus.machine.restore(chunks)
     await settle()
-    assert pending.answer_index == early and site.watches == 0
+    assert pending.answer_index == early and len(agent.store.watches) == 0
 
 
 async def test_many_readers_of_one_key_wake_together() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    readers = [site.ask(f"/v1/kv/a?index={site.index}") for _ in range(1000)]
-    assert site.watches == 1000
-    site.apply(KVSet(b"a", b"2"))
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    readers = [Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}") for _ in range(1000)]
+    assert len(agent.store.watches) == 1000
+    agent.apply(KVSet(b"a", b"2"))
     await until(lambda: all(reader.done for reader in readers))
-    assert site.watches == 0
+    assert len(agent.store.watches) == 0
 
 
-async def test_hurry_answers_at_once() -> None:
-    site = Site()
-    site.apply(KVSet(b"a", b"1"))
-    pending = site.ask(f"/v1/kv/a?index={site.index}")
+async def test_shutdown_ends_a_blocking_query_at_once() -> None:
+    agent = MemoryAgent()
+    agent.apply(KVSet(b"a", b"1"))
+    pending = Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}")
     assert pending.deferred is not None
     pending.deferred.hurry()
-    assert pending.done and site.watches == 0
+    assert pending.done and len(agent.store.watches) == 0
     pending.deferred.hurry()
     pending.deferred.cancel()
 
 
-async def test_sessions_and_catalog() -> None:
-    site = Site()
-    created = await response_of(site.app.handle(Request(b"PUT", b"/v1/session/create")))
+async def test_reads_of_sessions_and_of_the_catalog_block() -> None:
+    agent = MemoryAgent()
+    created = await response_of(agent.app.handle(Request(b"PUT", b"/v1/session/create")))
     session_id = json.loads(created.body)["ID"]
-    index = site.index
+    index = agent.store.applied_index
     one, everything, of_node, nodes = (
-        site.ask(f"/v1/{target}?index={index}")
+        Pending(agent, f"/v1/{target}?index={index}")
         for target in (f"session/info/{session_id}", "session/list", "session/node/LOCAL", "catalog/nodes")
     )
-    site.apply(SessionDestroy(session_id))
+    agent.apply(SessionDestroy(session_id))
     await settle()
     assert one.response is not None and one.response.body == b"[]"
     assert everything.done and of_node.done and not nodes.done
     assert nodes.deferred is not None
     nodes.deferred.cancel()
-    assert site.watches == 0
+    assert len(agent.store.watches) == 0
 
 
 NODE, WEB = Node("", "n", "10.0.0.1", "dc1"), Service("n", "w", "web")
@@ -230,15 +199,15 @@ READS = """catalog/nodes catalog/services catalog/service/web catalog/node/n cat
 
 
 @pytest.mark.parametrize("read", READS.split())
-async def test_who_waits_hears_of_every_change(read: str) -> None:
-    site = Site()
+async def test_a_blocking_query_returns_on_every_change_of_its_result(read: str) -> None:
+    agent = MemoryAgent()
     target = f"/v1/{read}{'&' if '?' in read else '?'}"
-    before = site.ask(target)
+    before = Pending(agent, target)
     for change in CHANGES:
-        pending = site.ask(f"{target}index={before.answer_index}")
-        site.apply(change)
+        pending = Pending(agent, f"{target}index={before.answer_index}")
+        agent.apply(change)
         await settle()
-        after = site.ask(target)
+        after = Pending(agent, target)
         assert after.response is not None and before.response is not None
         assert pending.done or after.response.body == before.response.body, change
         if pending.deferred is not None and not pending.done:
@@ -248,7 +217,7 @@ async def test_who_waits_hears_of_every_change(read: str) -> None:
 
 async def test_a_flapping_instance_wakes_only_who_asked_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """5,000 reads about 500 services, each on a node of its own."""
-    site, woken = Site(), []
+    agent, woken = MemoryAgent(), []
     real = BlockedRequest._woken
 
     def counted(waiting: BlockedRequest) -> None:
@@ -260,36 +229,36 @@ async def test_a_flapping_instance_wakes_only_who_asked_for_it(monkeypatch: pyte
     def register(number: int, status: str) -> None:
         check = Check("", "alive", "alive", status, service_id="one")
         node, service = Node("", f"n{number}", "10.0.0.1", "dc1"), Service("", "one", f"app{number}")
-        site.apply(Register(node, service, [check], False))
+        agent.apply(Register(node, service, [check], False))
 
     for number in range(500):
         register(number, PASSING)
     by_service, by_node = ("health/service", "catalog/service", "health/checks"), ("health/node", "catalog/node")
     targets = [f"{path}/app" for path in by_service] + [f"{path}/n" for path in by_node]
     waiting = {
-        (target, number, client): site.ask(f"/v1/{target}{number}?index={site.index}")
+        (target, number, client): Pending(agent, f"/v1/{target}{number}?index={agent.store.applied_index}")
         for client in range(2)
         for number in range(500)
         for target in targets
     }
-    assert len(waiting) == site.watches == 5000
+    assert len(waiting) == len(agent.store.watches) == 5000
     register(7, CRITICAL)
     await until(lambda: sum(pending.done for pending in waiting.values()) == 8)
     assert len(woken) == 10
     answered = {target for target, pending in waiting.items() if pending.done}
     assert {number for _, number, _ in answered} == {7}
     assert "catalog/node/n" not in {path for path, _, _ in answered}, "it does not show checks"
-    assert site.watches == 5000 - 8
+    assert len(agent.store.watches) == 5000 - 8
 
 
 async def test_events_wait_while_the_index_is_the_same() -> None:
-    site = Site()
-    site.backend.agent.deliver = lambda name, payload, time: site.events.receive(name, payload, time, "local", {})
-    pending, named = site.ask("/v1/event/list?index=1"), site.ask("/v1/event/list?index=1&name=b")
-    await response_of(site.app.handle(Request(b"PUT", b"/v1/event/fire/a")))
+    agent = MemoryAgent()
+    agent.backend.agent.deliver = lambda name, payload, time: agent.api.events.receive(name, payload, time, "local", {})
+    pending, named = Pending(agent, "/v1/event/list?index=1"), Pending(agent, "/v1/event/list?index=1&name=b")
+    await response_of(agent.app.handle(Request(b"PUT", b"/v1/event/fire/a")))
     await settle()
     assert pending.done and not named.done
-    assert site.ask("/v1/event/list?index=2").done
+    assert Pending(agent, "/v1/event/list?index=2").done
     assert named.deferred is not None
     named.deferred.cancel()
 
@@ -299,12 +268,12 @@ async def test_events_wait_while_the_index_is_the_same() -> None:
     [(agent_config(max_query_time="1ms"), "&wait=5m"), (agent_config(default_query_time="1ms"), "")],
 )
 async def test_the_configuration_limits_how_long_a_read_waits(settings: RuntimeConfig, wait: str) -> None:
-    site = Site(settings)
-    pending = site.ask(f"/v1/kv/a?index={site.index}{wait}")
+    agent = MemoryAgent(settings)
+    pending = Pending(agent, f"/v1/kv/a?index={agent.store.applied_index}{wait}")
     await until(lambda: pending.done)
 
 
-async def test_hurry_holds_for_what_is_only_known_later() -> None:
+async def test_shutdown_also_ends_a_query_that_blocks_later() -> None:
     class Pending(Deferred):
         def hurry(self) -> None:
             self.resolve(Response(204))

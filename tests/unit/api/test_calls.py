@@ -10,7 +10,7 @@ from pyconsul.api.endpoint import Endpoint
 from pyconsul.api.query import ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.response import Deferred
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 
 def endpoint(method: str, path: str) -> Endpoint:
@@ -18,38 +18,38 @@ def endpoint(method: str, path: str) -> Endpoint:
 
 
 async def test_typed_values_mean_what_a_query_string_means() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     for number in range(3):
         node: dict[str, Any] = {
             "Node": f"n{number}",
             "Address": "10.0.0.1",
             "Service": {"Service": "web", "Tags": ["a"]},
         }
-        await site.ask("PUT", "/v1/catalog/register", node)
+        await agent.ask("PUT", "/v1/catalog/register", node)
     asked = endpoint("GET", "/v1/health/service/{service}").invoke(
-        site.api, b"web", filter='Node.Node == "n1"', near="_agent", more=[("tag", "a"), ("passing", "")]
+        agent.api, b"web", filter='Node.Node == "n1"', near="_agent", more=[("tag", "a"), ("passing", "")]
     )
     answer = await response_of(asked)
-    shown = await site.ask("GET", "/v1/health/service/web?filter=Node.Node==n1&near=_agent&tag=a&passing")
+    shown = await agent.ask("GET", "/v1/health/service/web?filter=Node.Node==n1&near=_agent&tag=a&passing")
     assert json.loads(answer.body) == shown
     assert [each["Node"]["Node"] for each in shown] == ["n1"]
 
 
 async def test_a_call_waits_for_a_change() -> None:
-    site = LocalApi()
-    index = site.backend.consensus.machine.applied_index
-    waiting = endpoint("GET", "/v1/kv/{key}").invoke(site.api, b"a", ReadOptions(index=max(index, 1)))
+    agent = MemoryAgent()
+    index = agent.backend.consensus.machine.applied_index
+    waiting = endpoint("GET", "/v1/kv/{key}").invoke(agent.api, b"a", ReadOptions(index=max(index, 1)))
     assert isinstance(waiting, Deferred) and waiting.waits_for_news
-    written = endpoint("PUT", "/v1/kv/{key}").invoke(site.api, b"a", body=b"1")
+    written = endpoint("PUT", "/v1/kv/{key}").invoke(agent.api, b"a", body=b"1")
     assert (await response_of(written)).body == b"true"
     assert json.loads((await response_of(waiting)).body)[0]["Value"] == "MQ=="
 
 
-async def test_what_is_wrong_with_a_call_is_its_answer() -> None:
-    site = LocalApi()
+async def test_an_invalid_call_gives_an_error_response() -> None:
+    agent = MemoryAgent()
     answer = await response_of(
-        endpoint("GET", "/v1/health/service/{service}").invoke(site.api, b"web", datacenter="dc9")
+        endpoint("GET", "/v1/health/service/{service}").invoke(agent.api, b"web", datacenter="dc9")
     )
     assert (answer.status, answer.body) == (500, b"No path to datacenter")
-    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").invoke(site.api))
+    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").invoke(agent.api))
     assert (answer.status, answer.body) == (400, b"Missing service name")

@@ -13,7 +13,7 @@ from pyconsul.errors import CallerError
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import ConfigEntrySet
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 Fields = dict[str, Any]
 
@@ -123,10 +123,10 @@ def test_a_certificate_must_fit_its_key() -> None:
 
 
 async def test_entries_must_agree_with_each_other() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
 
     async def put(kind: str, name: str, status: int = 200, **fields: Any) -> Any:
-        return await site.ask("PUT", "/v1/config", {"Kind": kind, "Name": name, **fields}, status)
+        return await agent.ask("PUT", "/v1/config", {"Kind": kind, "Name": name, **fields}, status)
 
     await put("ingress-gateway", "edge")
     assert await put("terminating-gateway", "edge", 500) == (
@@ -146,38 +146,38 @@ async def test_entries_must_agree_with_each_other() -> None:
     assert await put("service-intentions", "web", 500, **checked) == missing
     await put("jwt-provider", "okta", JSONWebKeySet={"Local": {"Filename": "keys"}})
     await put("service-intentions", "web", **checked)
-    assert await site.ask("DELETE", "/v1/config/jwt-provider/okta", status=500) == (
+    assert await agent.ask("DELETE", "/v1/config/jwt-provider/okta", status=500) == (
         "cannot delete jwt provider config entry referenced by an intention. Provider name: okta, intention name: web"
     )
-    await site.ask("DELETE", "/v1/config/service-intentions/web")
-    await site.ask("DELETE", "/v1/config/jwt-provider/okta")
+    await agent.ask("DELETE", "/v1/config/service-intentions/web")
+    await agent.ask("DELETE", "/v1/config/jwt-provider/okta")
 
 
 async def test_intentions_by_their_own_endpoints_keep_the_same_rules() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     permissions = [{"Action": "allow", "HTTP": {"PathExact": "a"}}]
     path = "/v1/connect/intentions/exact?source=api&destination=web"
-    found = await site.ask("PUT", path, {"Permissions": permissions}, 500)
+    found = await agent.ask("PUT", path, {"Permissions": permissions}, 500)
     assert found == "Sources[0].Permissions[0].HTTP.PathExact doesn't start with '/': \"a\""
     pair = {"SourceName": "api", "DestinationName": "web"}
-    assert await site.ask("POST", "/v1/connect/intentions", {**pair, "Permissions": permissions}, 500) == (
+    assert await agent.ask("POST", "/v1/connect/intentions", {**pair, "Permissions": permissions}, 500) == (
         "2 errors occurred:\n\t* Action must be set to 'allow' or 'deny'\n"
         "\t* Permissions must not be set when using the legacy APIs\n\n"
     )
 
 
 async def test_what_another_version_stored_against_the_rules_can_be_taken_back() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     sources = [
         {"Name": "a", "Permissions": [{"Action": "allow"}], "Type": "consul", "Precedence": 6},
         {"Name": "b", "Action": "allow", "Type": "consul", "Precedence": 6},
     ]
     stored = {"Sources": sources, "JWT": {"Providers": [{"VerifyClaims": []}]}}
-    await site.backend.consensus.write(ConfigEntrySet(ConfigEntry("service-intentions", "*", stored)))
-    await site.ask("DELETE", "/v1/connect/intentions/exact?source=b&destination=*")
-    [left] = await site.ask("GET", "/v1/connect/intentions")
+    await agent.backend.consensus.write(ConfigEntrySet(ConfigEntry("service-intentions", "*", stored)))
+    await agent.ask("DELETE", "/v1/connect/intentions/exact?source=b&destination=*")
+    [left] = await agent.ask("GET", "/v1/connect/intentions")
     assert left["SourceName"] == "a"
-    await site.ask("DELETE", "/v1/config/jwt-provider/okta")
+    await agent.ask("DELETE", "/v1/config/jwt-provider/okta")
 
 
 NO_FILTERS = {"Headers": None, "URLRewrite": None}
@@ -237,8 +237,8 @@ NO_FILTERS = {"Headers": None, "URLRewrite": None}
     ],
 )  # fmt: skip
 async def test_answers_have_consuls_empty_fields(kind: str, name: str, given: Fields, shown: Fields) -> None:
-    site = LocalApi()
-    await site.ask("PUT", "/v1/config", {"Kind": kind, "Name": name, **given})
-    found = await site.ask("GET", f"/v1/config/{kind}/{name}")
+    agent = MemoryAgent()
+    await agent.ask("PUT", "/v1/config", {"Kind": kind, "Name": name, **given})
+    found = await agent.ask("GET", f"/v1/config/{kind}/{name}")
     assert found.pop("CreateIndex") == found.pop("ModifyIndex") > 0
     assert json.dumps(found) == json.dumps(shown), "in the same order, too"

@@ -19,11 +19,11 @@ FOO: dict[str, Any] = {
 }
 
 
-def test_hash_that_consul_gives() -> None:
+def test_the_content_hash_equals_consuls() -> None:
     assert content_hash(FOO) == "3e352f348d44f7eb"
 
 
-def test_fnv() -> None:
+def test_fnv_matches_a_known_value() -> None:
     assert fnv(b"foobar") == 0x340D8765A4DDA9C2
 
 
@@ -37,10 +37,10 @@ def test_fnv() -> None:
         {"Connect": {"Native": True}},
     ],
 )
-def test_what_changes_it(changes: dict[str, Any]) -> None:
+def test_a_changed_field_changes_the_content_hash(changes: dict[str, Any]) -> None:
     assert content_hash(FOO | changes) != content_hash(FOO)
 
 
-def test_order_of_maps_and_what_only_shows_where_it_is_do_not_count() -> None:
+def test_the_content_hash_ignores_map_order_and_location() -> None:
     first, second = {"Meta": {"a": "1", "b": "2"}}, {"Meta": {"b": "2", "a": "1"}, "Datacenter": "dc2"}
     assert content_hash(FOO | first) == content_hash(FOO | second)

@@ -65,12 +65,12 @@ def judge(method: str, headers: str) -> str:
 
 
 @pytest.mark.parametrize(("method", "headers"), ALLOWED)
-def test_clients_and_the_own_page_are_not_touched(method: str, headers: str) -> None:
+def test_api_clients_and_same_origin_requests_are_allowed(method: str, headers: str) -> None:
     assert judge(method, headers) == ""
 
 
 @pytest.mark.parametrize(("method", "headers", "named"), REFUSED)
-def test_pages_of_others_are_refused(method: str, headers: str, named: str) -> None:
+def test_cross_origin_requests_are_refused(method: str, headers: str, named: str) -> None:
     refusal = judge(method, headers)
     assert f'"{named}' in refusal
     assert "http_config.allow_pages_from" in refusal

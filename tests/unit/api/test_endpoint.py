@@ -10,19 +10,16 @@ import pytest
 
 from pyconsul.api.app import App
 from pyconsul.api.cached_connect import FROM_CACHE
-from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, LocalDatacenterRead
 from pyconsul.api.routes import ROUTES
-from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
 from pyconsul.rpc.forwarding.client_side import ClientRpc, HttpExchange
-from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.system.clock import SystemClock
-from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent, headers_of
 
 ENDPOINTS = [(route, method, endpoint) for route in ROUTES for method, endpoint in route.endpoints.items()]
 OF_THE_CLUSTER = [
@@ -35,9 +32,8 @@ OF_THE_CLUSTER = [
 def make_app() -> App:
     """With access control, because some endpoints are closed without it."""
     backend = LocalBackend()
-    api = Api(backend, agent_config(), EventBuffer(), SystemClock(), random.Random(1))
-    api.resolver = TokenResolver(lambda: backend.consensus.store, SystemClock(), "dc1", default=True)
-    return App(api)
+    resolver = TokenResolver(lambda: backend.consensus.store, SystemClock(), "dc1", default=True)
+    return MemoryAgent(backend=backend, resolver=resolver).app
 
 
 def ask(app: App, method: bytes, target: bytes, endpoint: Endpoint, headers: dict[bytes, bytes] | None = None) -> bytes:
@@ -45,12 +41,15 @@ def ask(app: App, method: bytes, target: bytes, endpoint: Endpoint, headers: dic
     body = b"[]" if b"/txn" in target or b"/acl/authorize" in target else b"{}"
     answer = app.handle(Request(method, target, headers or {}, body, len(body)))
     assert isinstance(answer, Response), "a handler has run"
-    assert answer.head.endswith(endpoint.error_head) or answer.status == 400
+    assert (
+        headers_of(answer).items() >= headers_of(Response(500, b"", endpoint.error_head)).items()
+        or answer.status == 400
+    )
     return answer.body
 
 
 @pytest.mark.parametrize(("path", "method", "endpoint"), OF_THE_CLUSTER)
-async def test_another_datacenter_is_found_out_before_any_handler(
+async def test_an_unknown_datacenter_is_refused_before_any_handler(
     path: bytes, method: bytes, endpoint: Endpoint
 ) -> None:
     target = path + (b"x" if path.endswith(b"/") else b"")
@@ -59,18 +58,17 @@ async def test_another_datacenter_is_found_out_before_any_handler(
 
 
 @pytest.mark.parametrize(("path", "method", "endpoint"), OF_THE_CLUSTER)
-async def test_consistency_is_judged_first(path: bytes, method: bytes, endpoint: Endpoint) -> None:
+async def test_the_consistency_mode_is_validated_first(path: bytes, method: bytes, endpoint: Endpoint) -> None:
     if not endpoint.consistency:
         return
     target = path + (b"x" if path.endswith(b"/") else b"")
-    text = ask(make_app(), method, target + b"?stale&consistent&ns=x&dc=elsewhere", endpoint)
+    app = make_app()
+    text = ask(app, method, target + b"?stale&consistent&ns=x&dc=elsewhere", endpoint)
     assert text == b"Cannot specify ?stale with ?consistent, conflicting semantics."
-    assert (
-        ask(make_app(), method, target, endpoint, {b"cache-control": b"max-age=x"}) == b"Invalid Cache-Control header."
-    )
+    assert ask(app, method, target, endpoint, {b"cache-control": b"max-age=x"}) == b"Invalid Cache-Control header."
 
 
-async def test_a_client_agent_passes_on_what_is_not_its_own() -> None:
+async def test_a_client_agent_forwards_all_but_local_and_cached_endpoints() -> None:
     sent = []
 
     class Asking(ClientRpc):
@@ -80,8 +78,7 @@ async def test_a_client_agent_passes_on_what_is_not_its_own() -> None:
 
     chance = random.Random(1)
     asking = Asking(ServerList(chance), SystemClock(), chance, 0.0)
-    api = Api(LocalBackend(), agent_config(), EventBuffer(), SystemClock(), chance)
-    app = App(api, client_routes(ROUTES, asking, "client"))
+    app = MemoryAgent(servers=asking).app
     for route, method, endpoint in ENDPOINTS:
         if endpoint.agent_local and method != b"GET":
             continue  # they would change this agent

@@ -33,7 +33,7 @@ def event(node: str = "", service: str = "", tag: str = "") -> UserEvent:
         (event(tag="v9"), True),
     ],
 )
-def test_filters(asked: UserEvent, expected: bool) -> None:
+def test_event_filters_select_the_agents_that_keep_an_event(asked: UserEvent, expected: bool) -> None:
     assert concerns(asked, "host-1", SERVICES) is expected
 
 
@@ -46,7 +46,7 @@ def test_filters(asked: UserEvent, expected: bool) -> None:
     ],
     ids=["long tag", "many services", "too large"],
 )
-def test_filters_that_are_too_much_work_here_are_refused(asked: UserEvent, services: dict[str, list[str]]) -> None:
+def test_too_expensive_event_filters_are_refused(asked: UserEvent, services: dict[str, list[str]]) -> None:
     events = EventBuffer()
     with pytest.raises(OverBudgetError):
         events.receive(EVENT_PREFIX + asked.name, encode_user_event(asked), 1, "host-1", services)

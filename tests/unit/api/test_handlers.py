@@ -12,7 +12,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.api.blocking import response_of
 from pyconsul.api.call import token_of
 from pyconsul.api.query import Query, QueryCache
 from pyconsul.codec.filters import Filters
@@ -28,7 +27,6 @@ from pyconsul.errors import (
 )
 from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import Node
-from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.server.backend import MemberInfo, ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import Command, KVSet, R
@@ -37,38 +35,15 @@ from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.names import CLIENT_RPC_EXCEEDED
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import LocalConsensus
-
-
-class Site:
-    """The API in memory, asked with any headers; tells its last request."""
-
-    def __init__(self, settings: RuntimeConfig | None = None) -> None:
-        local = LocalApi(settings)
-        self.backend, self.api, self.app = local.backend, local.api, local.app
-        self.backend.agent.deliver = lambda name, payload, time: self.api.events.receive(
-            name, payload, time, "local", {}
-        )
-
-    async def ask(
-        self, method: str, target: str | bytes, body: bytes = b"", headers: dict[str, str] | None = None, peer: str = ""
-    ) -> Response:
-        target = target.encode() if isinstance(target, str) else target
-        wire_headers = {name.lower().encode(): value.encode() for name, value in (headers or {}).items()}
-        self.request = Request(method.encode(), target, wire_headers, body, len(body), peer)
-        return await asyncio.wait_for(response_of(self.app.handle(self.request)), 10)
-
-    async def wire(self, method: str, target: str, **more: Any) -> bytes:
-        answer = await self.ask(method, target, **more)
-        return self.app.encoder.encode(self.request, answer, keep_alive=True)
+from tests.kit.memory import MemoryAgent, index_of
 
 
 async def test_a_key_is_written_read_and_deleted() -> None:
-    site = Site()
-    assert (await site.ask("PUT", "/v1/kv/a?flags=18446744073709551615", b"x")).body == b"true"
-    answer = await site.ask("GET", "/v1/kv/a")
-    index = site.backend.consensus.machine.applied_index
+    agent = MemoryAgent()
+    assert (await agent.fetch("PUT", "/v1/kv/a?flags=18446744073709551615", b"x")).body == b"true"
+    answer = await agent.fetch("GET", "/v1/kv/a")
+    index = agent.backend.consensus.machine.applied_index
     assert json.loads(answer.body) == [
         {
             "LockIndex": 0,
@@ -79,19 +54,19 @@ async def test_a_key_is_written_read_and_deleted() -> None:
             "ModifyIndex": index,
         }
     ]
-    assert b"X-Consul-Index: %d\r\n" % index in answer.head
-    assert (await site.ask("DELETE", "/v1/kv/a")).body == b"true"
-    assert (await site.ask("GET", "/v1/kv/a")).status == 404
+    assert index_of(answer) == index
+    assert (await agent.fetch("DELETE", "/v1/kv/a")).body == b"true"
+    assert (await agent.fetch("GET", "/v1/kv/a")).status == 404
 
 
 async def test_a_raw_value_cannot_run_as_a_page() -> None:
-    site = Site()
-    await site.ask("PUT", "/v1/kv/page", b"<script>alert(1)</script>")
-    answer = await site.ask("GET", "/v1/kv/page?raw")
+    agent = MemoryAgent()
+    await agent.fetch("PUT", "/v1/kv/page", b"<script>alert(1)</script>")
+    answer = await agent.fetch("GET", "/v1/kv/page?raw")
     assert answer.body == b"<script>alert(1)</script>"
-    assert b"Content-Type: text/plain\r\n" in answer.head
-    assert b"X-Content-Type-Options: nosniff\r\n" in answer.head
-    assert b"Content-Security-Policy: sandbox\r\n" in answer.head
+    assert answer.headers["Content-Type"] == "text/plain"
+    assert answer.headers["X-Content-Type-Options"] == "nosniff"
+    assert answer.headers["Content-Security-Policy"] == "sandbox"
 
 
 @pytest.mark.parametrize(
@@ -111,39 +86,41 @@ async def test_a_raw_value_cannot_run_as_a_page() -> None:
     ],
 )
 async def test_paths_are_cleaned_by_redirect(target: str, status: int, location: bytes) -> None:
-    site = Site()
-    answer = await site.ask("GET", target)
+    agent = MemoryAgent()
+    answer = await agent.fetch("GET", target)
     assert answer.status == status
-    assert (b"Location: " + location in answer.head) == bool(location)
+    assert answer.headers.get("Location", "").encode() == location
 
 
 async def test_a_redirect_shows_no_markup_of_the_path() -> None:
-    answer = await Site().ask("GET", '/v1//kv/<script>?"><script>&')
+    answer = await MemoryAgent().fetch("GET", '/v1//kv/<script>?"><script>&')
     assert b"<script>" not in answer.body
     assert b"&amp;" in answer.body
 
 
 @pytest.mark.parametrize("settings", [agent_config(), agent_config(disable_http_unprintable_char_filter=True)])
-async def test_unprintable_characters(settings: RuntimeConfig) -> None:
-    site = Site(settings)
+async def test_unprintable_paths_are_refused_unless_the_filter_is_disabled(settings: RuntimeConfig) -> None:
+    agent = MemoryAgent(settings)
     status = 404 if settings.disable_http_unprintable_char_filter else 400
     for path in ("%00", "%7F", "%C2%A0", "%E2%80%8B", "%EE%80%80"):
-        assert (await site.ask("GET", f"/v1/kv/a{path}")).status == status
-    assert (await site.ask("GET", "/v1/kv/%FF%20%C3%BC")).status == 404
+        assert (await agent.fetch("GET", f"/v1/kv/a{path}")).status == status
+    assert (await agent.fetch("GET", "/v1/kv/%FF%20%C3%BC")).status == 404
 
 
-async def test_order_of_complaints() -> None:
-    site = Site(agent_config(http_config={"block_endpoints": ["/v1/event"], "allow_write_http_from": ["10.0.0.0/8"]}))
-    assert (await site.ask("GET", "/v1/nothing?%zz")).status == 404
-    assert (await site.ask("GET", "/v1/event/list?%zz")).status == 500
-    assert (await site.ask("OPTIONS", "/v1/event/list")).status == 403
-    assert (await site.ask("OPTIONS", "*")).status == 200
-    assert (await site.ask("POST", "/v1/kv/a", peer="127.0.0.1")).status == 405
-    refused = await site.ask("PUT", "/v1/kv/", peer="127.0.0.1")
+async def test_path_query_block_method_and_network_are_checked_in_this_order() -> None:
+    agent = MemoryAgent(
+        agent_config(http_config={"block_endpoints": ["/v1/event"], "allow_write_http_from": ["10.0.0.0/8"]})
+    )
+    assert (await agent.fetch("GET", "/v1/nothing?%zz")).status == 404
+    assert (await agent.fetch("GET", "/v1/event/list?%zz")).status == 500
+    assert (await agent.fetch("OPTIONS", "/v1/event/list")).status == 403
+    assert (await agent.fetch("OPTIONS", "*")).status == 200
+    assert (await agent.fetch("POST", "/v1/kv/a", peer="127.0.0.1")).status == 405
+    refused = await agent.fetch("PUT", "/v1/kv/", peer="127.0.0.1")
     assert (refused.status, refused.body) == (403, b"Access is restricted")
-    assert (await site.ask("PUT", "/v1/kv/", peer="10.1.2.3")).body == b"Missing key name"
-    assert (await site.ask("PUT", "/v1/kv/a", peer="::ffff:10.1.2.3")).body == b"true"
-    assert (await site.ask("GET", "/v1/kv/a", peer="127.0.0.1")).status == 200
+    assert (await agent.fetch("PUT", "/v1/kv/", peer="10.1.2.3")).body == b"Missing key name"
+    assert (await agent.fetch("PUT", "/v1/kv/a", peer="::ffff:10.1.2.3")).body == b"true"
+    assert (await agent.fetch("GET", "/v1/kv/a", peer="127.0.0.1")).status == 200
 
 
 @pytest.mark.parametrize(
@@ -164,18 +141,18 @@ async def test_order_of_complaints() -> None:
         ("/v1/kv/?ns=default", b"Missing key name"),
     ],
 )
-async def test_parameters_of_reads(target: str, text: bytes) -> None:
-    answer = await Site().ask("GET", target)
+async def test_invalid_read_options_are_refused_in_a_fixed_order(target: str, text: bytes) -> None:
+    answer = await MemoryAgent().fetch("GET", target)
     assert (answer.status, answer.body) == (400, text)
 
 
-async def test_numbers_and_conflicts_of_writes() -> None:
-    site = Site()
-    answer = await site.ask("PUT", '/v1/kv/a?cas=%22x%5C"')
+async def test_invalid_numbers_and_conflicting_parameters_of_writes_are_refused() -> None:
+    agent = MemoryAgent()
+    answer = await agent.fetch("PUT", '/v1/kv/a?cas=%22x%5C"')
     assert (answer.status, answer.body) == (500, rb'strconv.ParseUint: parsing "\"x\\\"": invalid syntax')
-    answer = await site.ask("PUT", "/v1/kv/a?flags=3&cas=0&acquire=a+b")
+    answer = await agent.fetch("PUT", "/v1/kv/a?flags=3&cas=0&acquire=a+b")
     assert (answer.status, answer.body) == (400, b"Conflicting flags: acquire=a+b&cas=0&flags=3")
-    answer = await site.ask("DELETE", "/v1/kv/?recurse&cas=1")
+    answer = await agent.fetch("DELETE", "/v1/kv/?recurse&cas=1")
     assert (answer.status, answer.body) == (400, b"Conflicting flags: cas=1&recurse=")
 
 
@@ -183,9 +160,9 @@ async def test_numbers_and_conflicts_of_writes() -> None:
 async def test_a_filter_is_given_up_when_it_takes_too_long(
     seconds_each: float, status: int, tried: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    site = Site()
+    agent = MemoryAgent()
     for number in range(200):
-        site.backend.consensus.store.registration.put_node(number + 1, Node("", f"n{number:03}", "1.1.1.1", "dc1"))
+        agent.backend.consensus.store.registration.put_node(number + 1, Node("", f"n{number:03}", "1.1.1.1", "dc1"))
     count = 0
 
     def fits(self: Filters, text: str) -> Callable[[Node], bool]:
@@ -198,65 +175,65 @@ async def test_a_filter_is_given_up_when_it_takes_too_long(
 
     monkeypatch.setattr(Filters, "compile", fits)
     monkeypatch.setattr("pyconsul.api.record_filter.thread_time", lambda: count * seconds_each)
-    answer = await site.ask("GET", "/v1/catalog/nodes?filter=any")
+    answer = await agent.fetch("GET", "/v1/catalog/nodes?filter=any")
     assert (answer.status, count) == (status, tried)
     assert (b"n007" if status == 200 else b"given up after 5 records") in answer.body
 
 
 async def test_a_session_can_hold_only_so_many_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.locks.SESSION_KEYS_MAX", 1)
-    site = Site()
-    await site.ask("PUT", "/v1/catalog/register", b'{"Node": "n", "Address": "1.1.1.1"}')
-    created = await site.ask("PUT", "/v1/session/create", b'{"Node": "n", "NodeChecks": []}')
+    agent = MemoryAgent()
+    await agent.fetch("PUT", "/v1/catalog/register", b'{"Node": "n", "Address": "1.1.1.1"}')
+    created = await agent.fetch("PUT", "/v1/session/create", b'{"Node": "n", "NodeChecks": []}')
     session = json.loads(created.body)["ID"]
     for _ in range(2):
-        assert (await site.ask("PUT", f"/v1/kv/a?acquire={session}")).body == b"true"
-    refused = await site.ask("PUT", f"/v1/kv/b?acquire={session}")
+        assert (await agent.fetch("PUT", f"/v1/kv/a?acquire={session}")).body == b"true"
+    refused = await agent.fetch("PUT", f"/v1/kv/b?acquire={session}")
     assert refused.status == 400 and b"use another session" in refused.body
     lock = {"KV": {"Verb": "lock", "Key": "b", "Session": session}}
-    refused = await site.ask("PUT", "/v1/txn", json.dumps([lock]).encode())
+    refused = await agent.fetch("PUT", "/v1/txn", json.dumps([lock]).encode())
     assert refused.status == 409 and b"use another session" in refused.body
 
 
-async def test_an_unknown_datacenter() -> None:
-    site = Site()
+async def test_an_unknown_datacenter_gives_no_path_to_datacenter() -> None:
+    agent = MemoryAgent()
     for method, target in (("GET", "/v1/kv/a"), ("PUT", "/v1/kv/a"), ("PUT", "/v1/session/create")):
-        answer = await site.ask(method, f"{target}?dc=nowhere")
+        answer = await agent.fetch(method, f"{target}?dc=nowhere")
         assert (answer.status, answer.body) == (500, b"No path to datacenter")
-    assert (await site.ask("GET", "/v1/kv/a?dc=dc1")).status == 404
+    assert (await agent.fetch("GET", "/v1/kv/a?dc=dc1")).status == 404
 
 
-async def test_gzip_and_pretty() -> None:
-    site = Site()
-    await site.ask("PUT", "/v1/kv/a", b"x" * 2000)
-    data = await site.wire("GET", "/v1/kv/a?pretty", headers={"Accept-Encoding": "deflate, gzip;q=0.5"})
+async def test_responses_are_compressed_and_indented_on_request() -> None:
+    agent = MemoryAgent()
+    await agent.fetch("PUT", "/v1/kv/a", b"x" * 2000)
+    data = await agent.wire("GET", "/v1/kv/a?pretty", headers={"Accept-Encoding": "deflate, gzip;q=0.5"})
     head, _, body = data.partition(b"\r\n\r\n")
     assert b"Content-Encoding: gzip" in head and b"Content-Length: %d" % len(body) in head
     assert gzip.decompress(body).endswith(b"    }\n]\n")
     for refused in ("gzip;q=0", "gzip;q=x", "deflate", "xgzip"):
-        assert b"Content-Encoding" not in await site.wire("GET", "/v1/kv/a", headers={"Accept-Encoding": refused})
+        assert b"Content-Encoding" not in await agent.wire("GET", "/v1/kv/a", headers={"Accept-Encoding": refused})
 
 
 async def test_head_has_no_body_and_says_how_long_it_would_be() -> None:
-    data = await Site().wire("HEAD", "/v1/kv/a")
+    data = await MemoryAgent().wire("HEAD", "/v1/kv/a")
     assert data.startswith(b"HTTP/1.1 405 ")
     assert b"Content-Length: 23\r\n" in data and data.endswith(b"\r\n\r\n")
 
 
-async def test_configured_headers_cannot_break_out() -> None:
-    site = Site(agent_config(http_config={"response_headers": {"x-a\r\nb": "1\r\nSet-Cookie: x"}}))
-    data = await site.wire("GET", "/v1/nothing")
+async def test_configured_headers_cannot_inject_header_lines() -> None:
+    agent = MemoryAgent(agent_config(http_config={"response_headers": {"x-a\r\nb": "1\r\nSet-Cookie: x"}}))
+    data = await agent.wire("GET", "/v1/nothing")
     assert b"X-Ab: 1  Set-Cookie: x\r\n" in data
 
 
 async def test_a_reload_takes_new_settings() -> None:
-    site = Site()
-    site.app.configure(agent_config(http_config={"block_endpoints": ["/v1/kv"]}))
-    assert (await site.ask("GET", "/v1/kv/a")).status == 403
+    agent = MemoryAgent()
+    agent.app.configure(agent_config(http_config={"block_endpoints": ["/v1/kv"]}))
+    assert (await agent.fetch("GET", "/v1/kv/a")).status == 403
 
 
-async def test_session_bodies() -> None:
-    site = Site()
+async def test_the_body_of_session_create_is_validated() -> None:
+    agent = MemoryAgent()
     for body, status, text in (
         (b'{"TTL":"5s"}', 500, b"Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"),
         (b'{"TTL":"abc"}', 500, b"Session TTL 'abc' invalid: time: invalid duration \"abc\""),
@@ -268,20 +245,20 @@ async def test_session_bodies() -> None:
         (b"[" * 100_000, 400, b"Request decode failed: exceeded max depth"),
         (b"1" * 100_000, 400, None),
     ):
-        answer = await site.ask("PUT", "/v1/session/create", body)
+        answer = await agent.fetch("PUT", "/v1/session/create", body)
         assert answer.status == status, body[:50]
         assert text is None or answer.body == text
-    answer = await site.ask("PUT", "/v1/session/create", b'{"name":"a","NAME":"b","ttl":"10s","Unknown":1} trailing')
+    answer = await agent.fetch("PUT", "/v1/session/create", b'{"name":"a","NAME":"b","ttl":"10s","Unknown":1} trailing')
     session_id = json.loads(answer.body)["ID"]
-    shown = json.loads((await site.ask("GET", f"/v1/session/info/{session_id.upper()}")).body)
+    shown = json.loads((await agent.fetch("GET", f"/v1/session/info/{session_id.upper()}")).body)
     assert (shown[0]["Name"], shown[0]["TTL"]) == ("b", "10s")
-    site.backend.consensus.close()
+    agent.backend.consensus.close()
 
 
-async def test_an_answer_of_another_server_is_prefixed() -> None:
-    site = Site()
-    site.api.consensus = Failing(ApplyError("invalid session"), forwarded=True)
-    answer = await site.ask("PUT", "/v1/kv/a")
+async def test_a_forwarded_error_has_the_rpc_prefix() -> None:
+    agent = MemoryAgent()
+    agent.api.consensus = Failing(ApplyError("invalid session"), forwarded=True)
+    answer = await agent.fetch("PUT", "/v1/kv/a")
     assert (answer.status, answer.body) == (500, b"rpc error making call: raft apply failed: invalid session")
 
 
@@ -297,9 +274,9 @@ async def test_an_answer_of_another_server_is_prefixed() -> None:
         (ZeroDivisionError("secret"), b"internal error"),
     ],
 )
-async def test_errors_become_answers(error: Exception, text: bytes) -> None:
-    site = Site()
-    site.api.consensus = Failing(error)
+async def test_consensus_errors_become_status_500_or_503(error: Exception, text: bytes) -> None:
+    agent = MemoryAgent()
+    agent.api.consensus = Failing(error)
     for method, target in (
         ("PUT", "/v1/kv/a"),
         ("GET", "/v1/kv/a"),
@@ -308,10 +285,10 @@ async def test_errors_become_answers(error: Exception, text: bytes) -> None:
         ("GET", "/v1/catalog/nodes"),
         ("PUT", "/v1/event/fire/x"),
     ):
-        answer = await site.ask(method, target)
+        answer = await agent.fetch(method, target)
         assert (answer.status, answer.body) == (503 if isinstance(error, OverloadedError) else 500, text), target
     body = json.dumps([{"KV": {"Verb": "get", "Key": "a"}}]).encode()
-    assert (await site.ask("PUT", "/v1/txn", body)).body == text
+    assert (await agent.fetch("PUT", "/v1/txn", body)).body == text
 
 
 class Failing(LocalConsensus):
@@ -343,8 +320,8 @@ class Failing(LocalConsensus):
         return NoLeaderError()
 
 
-async def test_a_read_that_has_to_wait_for_its_leader() -> None:
-    site = Site()
+async def test_a_deferred_read_returns_its_value_and_the_last_contact() -> None:
+    agent = MemoryAgent()
 
     class Later(LocalConsensus):
         def read_now(self, mode: ReadMode) -> ReadMeta | None:
@@ -356,37 +333,37 @@ async def test_a_read_that_has_to_wait_for_its_leader() -> None:
 
     later = Later(SystemClock(), "local", "id", "127.0.0.1:8300")
     later.apply(KVSet(b"a", b"1"))
-    site.api.consensus = later
-    assert (await site.ask("GET", "/v1/kv/a?raw&stale")).body == b"1"
-    assert b"X-Consul-Lastcontact: 7\r\n" in (await site.ask("GET", "/v1/kv/a?stale")).head
+    agent.api.consensus = later
+    assert (await agent.fetch("GET", "/v1/kv/a?raw&stale")).body == b"1"
+    assert (await agent.fetch("GET", "/v1/kv/a?stale")).headers["X-Consul-Lastcontact"] == "7"
 
 
-async def test_events() -> None:
-    site = Site()
-    fired = json.loads((await site.ask("PUT", "/v1/event/fire/deploy/now?node=loc", b"\x00x")).body)
+async def test_user_events_are_validated_fired_and_listed() -> None:
+    agent = MemoryAgent()
+    fired = json.loads((await agent.fetch("PUT", "/v1/event/fire/deploy/now?node=loc", b"\x00x")).body)
     assert (fired["Name"], fired["Payload"], fired["LTime"]) == ("deploy/now", b64encode(b"\x00x").decode(), 0)
-    await site.ask("PUT", "/v1/event/fire/other?node=elsewhere")
-    await site.ask("PUT", "/v1/event/fire/_rexec")
+    await agent.fetch("PUT", "/v1/event/fire/other?node=elsewhere")
+    await agent.fetch("PUT", "/v1/event/fire/_rexec")
     await asyncio.sleep(0)
-    listed = json.loads((await site.ask("GET", "/v1/event/list")).body)
+    listed = json.loads((await agent.fetch("GET", "/v1/event/list")).body)
     assert [event["ID"] for event in listed] == [fired["ID"]]
     assert listed[0]["LTime"] == 1
-    answer = await site.ask("PUT", "/v1/event/fire/x", b"x" * 513)
+    answer = await agent.fetch("PUT", "/v1/event/fire/x", b"x" * 513)
     assert answer.status == 500 and b"user event exceeds configured limit" in answer.body
-    answer = await site.ask("PUT", "/v1/event/fire/x?node=(")
+    answer = await agent.fetch("PUT", "/v1/event/fire/x?node=(")
     assert answer.status == 500 and answer.body.startswith(b"Invalid node filter: error parsing regexp: ")
 
 
 async def test_only_the_last_256_events_are_kept() -> None:
-    site = Site()
+    agent = MemoryAgent()
     for number in range(300):
-        await site.ask("PUT", f"/v1/event/fire/e{number}")
+        await agent.fetch("PUT", f"/v1/event/fire/e{number}")
         await asyncio.sleep(0)
-    listed = json.loads((await site.ask("GET", "/v1/event/list")).body)
+    listed = json.loads((await agent.fetch("GET", "/v1/event/list")).body)
     assert [listed[0]["Name"], listed[-1]["Name"], len(listed)] == ["e44", "e299", 256]
 
 
-async def test_events_of_gossip_that_are_none_are_dropped() -> None:
+async def test_malformed_user_events_from_gossip_are_dropped() -> None:
     events = EventBuffer()
     assert events.receive("consul:event:x", b"\xff\x00garbage", 1, "n", {}) is None
     assert events.receive("consul:new-leader", b"x", 1, "n", {}) is None
@@ -404,8 +381,8 @@ def test_tokens_are_taken_from_three_places() -> None:
         assert token_of(Query.parse(query), headers) == token
 
 
-async def test_catalog_and_health() -> None:
-    site = Site()
+async def test_a_registration_shows_in_catalog_and_health() -> None:
+    agent = MemoryAgent()
     body = json.dumps(
         {
             "Node": "n1",
@@ -415,10 +392,10 @@ async def test_catalog_and_health() -> None:
             "Checks": [{"Name": "c", "ServiceID": "web", "Status": "passing", "Definition": {"TTL": "10s", "X": 1}}],
         }
     ).encode()
-    assert (await site.ask("PUT", "/v1/catalog/register", body)).body == b"true"
+    assert (await agent.fetch("PUT", "/v1/catalog/register", body)).body == b"true"
 
     async def get(target: str) -> Any:
-        answer = await site.ask("GET", target)
+        answer = await agent.fetch("GET", target)
         assert answer.status == 200, answer
         return json.loads(answer.body)
 
@@ -434,10 +411,10 @@ async def test_catalog_and_health() -> None:
     [check] = await get("/v1/health/checks/web")
     assert (check["Type"], check["Definition"]) == ("ttl", {"TTL": 10_000_000_000})
     assert len(await get("/v1/health/service/web?passing")) == 1
-    assert (await site.ask("GET", "/v1/health/service/web?passing=x")).body == b"Invalid value for ?passing"
+    assert (await agent.fetch("GET", "/v1/health/service/web?passing=x")).body == b"Invalid value for ?passing"
     assert [check["CheckID"] for check in await get("/v1/health/state/any?node-meta=rack:1")] == ["c"]
     assert [check["CheckID"] for check in await get("/v1/health/node/local")] == ["serfHealth"]
-    answer = await site.ask("PUT", "/v1/catalog/register", b'{"Node":"n1","Addres":"x"}')
+    answer = await agent.fetch("PUT", "/v1/catalog/register", b'{"Node":"n1","Addres":"x"}')
     assert (answer.status, answer.body) == (400, b'Request decode failed: json: unknown field "Addres"')
     for body, text in (
         (b"{}", b"Must provide node"),
@@ -449,23 +426,23 @@ async def test_catalog_and_health() -> None:
         ),
         (b'{"Node":"x","Address":"1","Datacenter":"y"}', b"No path to datacenter"),
     ):
-        answer = await site.ask("PUT", "/v1/catalog/register", body)
+        answer = await agent.fetch("PUT", "/v1/catalog/register", body)
         assert (answer.status, answer.body) == (500, text)
-    assert (await site.ask("PUT", "/v1/catalog/deregister", b'{"Node":"n1"}')).body == b"true"
+    assert (await agent.fetch("PUT", "/v1/catalog/deregister", b'{"Node":"n1"}')).body == b"true"
     assert await get("/v1/health/service/web") == []
 
 
 async def test_many_members_are_listed_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
-    site, built = Site(), []
-    (own,) = site.backend.agent.members(False)
+    agent, built = MemoryAgent(), []
+    (own,) = agent.backend.agent.members(False)
 
     def members(wan: bool) -> Iterator[MemberInfo]:
         for number in range(3 * BATCH_ROWS):
             built.append(number)
             yield msgspec.structs.replace(own, name=f"m{number}")
 
-    monkeypatch.setattr(site.backend.agent, "members", members)
-    asking = asyncio.create_task(site.ask("GET", "/v1/agent/members?filter=Name!=m1"))
+    monkeypatch.setattr(agent.backend.agent, "members", members)
+    asking = asyncio.create_task(agent.respond("GET", "/v1/agent/members?filter=Name!=m1"))
     seen = set()
     while not asking.done():
         seen.add(len(built))
@@ -477,76 +454,74 @@ async def test_many_members_are_listed_in_steps(monkeypatch: pytest.MonkeyPatch)
     assert names == [f"m{number}" for number in built if number != 1]
 
 
-async def test_agent_and_operator() -> None:
-    site = Site()
-    members = json.loads((await site.ask("GET", "/v1/agent/members")).body)
+async def test_agent_and_operator_endpoints_reach_the_backend() -> None:
+    agent = MemoryAgent()
+    members = json.loads((await agent.fetch("GET", "/v1/agent/members")).body)
     assert [(member["Name"], member["Status"]) for member in members] == [("local", 1)]
-    members = json.loads((await site.ask("GET", "/v1/agent/members?wan=0")).body)
+    members = json.loads((await agent.fetch("GET", "/v1/agent/members?wan=0")).body)
     assert [member["Name"] for member in members] == ["local.dc1"]
-    assert (await site.ask("GET", "/v1/agent/members?segment=x")).status == 500
-    assert (await site.ask("GET", "/v1/agent/members?segment=x&wan=1")).status == 400
-    assert json.loads((await site.ask("GET", "/v1/agent/self")).body)["Config"]["NodeName"] == "local"
-    assert (await site.ask("PUT", "/v1/agent/join/127.0.0.1")).status == 200
-    assert (await site.ask("PUT", "/v1/agent/join/10.9.9.9")).status == 500
-    answer = await site.ask("PUT", "/v1/agent/force-leave/none")
+    assert (await agent.fetch("GET", "/v1/agent/members?segment=x")).status == 500
+    assert (await agent.fetch("GET", "/v1/agent/members?segment=x&wan=1")).status == 400
+    assert json.loads((await agent.fetch("GET", "/v1/agent/self")).body)["Config"]["NodeName"] == "local"
+    assert (await agent.fetch("PUT", "/v1/agent/join/127.0.0.1")).status == 200
+    assert (await agent.fetch("PUT", "/v1/agent/join/10.9.9.9")).status == 500
+    answer = await agent.fetch("PUT", "/v1/agent/force-leave/none")
     assert (answer.status, answer.body) == (500, b"agent: No node found with name 'none'")
-    assert (await site.ask("PUT", "/v1/agent/reload")).status == 200
-    assert (await site.ask("PUT", "/v1/agent/leave")).status == 200 and site.backend.agent.left
-    [server] = json.loads((await site.ask("GET", "/v1/operator/raft/configuration")).body)["Servers"]
+    assert (await agent.fetch("PUT", "/v1/agent/reload")).status == 200
+    assert (await agent.fetch("PUT", "/v1/agent/leave")).status == 200 and agent.backend.agent.left
+    [server] = json.loads((await agent.fetch("GET", "/v1/operator/raft/configuration")).body)["Servers"]
     assert (server["Node"], server["Leader"], server["ProtocolVersion"], server["Voter"]) == ("local", True, "3", True)
 
 
-async def test_the_root_and_the_page() -> None:
-    assert (await Site().ask("GET", "/")).body.startswith(b"Consul Agent: UI disabled.")
+async def test_the_root_redirects_to_the_web_ui_only_if_it_is_enabled() -> None:
+    assert (await MemoryAgent().fetch("GET", "/")).body.startswith(b"Consul Agent: UI disabled.")
     for path, is_ui in (("/ui", True), ("/ui/dc1/kv", True), ("/uix", False)):
-        missing = await Site().ask("GET", path)
+        missing = await MemoryAgent().fetch("GET", path)
         assert missing.status == 404 and missing.body.startswith(b"Invalid URL path: if attempting")
         assert (b"Start the agent with -ui" in missing.body) is is_ui
-    site = Site(agent_config(ui_config={"enabled": True}))
-    assert b"Location: /ui/\r\n" in (await site.ask("GET", "/")).head
-    assert (await site.ask("GET", "/ui/")).status == 404
-    site.api.ui_handler = lambda request, path: Response(200, path)
-    assert (await site.ask("GET", "/ui/index.html")).body == b"index.html"
-    assert b"Location: /ui/\r\n" in (await site.ask("GET", "/ui")).head
+    agent = MemoryAgent(agent_config(ui_config={"enabled": True}))
+    assert (await agent.fetch("GET", "/")).headers["Location"] == "/ui/"
+    assert (await agent.fetch("GET", "/ui/")).status == 404
+    agent.api.ui_handler = lambda request, path: Response(200, path)
+    assert (await agent.fetch("GET", "/ui/index.html")).body == b"index.html"
+    assert (await agent.fetch("GET", "/ui")).headers["Location"] == "/ui/"
 
 
 async def test_requests_above_the_rate_are_turned_away() -> None:
-    site = Site()
+    agent = MemoryAgent()
     clock = SetClock()
-    site.api.clock = clock
-    site.app.configure(agent_config(limits={"rpc_rate": 2.0, "rpc_max_burst": 3}))
+    agent.api.clock = clock
+    agent.app.configure(agent_config(limits={"rpc_rate": 2.0, "rpc_max_burst": 3}))
     for _ in range(3):
-        assert (await site.ask("PUT", "/v1/kv/a", b"1")).status == 200
-    refused = await site.ask("PUT", "/v1/kv/a", b"1")
-    assert (refused.status, refused.body, refused.head) == (429, b"", b"")
-    read = await site.ask("GET", "/v1/catalog/nodes")
-    assert read.status == 429 and b"X-Consul-Index: 1\r\n" in read.head
-    assert (await site.ask("GET", "/v1/agent/services")).status == 200, "the agent's own do not count"
+        assert (await agent.fetch("PUT", "/v1/kv/a", b"1")).status == 200
+    refused = await agent.fetch("PUT", "/v1/kv/a", b"1")
+    assert (refused.status, refused.body, refused.headers) == (429, b"", {})
+    read = await agent.fetch("GET", "/v1/catalog/nodes")
+    assert read.status == 429 and read.headers["X-Consul-Index"] == "1"
+    assert (await agent.fetch("GET", "/v1/agent/services")).status == 200, "the agent's own do not count"
     clock.now += 0.5
-    assert (await site.ask("GET", "/v1/kv/a")).status == 200
-    assert (await site.ask("GET", "/v1/kv/a")).status == 429
+    assert (await agent.fetch("GET", "/v1/kv/a")).status == 200
+    assert (await agent.fetch("GET", "/v1/kv/a")).status == 429
     clock.now += 100.0
-    assert [(await site.ask("GET", "/v1/kv/a")).status for _ in range(4)] == [200, 200, 200, 429]
-    assert site.api.metrics.count(CLIENT_RPC_EXCEEDED).total == 4
-    site.app.configure(agent_config())
-    assert (await site.ask("GET", "/v1/kv/a")).status == 200
+    assert [(await agent.fetch("GET", "/v1/kv/a")).status for _ in range(4)] == [200, 200, 200, 429]
+    assert agent.api.metrics.count(CLIENT_RPC_EXCEEDED).total == 4
+    agent.app.configure(agent_config())
+    assert (await agent.fetch("GET", "/v1/kv/a")).status == 200
 
 
-async def test_queries_that_are_kept_are_answered_as_the_first_time() -> None:
-    site = Site()
+async def test_a_cached_query_string_gives_the_same_response() -> None:
+    agent = MemoryAgent()
     for key in ("a", "a/b"):
-        await site.ask("PUT", f"/v1/kv/{key}", b"1")
+        await agent.fetch("PUT", f"/v1/kv/{key}", b"1")
     queries = ["recurse", "keys", "raw", "consistent", "stale", "pretty", "recurse&pretty", "stale&consistent"]
     queries += ["cached", "cached&consistent", "dc=", "dc=elsewhere", "%72aw", "raw;", ""]
-    first = [await site.ask("GET", f"/v1/kv/a?{query}") for query in queries]
-    again = [await site.ask("GET", f"/v1/kv/a?{query}") for query in queries]
-    assert [(each.status, each.head, each.body) for each in first] == [
-        (each.status, each.head, each.body) for each in again
-    ]
+    first = [await agent.fetch("GET", f"/v1/kv/a?{query}") for query in queries]
+    again = [await agent.fetch("GET", f"/v1/kv/a?{query}") for query in queries]
+    assert first == again
     assert len({(each.status, each.body) for each in first}) >= 7
 
 
-def test_no_more_than_some_queries_are_kept() -> None:
+def test_the_cache_of_query_strings_is_bounded() -> None:
     flags = QueryCache()
     for number in range(2 * QueryCache.ENTRIES_MAX):
         raw = b"flag%d" % number

@@ -8,11 +8,9 @@ import re
 import pytest
 
 from pyconsul.api.routes import ROUTES
-from pyconsul.testing.local_api import LocalApi
-from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.paths import ROOT
 
-SECRET = "11111111-2222-3333-4444-555555555555"
 """Of the token that the examples are tried with. It may do everything."""
 
 REFERENCE = (ROOT / "docs" / "reference" / "http-api.md").read_text()
@@ -51,14 +49,11 @@ def test_every_endpoint_has_a_section_with_an_example() -> None:
 
 
 @pytest.mark.timeout(30)
-async def test_examples_are_true() -> None:
-    site = LocalApi()
-    backend, events = site.backend, site.api.events
-    site.api.resolver = await tokens_of(backend, SECRET)
-    backend.agent.deliver = lambda name, payload, time: events.receive(name, payload, time, backend.node_name, {})
+async def test_the_documented_examples_give_the_documented_responses() -> None:
+    agent = await MemoryAgent().with_acls()
     for not_run, block in BLOCKS:
         for method, target, body, status, shown in [] if not_run else examples(block):
-            answer = await site.respond(method, target, body.encode(), SECRET)
+            answer = await agent.respond(method, target, body.encode(), MANAGEMENT)
             await asyncio.sleep(0)  # events are delivered on the next turn of the loop
             text = answer.body.decode()
             pattern = ".*".join(map(re.escape, shown.split("…")))

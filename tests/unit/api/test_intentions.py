@@ -9,130 +9,130 @@ import pytest
 from pyconsul.codec import json
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.state.fsm.commands import ConfigEntrySet
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 INTENTIONS = "/v1/connect/intentions"
 
 
 @pytest.fixture
-async def site() -> LocalApi:
-    return LocalApi()
+async def agent() -> MemoryAgent:
+    return MemoryAgent()
 
 
-async def test_the_rule_with_the_highest_precedence_counts(site: LocalApi) -> None:
+async def test_the_rule_with_the_highest_precedence_counts(agent: MemoryAgent) -> None:
     async def allowed(source: str, destination: str) -> bool:
-        found = await site.ask("GET", f"{INTENTIONS}/check?source={source}&destination=default/{destination}")
+        found = await agent.ask("GET", f"{INTENTIONS}/check?source={source}&destination=default/{destination}")
         verdict: bool = found["Allowed"]
         return verdict
 
     assert await allowed("web", "db")
     rules = [("*", "*", "deny"), ("web", "*", "allow"), ("*", "db", "deny"), ("api", "db", "allow")]
     for source, destination, action in rules:
-        await site.ask("PUT", f"{INTENTIONS}/exact?source={source}&destination={destination}", {"Action": action})
+        await agent.ask("PUT", f"{INTENTIONS}/exact?source={source}&destination={destination}", {"Action": action})
     asked = [("web", "mail"), ("web", "db"), ("api", "db"), ("api", "mail")]
     assert [await allowed(*pair) for pair in asked] == [True, False, True, False]
-    found = await site.ask("GET", f"{INTENTIONS}/match?by=destination&name=db")
+    found = await agent.ask("GET", f"{INTENTIONS}/match?by=destination&name=db")
     assert [each["Precedence"] for each in found["db"]] == [9, 8, 6, 5]
-    await site.ask("DELETE", f"{INTENTIONS}/exact?source=*&destination=db")
+    await agent.ask("DELETE", f"{INTENTIONS}/exact?source=*&destination=db")
     assert await allowed("web", "db")
 
 
-async def test_the_only_intention_of_a_service_can_be_replaced(site: LocalApi) -> None:
+async def test_the_only_intention_of_a_service_can_be_replaced(agent: MemoryAgent) -> None:
     for action in ("allow", "deny"):
-        await site.ask("PUT", f"{INTENTIONS}/exact?source=web&destination=db", {"Action": action})
-    assert [each["Action"] for each in await site.ask("GET", INTENTIONS)] == ["deny"]
+        await agent.ask("PUT", f"{INTENTIONS}/exact?source=web&destination=db", {"Action": action})
+    assert [each["Action"] for each in await agent.ask("GET", INTENTIONS)] == ["deny"]
 
 
-async def test_sources_of_older_versions_can_be_changed(site: LocalApi) -> None:
+async def test_sources_of_older_versions_can_be_changed(agent: MemoryAgent) -> None:
     sources = [{"Name": name, "Action": "allow", "Namespace": "default"} for name in ("web", "evil")]
-    await site.backend.consensus.write(ConfigEntrySet(ConfigEntry("service-intentions", "db", {"Sources": sources})))
-    await site.ask("PUT", f"{INTENTIONS}/exact?source=evil&destination=db", {"Action": "deny"})
-    found = await site.ask("GET", INTENTIONS)
+    await agent.backend.consensus.write(ConfigEntrySet(ConfigEntry("service-intentions", "db", {"Sources": sources})))
+    await agent.ask("PUT", f"{INTENTIONS}/exact?source=evil&destination=db", {"Action": "deny"})
+    found = await agent.ask("GET", INTENTIONS)
     assert {each["SourceName"]: each["Action"] for each in found} == {"web": "allow", "evil": "deny"}
 
 
-async def test_a_source_of_a_peer_is_not_the_local_service_of_that_name(site: LocalApi) -> None:
+async def test_a_source_of_a_peer_is_not_the_local_service_of_that_name(agent: MemoryAgent) -> None:
     """Such sources come from Consul, by a snapshot or by replication."""
     peered = {"Name": "web", "Action": "allow", "Precedence": 9, "Type": "consul", "Peer": "east"}
     others = {"Name": "*", "Action": "deny", "Precedence": 8, "Type": "consul"}
     entry = ConfigEntry("service-intentions", "db", {"Sources": [peered, others]})
-    await site.backend.consensus.write(ConfigEntrySet(entry))
+    await agent.backend.consensus.write(ConfigEntrySet(entry))
     pair = "source=web&destination=db"
 
     async def sources(path: str = "") -> list[str]:
-        found = await site.ask("GET", INTENTIONS + path)
+        found = await agent.ask("GET", INTENTIONS + path)
         listed = next(iter(found.values())) if path else found
         return [f"{each.get('SourcePeer', '')}/{each['SourceName']}" for each in listed]
 
-    assert await site.ask("GET", f"{INTENTIONS}/check?{pair}") == {"Allowed": False}
-    await site.ask("GET", f"{INTENTIONS}/exact?{pair}", status=404)
+    assert await agent.ask("GET", f"{INTENTIONS}/check?{pair}") == {"Allowed": False}
+    await agent.ask("GET", f"{INTENTIONS}/exact?{pair}", status=404)
     assert await sources("/match?by=source&name=web") == ["east/web", "/*"]
-    await site.ask("PUT", f"{INTENTIONS}/exact?{pair}", {"Action": "deny"})
+    await agent.ask("PUT", f"{INTENTIONS}/exact?{pair}", {"Action": "deny"})
     assert await sources() == await sources("/match?by=destination&name=db") == ["/web", "east/web", "/*"]
     for source in ("web", "*"):
-        await site.ask("DELETE", f"{INTENTIONS}/exact?source={source}&destination=db")
+        await agent.ask("DELETE", f"{INTENTIONS}/exact?source={source}&destination=db")
     assert await sources() == ["east/web"]
 
 
-async def test_writing_back_an_intention_leaves_its_config_entry_as_it_was(site: LocalApi) -> None:
+async def test_writing_back_an_intention_leaves_its_config_entry_as_it_was(agent: MemoryAgent) -> None:
     provider = {"Kind": "jwt-provider", "Name": "okta", "JSONWebKeySet": {"Local": {"Filename": "keys.json"}}}
-    await site.ask("PUT", "/v1/config", provider)
+    await agent.ask("PUT", "/v1/config", provider)
     shared = {"Meta": {"team": "data"}, "JWT": {"Providers": [{"Name": "okta"}]}}
     sources = [{"Name": name, "Action": "allow"} for name in ("web", "api")]
-    await site.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources, **shared})
-    before = await site.ask("GET", "/v1/config/service-intentions/db")
+    await agent.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources, **shared})
+    before = await agent.ask("GET", "/v1/config/service-intentions/db")
     exact = f"{INTENTIONS}/exact?source=web&destination=db"
-    found = await site.ask("GET", exact)
+    found = await agent.ask("GET", exact)
     assert {name: found[name] for name in shared} == shared
-    await site.ask("PUT", exact, found)
-    after = await site.ask("GET", "/v1/config/service-intentions/db")
+    await agent.ask("PUT", exact, found)
+    after = await agent.ask("GET", "/v1/config/service-intentions/db")
     assert after | {"ModifyIndex": 0} == before | {"ModifyIndex": 0}
-    made = await site.ask("POST", INTENTIONS, {"SourceName": "old", "DestinationName": "db", "Action": "deny"})
-    assert "Meta" not in await site.ask("GET", f"{INTENTIONS}/{made['ID']}")
+    made = await agent.ask("POST", INTENTIONS, {"SourceName": "old", "DestinationName": "db", "Action": "deny"})
+    assert "Meta" not in await agent.ask("GET", f"{INTENTIONS}/{made['ID']}")
 
 
-async def test_intentions_are_filtered(site: LocalApi) -> None:
+async def test_intentions_are_filtered(agent: MemoryAgent) -> None:
     for source, action in (("web", "allow"), ("*", "deny")):
-        await site.ask("PUT", f"{INTENTIONS}/exact?source={source}&destination=db", {"Action": action})
+        await agent.ask("PUT", f"{INTENTIONS}/exact?source={source}&destination=db", {"Action": action})
     for expression, found in (("Action+==+deny", ["*"]), ("Precedence+==+9", ["web"]), ("Meta.a+==+b", [])):
-        answer = await site.ask("GET", f"{INTENTIONS}?filter={expression}")
+        answer = await agent.ask("GET", f"{INTENTIONS}?filter={expression}")
         assert [each["SourceName"] for each in answer] == found
-    assert "not valid" in await site.ask("GET", f"{INTENTIONS}?filter=Bogus+==+1", status=500)
+    assert "not valid" in await agent.ask("GET", f"{INTENTIONS}?filter=Bogus+==+1", status=500)
 
 
-async def test_an_intention_with_an_id(site: LocalApi) -> None:
+async def test_an_intention_can_be_managed_by_its_id(agent: MemoryAgent) -> None:
     rule = {"SourceNS": "default", "SourceName": "api", "DestinationNS": "default", "DestinationName": "db"}
-    made = await site.ask("POST", INTENTIONS, {**rule, "Action": "allow", "SourceType": "consul"})
-    await site.ask("POST", INTENTIONS, {**rule, "Action": "deny"}, 500)
+    made = await agent.ask("POST", INTENTIONS, {**rule, "Action": "allow", "SourceType": "consul"})
+    await agent.ask("POST", INTENTIONS, {**rule, "Action": "deny"}, 500)
     path = f"{INTENTIONS}/{made['ID']}"
-    before = await site.ask("GET", path)
+    before = await agent.ask("GET", path)
     assert (before["ID"], before["Action"], before["SourceName"]) == (made["ID"], "allow", "api")
-    await site.ask("PUT", path, {**rule, "SourceName": "other", "Action": "deny"})
-    after = await site.ask("GET", path)
+    await agent.ask("PUT", path, {**rule, "SourceName": "other", "Action": "deny"})
+    after = await agent.ask("GET", path)
     assert (after["CreatedAt"], after["Action"], after["SourceName"]) == (before["CreatedAt"], "deny", "other")
-    await site.ask("DELETE", path)
-    assert await site.ask("GET", path, status=404) == "Intention not found"
-    assert await site.ask("GET", "/v1/config/service-intentions") == []
-    assert "UUID" in await site.ask("GET", f"{INTENTIONS}/hello", status=400)
+    await agent.ask("DELETE", path)
+    assert await agent.ask("GET", path, status=404) == "Intention not found"
+    assert await agent.ask("GET", "/v1/config/service-intentions") == []
+    assert "UUID" in await agent.ask("GET", f"{INTENTIONS}/hello", status=400)
 
 
-async def test_who_may_connect(site: LocalApi) -> None:
-    domain = (await site.ask("GET", "/v1/connect/ca/roots"))["TrustDomain"]
+async def test_intentions_decide_whether_a_connection_is_authorized(agent: MemoryAgent) -> None:
+    domain = (await agent.ask("GET", "/v1/connect/ca/roots"))["TrustDomain"]
     question = {"Target": "db", "ClientCertURI": f"spiffe://{domain}/ns/default/dc/dc1/svc/web", "ClientCertSerial": ""}
-    found = await site.ask("POST", "/v1/agent/connect/authorize", question)
+    found = await agent.ask("POST", "/v1/agent/connect/authorize", question)
     assert found == {"Authorized": True, "Reason": "Default behavior configured by ACLs"}
-    await site.ask("PUT", f"{INTENTIONS}/exact?source=web&destination=db", {"Action": "deny"})
-    found = await site.ask("POST", "/v1/agent/connect/authorize", question)
+    await agent.ask("PUT", f"{INTENTIONS}/exact?source=web&destination=db", {"Action": "deny"})
+    found = await agent.ask("POST", "/v1/agent/connect/authorize", question)
     assert not found["Authorized"] and found["Reason"].startswith("Matched L4 intention: default/web => default/db")
-    await site.ask("POST", "/v1/agent/connect/authorize", {**question, "ClientCertURI": "spiffe://x"}, 400)
-    await site.ask("PUT", f"{INTENTIONS}/exact?source=web&destination=CACHE", {"Action": "deny"})
-    assert (await site.ask("GET", f"{INTENTIONS}/check?source=web&destination=cache")) == {"Allowed": False}
+    await agent.ask("POST", "/v1/agent/connect/authorize", {**question, "ClientCertURI": "spiffe://x"}, 400)
+    await agent.ask("PUT", f"{INTENTIONS}/exact?source=web&destination=CACHE", {"Action": "deny"})
+    assert (await agent.ask("GET", f"{INTENTIONS}/check?source=web&destination=cache")) == {"Allowed": False}
 
 
-async def test_sources_get_what_is_not_given(site: LocalApi) -> None:
+async def test_missing_fields_of_a_source_get_defaults(agent: MemoryAgent) -> None:
     sources = [{"Name": "*", "Action": "deny", "Type": "", "Precedence": 0}, {"Name": "web", "Action": "allow"}]
-    await site.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources})
-    found = await site.ask("GET", "/v1/config/service-intentions/db")
+    await agent.ask("PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources})
+    found = await agent.ask("GET", "/v1/config/service-intentions/db")
     assert [(each["Name"], each["Type"], each["Precedence"]) for each in found["Sources"]] == [
         ("web", "consul", 9),
         ("*", "consul", 8),
@@ -156,34 +156,34 @@ async def test_sources_get_what_is_not_given(site: LocalApi) -> None:
         ({"Kind": "proxy-defaults", "Config": "abc"}, "'Config' expected a map"),
     ],
 )
-async def test_wrong_entries_are_refused(site: LocalApi, entry: dict[str, Any], text: str) -> None:
-    response = await site.respond("PUT", "/v1/config", json.encode(entry))
+async def test_wrong_entries_are_refused(agent: MemoryAgent, entry: dict[str, Any], text: str) -> None:
+    response = await agent.respond("PUT", "/v1/config", json.encode(entry))
     assert response.status in (400, 500) and text in response.body.decode()
 
 
-async def test_proxies_and_gateways_are_found_by_their_service(site: LocalApi) -> None:
+async def test_proxies_and_gateways_are_found_by_their_service(agent: MemoryAgent) -> None:
     proxy = {"ID": "p", "Service": "web-proxy", "Kind": "connect-proxy", "Port": 1}
     proxy["Proxy"] = {"DestinationServiceName": "web"}
     gateway = {"ID": "g", "Service": "edge", "Kind": "ingress-gateway", "Port": 2}
     native = {"ID": "w", "Service": "web", "Port": 3, "Connect": {"Native": True}}
     for service in (proxy, gateway, native, {"ID": "plain", "Service": "web", "Port": 4}):
-        await site.ask("PUT", "/v1/catalog/register", {"Node": "n", "Address": "10.0.0.1", "Service": service})
+        await agent.ask("PUT", "/v1/catalog/register", {"Node": "n", "Address": "10.0.0.1", "Service": service})
     listeners = [{"Port": 8080, "Services": [{"Name": "web"}]}]
-    assert await site.ask("GET", "/v1/health/ingress/web") == []
-    await site.ask("PUT", "/v1/config", {"Kind": "ingress-gateway", "Name": "edge", "Listeners": listeners})
+    assert await agent.ask("GET", "/v1/health/ingress/web") == []
+    await agent.ask("PUT", "/v1/config", {"Kind": "ingress-gateway", "Name": "edge", "Listeners": listeners})
     found = [
-        [each["Service"]["ID"] for each in await site.ask("GET", f"/v1/health/{kind}/web")]
+        [each["Service"]["ID"] for each in await agent.ask("GET", f"/v1/health/{kind}/web")]
         for kind in ("connect", "ingress")
     ]
     assert found == [["p", "w"], ["g"]]
     linked = [{"Name": "web", "SNI": "w"}, {"Name": "*", "SNI": "others"}]
-    await site.ask("PUT", "/v1/config", {"Kind": "terminating-gateway", "Name": "out", "Services": linked})
-    await site.ask("PUT", "/v1/catalog/register", {"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "db"}})
-    links = await site.ask("GET", "/v1/catalog/gateway-services/out")
+    await agent.ask("PUT", "/v1/config", {"Kind": "terminating-gateway", "Name": "out", "Services": linked})
+    await agent.ask("PUT", "/v1/catalog/register", {"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "db"}})
+    links = await agent.ask("GET", "/v1/catalog/gateway-services/out")
     assert [(link["Service"]["Name"], link["SNI"], link.get("FromWildcard")) for link in links] == [
         ("db", "others", True),
         ("web", "w", None),
     ]
-    assert [each["ServiceID"] for each in await site.ask("GET", "/v1/catalog/connect/web")] == ["p", "w"]
-    node = await site.ask("GET", "/v1/catalog/node-services/n")
+    assert [each["ServiceID"] for each in await agent.ask("GET", "/v1/catalog/connect/web")] == ["p", "w"]
+    node = await agent.ask("GET", "/v1/catalog/node-services/n")
     assert [each["ID"] for each in node["Services"]] == ["db", "g", "p", "plain", "w"]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-import re
 from collections.abc import AsyncIterator, Iterable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,56 +14,45 @@ import pytest
 from pyconsul.api.blocking import buffered, response_of
 from pyconsul.api.keys import kv_lists, kv_pages
 from pyconsul.model.kv import KVEntry
-from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.state import sorted_map
 from pyconsul.state.fsm.commands import KVDelete, KVDeleteTree, KVSet
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend, local_server
+from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MANAGEMENT, MemoryAgent, Reply, headers_of, reply_of
 from tests.support.steps import steps_of
-from tests.unit.rpc.federation.servers import SECRET, Server, forwarding_to
+from tests.unit.rpc.federation.servers import forwarding_to
 
 KEYS = [b"a", b"p/", b"p/ +&;%\r\n", b"p/a", b"p/d/1", b"p/d/2", b"p/e/1", b"p/\x80", b"p/\xc3\xa9", b"p/\xff", b"q"]
-ACL = {"enabled": True, "default_policy": "deny"}
+CONFIG = agent_config(acl={"enabled": True, "default_policy": "deny"})
 LISTS = ("recurse", "keys", "keys&separator=/", "recurse&separator=/")
 
 
-class Site:
-    def __init__(self, backend: LocalBackend, server: Server) -> None:
-        self.backend, self.server, self.apply = backend, server, backend.consensus.apply
+def load(agent: MemoryAgent, keys: Iterable[bytes], value: bytes = b"v") -> None:
+    agent.store.kv.load(KVEntry(key, value, 0, 1, 1) for key in keys)
 
-    def load(self, keys: Iterable[bytes], value: bytes = b"v") -> None:
-        self.backend.consensus.store.kv.load(KVEntry(key, value, 0, 1, 1) for key in keys)
 
-    def begin(self, target: str, secret: str = SECRET) -> Answer:
-        return self.server.app.handle(
-            Request(b"GET", f"/v1/kv/{target}".encode(), {b"x-consul-token": secret.encode()})
-        )
+def begin(agent: MemoryAgent, target: str, secret: str = MANAGEMENT) -> Answer:
+    return agent.begin("GET", f"/v1/kv/{target}", token=secret)
 
-    async def get(self, target: str, secret: str = SECRET) -> Response:
-        return await buffered(await response_of(self.begin(target, secret)))
 
-    async def token(self, rules: str) -> str:
-        await self.server.ask("PUT", "/v1/acl/policy", json.dumps({"Name": "p", "Rules": rules}).encode())
-        made = await self.server.ask("PUT", "/v1/acl/token", b'{"Policies": [{"Name": "p"}]}')
-        return str(json.loads(made.body)["SecretID"])
+async def get(agent: MemoryAgent, target: str, secret: str = MANAGEMENT) -> Reply:
+    return await reply_of(begin(agent, target, secret))
 
 
 @pytest.fixture
-async def site(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+async def agent(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[MemoryAgent]:
     monkeypatch.setattr(kv_pages, "SLICE_SECONDS", math.inf)  # on a busy machine, too, a small page is made at once
-    backend = LocalBackend(datacenter="dc2", management_secret=SECRET)
-    site = Site(backend, Server((await local_server(agent_config(acl=ACL), backend)).app))
+    agent = await MemoryAgent(CONFIG, backend=LocalBackend(datacenter="dc2")).with_acls()
     for key in KEYS:
-        site.apply(KVSet(key, b"v"))
-    yield site
-    backend.consensus.close()
+        agent.apply(KVSet(key, b"v"))
+    yield agent
+    agent.close()
 
 
-def header(response: Response, name: str) -> str:
-    found = re.search(f"X-Consul-{name}: (.*)\r\n", response.head.decode())
-    return found[1] if found else ""
+def header(response: Response | Reply, name: str) -> str:
+    return headers_of(response).get(f"X-Consul-{name}", "")
 
 
 async def pages(get: Any, target: str, size: int) -> list[list[Any]]:
@@ -75,21 +64,23 @@ async def pages(get: Any, target: str, size: int) -> list[list[Any]]:
     return found
 
 
-def cut(whole: Response, size: int) -> list[list[Any]]:
+def cut(whole: Reply, size: int) -> list[list[Any]]:
     rows = json.loads(whole.body)
     return [rows[at : at + size] for at in range(0, len(rows), size)]
 
 
 @pytest.mark.parametrize("query", LISTS)
-async def test_the_pages_are_the_whole_list(site: Site, query: str) -> None:
-    whole = await site.get(f"p/?{query}")
+async def test_the_pages_are_the_whole_list(agent: MemoryAgent, query: str) -> None:
+    whole = await get(agent, f"p/?{query}")
     for size in (1, 3, 9, 2**64 - 1):
-        assert await pages(site.get, f"p/?{query}", size) == cut(whole, size)
-    assert (await site.get(f"p/?{query}&page-size=9")).head == whole.head
+        assert await pages(partial(get, agent), f"p/?{query}", size) == cut(whole, size)
+    assert (await get(agent, f"p/?{query}&page-size=9")).headers == whole.headers
 
 
 @pytest.mark.parametrize("knows_pages", [True, False])
-async def test_pages_of_another_datacenter(site: Site, knows_pages: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_paging_works_across_datacenters(
+    agent: MemoryAgent, knows_pages: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Consul's servers send the whole list."""
     sizes = []
     for row in METHODS.by_endpoint["GET /v1/kv/{key}"]:
@@ -101,11 +92,11 @@ async def test_pages_of_another_datacenter(site: Site, knows_pages: bool, monkey
         monkeypatch.setattr(row, "respond", spy)
     if not knows_pages:
         monkeypatch.setattr(kv_pages.PageQuery, "__init__", _ignoring_pages)
-    async with forwarding_to(site.backend) as forwarding:
+    async with forwarding_to(agent) as forwarding:
         for query in LISTS:
-            found = await pages(lambda target: forwarding.ask("GET", f"/v1/kv/{target}"), f"p/?{query}", 2)
-            assert found == cut(await site.get(f"p/?{query}"), 2)
-        assert (await forwarding.ask("GET", "/v1/kv/p/?keys&page-size=2&after=p/")).status == 200
+            found = await pages(lambda target: forwarding.fetch("GET", f"/v1/kv/{target}"), f"p/?{query}", 2)
+            assert found == cut(await get(agent, f"p/?{query}"), 2)
+        assert (await forwarding.fetch("GET", "/v1/kv/p/?keys&page-size=2&after=p/")).status == 200
     assert max(sizes) == (2 if knows_pages else 9)
 
 
@@ -128,15 +119,17 @@ def _ignoring_pages(query: kv_pages.PageQuery, call: Any) -> None:
         ("none?recurse&page-size=1", None, ""),
     ],
 )
-async def test_where_a_page_begins_and_ends(site: Site, target: str, names: list[str] | None, following: str) -> None:
-    response = await site.get(target)
+async def test_where_a_page_begins_and_ends(
+    agent: MemoryAgent, target: str, names: list[str] | None, following: str
+) -> None:
+    response = await get(agent, target)
     assert (response.status, json.loads(response.body or b"null")) == (404 if names is None else 200, names)
     assert header(response, "Next-After") == following and header(response, "Index")
 
 
 @pytest.mark.parametrize("size", ["", "0", "-1", "1.5", "ten", str(2**64)])
-async def test_an_invalid_size_is_refused(site: Site, size: str) -> None:
-    response = await site.get(f"p/?recurse&page-size={size}")
+async def test_an_invalid_size_is_refused(agent: MemoryAgent, size: str) -> None:
+    response = await get(agent, f"p/?recurse&page-size={size}")
     assert response.status == 400
     assert response.body.decode().startswith(f'Invalid page-size "{size}": give a number')
 
@@ -144,33 +137,35 @@ async def test_an_invalid_size_is_refused(site: Site, size: str) -> None:
 @pytest.mark.parametrize(
     ("target", "more"), [("p/?recurse", "limit=1"), ("p/?keys", "after=p/d"), ("p/a?raw", "page-size=x&after=z")]
 )
-async def test_other_requests_ignore_the_parameters(site: Site, target: str, more: str) -> None:
-    plain, response = await site.get(target), await site.get(f"{target}&{more}")
-    assert (response.status, response.body, response.head) == (200, plain.body, plain.head)
+async def test_other_requests_ignore_the_parameters(agent: MemoryAgent, target: str, more: str) -> None:
+    plain, response = await get(agent, target), await get(agent, f"{target}&{more}")
+    assert (response.status, response.body, response.headers) == (200, plain.body, plain.headers)
 
 
-async def test_a_token_gets_full_pages_and_no_name_that_it_may_not_read(site: Site) -> None:
-    secret = await site.token('key "p/a" { policy = "read" } key_prefix "p/d/" { policy = "read" }')
-    assert await pages(lambda target: site.get(target, secret), "?keys", 2) == [["p/a", "p/d/1"], ["p/d/2"]]
+async def test_a_token_gets_full_pages_and_no_name_that_it_may_not_read(agent: MemoryAgent) -> None:
+    secret = (await agent.create_token('key "p/a" { policy = "read" } key_prefix "p/d/" { policy = "read" }'))[
+        "SecretID"
+    ]
+    assert await pages(lambda target: get(agent, target, secret), "?keys", 2) == [["p/a", "p/d/1"], ["p/d/2"]]
     for prefix, filtered in (("p/", "true"), ("p/d", ""), ("p/d/", "")):
-        response = await site.get(f"{prefix}?recurse&page-size=3", secret)
+        response = await get(agent, f"{prefix}?recurse&page-size=3", secret)
         assert (header(response, "Results-Filtered-By-Acls"), header(response, "Next-After")) == (filtered, "")
-    assert (await site.get("p/?keys&page-size=1", "")).status == 404
-    assert (await site.get("p/?keys&page-size=1", "unknown")).status == 403
+    assert (await get(agent, "p/?keys&page-size=1", "")).status == 404
+    assert (await get(agent, "p/?keys&page-size=1", "unknown")).status == 403
 
 
 @pytest.mark.parametrize("change", [KVSet(b"p/z", b""), KVDelete(b"p/a"), KVDeleteTree(b"p"), KVDeleteTree(b"")])
-async def test_a_page_blocks_until_something_changes_under_the_prefix(site: Site, change: Any) -> None:
-    site.apply(KVDelete(b"p/d/1"))  # its tombstone must not hide the delete of a shorter prefix
-    site.apply(KVSet(b"p/a", b"new"))
-    index = header(await site.get("p/?keys&page-size=1"), "Index")
-    site.apply(KVSet(b"q", b"elsewhere"))
-    blocked = site.begin(f"p/?keys&page-size=1&index={index}")
+async def test_a_page_blocks_until_something_changes_under_the_prefix(agent: MemoryAgent, change: Any) -> None:
+    agent.apply(KVDelete(b"p/d/1"))  # its tombstone must not hide the delete of a shorter prefix
+    agent.apply(KVSet(b"p/a", b"new"))
+    index = header(await get(agent, "p/?keys&page-size=1"), "Index")
+    agent.apply(KVSet(b"q", b"elsewhere"))
+    blocked = begin(agent, f"p/?keys&page-size=1&index={index}")
     assert isinstance(blocked, Deferred) and blocked.waits_for_news
-    site.apply(change)
+    agent.apply(change)
     later = header(await asyncio.wait_for(response_of(blocked), 10), "Index")
     assert int(later) > int(index)
-    again = site.begin(f"p/?keys&page-size=1&index={later}")
+    again = begin(agent, f"p/?keys&page-size=1&index={later}")
     assert isinstance(again, Deferred) and again.waits_for_news
     again.cancel()
 
@@ -178,35 +173,39 @@ async def test_a_page_blocks_until_something_changes_under_the_prefix(site: Site
 @pytest.mark.parametrize("query", LISTS[:3])
 @pytest.mark.parametrize("limit", [("SLICE_SECONDS", -1), ("UNSTREAMED_ENTRIES_MAX", 10)])
 async def test_a_large_page_is_made_in_steps_of_one_state(
-    site: Site, query: str, limit: tuple[str, int], monkeypatch: pytest.MonkeyPatch
+    agent: MemoryAgent, query: str, limit: tuple[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
-    site.load(b"p/%03d/k" % number for number in range(100))
-    expected = cut(await site.get(f"p/?{query}"), 90)[0]
+    load(agent, (b"p/%03d/k" % number for number in range(100)))
+    expected = cut(await get(agent, f"p/?{query}"), 90)[0]
     monkeypatch.setattr(kv_pages, *limit)
     monkeypatch.setattr(kv_lists, "UNSTREAMED_ENTRIES_MAX", 10)
-    pending = site.begin(f"p/?{query}&page-size=90")
+    pending = begin(agent, f"p/?{query}&page-size=90")
     assert isinstance(pending, Deferred)
-    site.apply(KVDeleteTree(b"p/05"))
+    agent.apply(KVDeleteTree(b"p/05"))
     response = await buffered(await response_of(pending))
     assert json.loads(response.body) == expected and header(response, "Next-After").startswith("p/089/")
 
 
-async def test_large_values_are_streamed(site: Site) -> None:
-    site.load([b"1", b"2", b"3", b"4"], bytes(400_000))
-    response = await response_of(site.begin("?recurse&page-size=3"))
-    site.apply(KVDeleteTree(b""))
+async def test_large_values_are_streamed(agent: MemoryAgent) -> None:
+    load(agent, [b"1", b"2", b"3", b"4"], bytes(400_000))
+    response = await response_of(begin(agent, "?recurse&page-size=3"))
+    agent.apply(KVDeleteTree(b""))
     assert isinstance(response, StreamedResponse) and header(response, "Next-After") == "3"
     assert [entry["Key"] for entry in json.loads((await buffered(response)).body)] == ["1", "2", "3"]
 
 
-async def test_the_cost_follows_the_page(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_cost_of_a_page_does_not_grow_with_the_store(
+    agent: MemoryAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sorted_map, "BLOCK_MAX", 8)
-    few = await site.token("".join(f'key "p/{folder}/0000" {{ policy = "read" }}\n' for folder in range(10)))
+    few = (await agent.create_token("".join(f'key "p/{folder}/0000" {{ policy = "read" }}\n' for folder in range(10))))[
+        "SecretID"
+    ]
     costs = []
     for per_folder in (20, 800):
-        site.load(b"p/%d/%04d" % (folder, number) for folder in range(10) for number in range(per_folder))
-        cases = [(f"p/?{query}&page-size=5&after=p/3", secret) for query in LISTS[:3] for secret in (SECRET, few)]
-        assert [len(json.loads((await site.get(*case)).body)) for case in cases] == [5] * 6
-        costs.append([steps_of(lambda case=case: site.begin(*case)) for case in cases])  # type: ignore[misc]
+        load(agent, (b"p/%d/%04d" % (folder, number) for folder in range(10) for number in range(per_folder)))
+        cases = [(f"p/?{query}&page-size=5&after=p/3", secret) for query in LISTS[:3] for secret in (MANAGEMENT, few)]
+        assert [len(json.loads((await get(agent, *case)).body)) for case in cases] == [5] * 6
+        costs.append([steps_of(lambda case=case: begin(agent, *case)) for case in cases])  # type: ignore[misc]
     assert costs[0] == pytest.approx(costs[1], abs=4)  # a timer takes a line more for a new minimum or maximum

@@ -18,13 +18,10 @@ from pyconsul.server.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import AclSet
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
-from pyconsul.testing.local_backend import tokens_of
 from pyconsul_cli.certificates import create_ca, create_certificate
+from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.identity_provider import Issuer, Provider
 from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
-
-SECRET = "11111111-2222-3333-4444-555555555555"
 
 
 @pytest.fixture(scope="module")
@@ -32,10 +29,9 @@ def issuer() -> Issuer:
     return Issuer()
 
 
-async def trusting(issuer: Issuer, **method: Any) -> LocalApi:
+async def trusting(issuer: Issuer, **method: Any) -> MemoryAgent:
     """An API that lets the issuer's people in."""
-    site = LocalApi()
-    site.api.resolver = await tokens_of(site.backend, SECRET)
+    agent = await MemoryAgent().with_acls(token="")
     config = {
         "JWTValidationPubKeys": [issuer.public],
         "BoundIssuer": "ci",
@@ -43,66 +39,66 @@ async def trusting(issuer: Issuer, **method: Any) -> LocalApi:
         "ClaimMappings": {"team": "team"},
         "ListClaimMappings": {"groups": "groups"},
     }
-    await site.ask(
-        "PUT", "/v1/acl/auth-method", {"Name": "ci", "Type": "jwt", "Config": config, **method}, token=SECRET
+    await agent.ask(
+        "PUT", "/v1/acl/auth-method", {"Name": "ci", "Type": "jwt", "Config": config, **method}, token=MANAGEMENT
     )
-    return site
+    return agent
 
 
-async def rule(site: LocalApi, status: int = 200, **fields: str) -> Any:
+async def rule(agent: MemoryAgent, status: int = 200, **fields: str) -> Any:
     usual = {"AuthMethod": "ci", "BindType": "service", "BindName": "${value.team}-web"}
-    return await site.ask("PUT", "/v1/acl/binding-rule", {**usual, **fields}, status, token=SECRET)
+    return await agent.ask("PUT", "/v1/acl/binding-rule", {**usual, **fields}, status, token=MANAGEMENT)
 
 
-async def login(site: LocalApi, bearer: str, status: int = 200) -> Any:
-    return await site.ask("POST", "/v1/acl/login", {"AuthMethod": "ci", "BearerToken": bearer}, status)
+async def login(agent: MemoryAgent, bearer: str, status: int = 200) -> Any:
+    return await agent.ask("POST", "/v1/acl/login", {"AuthMethod": "ci", "BearerToken": bearer}, status)
 
 
-async def test_login_and_logout(issuer: Issuer) -> None:
-    site = await trusting(issuer, MaxTokenTTL="1h")
-    await rule(site)
-    token = await login(site, issuer.token())
+async def test_login_creates_a_token_and_logout_deletes_it(issuer: Issuer) -> None:
+    agent = await trusting(issuer, MaxTokenTTL="1h")
+    await rule(agent)
+    token = await login(agent, issuer.token())
     assert token["ServiceIdentities"] == [{"ServiceName": "red-web"}]
     assert (token["AuthMethod"], token["Local"], "ExpirationTime" in token) == ("ci", True, True)
     own = token["SecretID"]
     service = {"Name": "red-web", "Port": 80}
-    await site.ask("PUT", "/v1/agent/service/register", service, token=own)
-    await site.ask("PUT", "/v1/agent/service/register", {**service, "Name": "blue-web"}, 403, token=own)
-    await site.ask("POST", "/v1/acl/logout", token=own)
-    assert await site.ask("PUT", "/v1/agent/service/register", service, 403, token=own) == "ACL not found"
+    await agent.ask("PUT", "/v1/agent/service/register", service, token=own)
+    await agent.ask("PUT", "/v1/agent/service/register", {**service, "Name": "blue-web"}, 403, token=own)
+    await agent.ask("POST", "/v1/acl/logout", token=own)
+    assert await agent.ask("PUT", "/v1/agent/service/register", service, 403, token=own) == "ACL not found"
 
 
 async def test_names_are_made_of_claims_in_lower_case(issuer: Issuer) -> None:
-    site = await trusting(issuer)
-    await site.ask("PUT", "/v1/acl/role", {"Name": "Dev-red"}, token=SECRET)
-    await rule(site)
-    await rule(site, BindType="role", BindName="Dev-${value.team}", Selector='value.team == "Red"')
-    token = await login(site, issuer.token(team="Red"))
+    agent = await trusting(issuer)
+    await agent.ask("PUT", "/v1/acl/role", {"Name": "Dev-red"}, token=MANAGEMENT)
+    await rule(agent)
+    await rule(agent, BindType="role", BindName="Dev-${value.team}", Selector='value.team == "Red"')
+    token = await login(agent, issuer.token(team="Red"))
     assert token["ServiceIdentities"] == [{"ServiceName": "red-web"}]
     assert [role["Name"] for role in token["Roles"]] == ["Dev-red"]
 
 
 async def test_rules_ask_whether_there_is_a_claim(issuer: Issuer) -> None:
     """As Nomad's setup makes them, for services and for tasks."""
-    site = await trusting(issuer)
-    await site.ask("PUT", "/v1/acl/role", {"Name": "tasks"}, token=SECRET)
-    await rule(site, Selector='"team" in value')
-    await rule(site, BindType="role", BindName="tasks", Selector='"team" not in value')
-    service, task = await login(site, issuer.token()), await login(site, issuer.token(team=None))
+    agent = await trusting(issuer)
+    await agent.ask("PUT", "/v1/acl/role", {"Name": "tasks"}, token=MANAGEMENT)
+    await rule(agent, Selector='"team" in value')
+    await rule(agent, BindType="role", BindName="tasks", Selector='"team" not in value')
+    service, task = await login(agent, issuer.token()), await login(agent, issuer.token(team=None))
     assert "ServiceIdentities" in service and "Roles" not in service
     assert "ServiceIdentities" not in task and [role["Name"] for role in task["Roles"]] == ["tasks"]
 
 
 async def test_rules_select_by_claims(issuer: Issuer) -> None:
-    site = await trusting(issuer)
-    await site.ask("PUT", "/v1/acl/role", {"Name": "operators"}, token=SECRET)
-    await rule(site, BindType="role", BindName="operators", Selector='"ops" in list.groups')
-    await rule(site, BindType="node", BindName="${value.team}-1", Selector='value.team == "red"')
-    both = await login(site, issuer.token())
+    agent = await trusting(issuer)
+    await agent.ask("PUT", "/v1/acl/role", {"Name": "operators"}, token=MANAGEMENT)
+    await rule(agent, BindType="role", BindName="operators", Selector='"ops" in list.groups')
+    await rule(agent, BindType="node", BindName="${value.team}-1", Selector='value.team == "red"')
+    both = await login(agent, issuer.token())
     assert [role["Name"] for role in both["Roles"]] == ["operators"]
     assert both["NodeIdentities"] == [{"NodeName": "red-1", "Datacenter": "dc1"}]
-    assert "NodeIdentities" not in await login(site, issuer.token(team="blue"))
-    assert await login(site, issuer.token(team="blue", groups=["dev"]), 403) == "Permission denied"
+    assert "NodeIdentities" not in await login(agent, issuer.token(team="blue"))
+    assert await login(agent, issuer.token(team="blue", groups=["dev"]), 403) == "Permission denied"
 
 
 @pytest.mark.parametrize(
@@ -117,42 +113,42 @@ async def test_rules_select_by_claims(issuer: Issuer) -> None:
         ({"team": {"a": 1}}, 'the claim "team" is no text'),
     ],
 )
-async def test_tokens_that_are_not_accepted(issuer: Issuer, claims: dict[str, Any], error: str) -> None:
-    site = await trusting(issuer)
-    await rule(site)
-    refused = await login(site, issuer.token(**claims), 403)
+async def test_invalid_jwts_are_refused(issuer: Issuer, claims: dict[str, Any], error: str) -> None:
+    agent = await trusting(issuer)
+    await rule(agent)
+    refused = await login(agent, issuer.token(**claims), 403)
     assert refused.startswith("Permission denied: ") and error in refused
 
 
 async def test_a_token_for_an_audience_needs_a_method_that_names_audiences(issuer: Issuer) -> None:
-    site = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public]})
-    await rule(site, BindName="web")
-    assert "no audiences are bound" in await login(site, issuer.token(), 403)
-    assert (await login(site, issuer.token(aud=None)))["ServiceIdentities"] == [{"ServiceName": "web"}]
+    agent = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public]})
+    await rule(agent, BindName="web")
+    assert "no audiences are bound" in await login(agent, issuer.token(), 403)
+    assert (await login(agent, issuer.token(aud=None)))["ServiceIdentities"] == [{"ServiceName": "web"}]
 
 
 async def test_claims_are_found_by_json_pointers(issuer: Issuer) -> None:
     claims = {"ClaimMappings": {"/ci.example~1job/protected": "protected"}}
-    site = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public], **claims})
-    await rule(site, BindName="deploy", Selector='value.protected == "true"')
+    agent = await trusting(issuer, Config={"JWTValidationPubKeys": [issuer.public], **claims})
+    await rule(agent, BindName="deploy", Selector='value.protected == "true"')
     for job, status in (({"protected": True}, 200), ({"protected": False}, 403), ("protected", 403)):
-        await login(site, issuer.token(aud=None, **{"ci.example/job": job}), status)
+        await login(agent, issuer.token(aud=None, **{"ci.example/job": job}), status)
 
 
-async def test_a_token_that_another_key_signed(issuer: Issuer) -> None:
-    site = await trusting(issuer)
-    await rule(site)
-    assert "error verifying token signature" in await login(site, Issuer().token(), 403)
+async def test_a_jwt_signed_by_another_key_is_refused(issuer: Issuer) -> None:
+    agent = await trusting(issuer)
+    await rule(agent)
+    assert "error verifying token signature" in await login(agent, Issuer().token(), 403)
     unsigned = jwt.encode({"iss": "ci"}, None, algorithm="none")
-    assert "error verifying token signature" in await login(site, unsigned, 403)
-    assert "compact JWS format must have three parts" in await login(site, "nonsense", 500)
+    assert "error verifying token signature" in await login(agent, unsigned, 403)
+    assert "compact JWS format must have three parts" in await login(agent, "nonsense", 500)
 
 
-async def test_a_name_that_no_service_can_have(issuer: Issuer) -> None:
-    site = await trusting(issuer)
-    await rule(site)
+async def test_a_claim_that_is_no_valid_service_name_is_not_bound(issuer: Issuer) -> None:
+    agent = await trusting(issuer)
+    await rule(agent)
     assert 'gives the service name "not good-web", which is invalid' in await login(
-        site, issuer.token(team="Not Good"), 500
+        agent, issuer.token(team="Not Good"), 500
     )
 
 
@@ -167,13 +163,13 @@ async def test_a_name_that_no_service_can_have(issuer: Issuer) -> None:
         ({"AuthMethod": "nosuch"}, 'cannot find auth method with name "nosuch"'),
     ],
 )
-async def test_rules_that_cannot_work(issuer: Issuer, fields: dict[str, str], error: str) -> None:
+async def test_invalid_binding_rules_are_refused(issuer: Issuer, fields: dict[str, str], error: str) -> None:
     refused = await rule(await trusting(issuer), 500, **fields)
     assert refused.startswith(error)
 
 
-async def test_methods_that_cannot_work(issuer: Issuer) -> None:
-    site = await trusting(issuer)
+async def test_invalid_auth_methods_are_refused(issuer: Issuer) -> None:
+    agent = await trusting(issuer)
     for method, error in (
         ({"Type": "nosuch"}, "Type should be one of: [jwt kubernetes]"),
         ({"Type": "jwt"}, "exactly one of 'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL' must be set"),
@@ -196,7 +192,7 @@ async def test_methods_that_cannot_work(issuer: Issuer) -> None:
             "Invalid supported algorithm: RSA",
         ),
     ):
-        refused = await site.ask("PUT", "/v1/acl/auth-method", {"Name": "n", **method}, 500, token=SECRET)
+        refused = await agent.ask("PUT", "/v1/acl/auth-method", {"Name": "n", **method}, 500, token=MANAGEMENT)
         assert refused.startswith(f"Invalid Auth Method: {error}")
 
 
@@ -208,33 +204,33 @@ def provider(issuer: Issuer) -> Iterator[Provider]:
 
 
 @pytest.mark.parametrize("field", ["JWKSURL", "OIDCDiscoveryURL"])
-async def test_keys_are_fetched(issuer: Issuer, provider: Provider, field: str) -> None:
+async def test_signing_keys_are_fetched_from_the_provider(issuer: Issuer, provider: Provider, field: str) -> None:
     url = f"{provider.url}/keys" if field == "JWKSURL" else provider.url
     mapped = {"BoundAudiences": ["consul"], "ClaimMappings": {"team": "team"}}
-    site = await trusting(issuer, Config={field: url, **mapped})
-    await rule(site)
+    agent = await trusting(issuer, Config={field: url, **mapped})
+    await rule(agent)
     who = "ci" if field == "JWKSURL" else provider.url
-    assert (await login(site, issuer.token(iss=who)))["ServiceIdentities"] == [{"ServiceName": "red-web"}]
-    await login(site, Issuer().token(iss=who), 403)
-    await login(site, issuer.token(iss="another"), 200 if field == "JWKSURL" else 403)
+    assert (await login(agent, issuer.token(iss=who)))["ServiceIdentities"] == [{"ServiceName": "red-web"}]
+    await login(agent, Issuer().token(iss=who), 403)
+    await login(agent, issuer.token(iss="another"), 200 if field == "JWKSURL" else 403)
 
 
 async def test_id_tokens_of_a_provider_need_no_audience(issuer: Issuer, provider: Provider) -> None:
     config = {"OIDCDiscoveryURL": provider.url, "ClaimMappings": {"team": "team"}}
-    site = await trusting(issuer, Config=config)
-    await rule(site)
-    await login(site, issuer.token(iss=provider.url))
+    agent = await trusting(issuer, Config=config)
+    await rule(agent)
+    await login(agent, issuer.token(iss=provider.url))
 
 
-async def test_keys_of_several_kinds(issuer: Issuer) -> None:
+async def test_an_auth_method_may_mix_key_types(issuer: Issuer) -> None:
     other = new_key("ec", 256).public_key()
     form = serialization.PublicFormat.SubjectPublicKeyInfo
     keys = [issuer.public, other.public_bytes(serialization.Encoding.PEM, form).decode()]
     for order in (keys, keys[::-1]):
         config = {"JWTValidationPubKeys": order, "JWTSupportedAlgs": ["RS256", "ES256"], "BoundAudiences": ["consul"]}
-        site = await trusting(issuer, Config={**config, "ClaimMappings": {"team": "team"}})
-        await rule(site)
-        await login(site, issuer.token())
+        agent = await trusting(issuer, Config={**config, "ClaimMappings": {"team": "team"}})
+        await rule(agent)
+        await login(agent, issuer.token())
 
 
 async def test_a_key_may_come_as_a_certificate_with_words_above_it(issuer: Issuer) -> None:
@@ -245,59 +241,60 @@ async def test_a_key_may_come_as_a_certificate_with_words_above_it(issuer: Issue
         "BoundAudiences": ["consul"],
         "ClaimMappings": {"team": "team"},
     }
-    site = await trusting(issuer, Config=config)
-    await rule(site)
+    agent = await trusting(issuer, Config=config)
+    await rule(agent)
     claims = {"aud": "consul", "iat": int(time.time()), "team": "red"}
-    assert (await login(site, jwt.encode(claims, key, algorithm="ES256")))["ServiceIdentities"]
+    assert (await login(agent, jwt.encode(claims, key, algorithm="ES256")))["ServiceIdentities"]
 
 
-async def test_a_provider_that_nobody_reaches(issuer: Issuer) -> None:
-    site = await trusting(issuer, Config={"OIDCDiscoveryURL": "http://127.0.0.1:1"})
-    assert "cannot ask http://127.0.0.1:1/.well-known/openid-configuration: " in await login(site, issuer.token(), 500)
+async def test_an_unreachable_provider_is_an_error(issuer: Issuer) -> None:
+    agent = await trusting(issuer, Config={"OIDCDiscoveryURL": "http://127.0.0.1:1"})
+    assert "cannot ask http://127.0.0.1:1/.well-known/openid-configuration: " in await login(agent, issuer.token(), 500)
 
 
 async def test_a_damaged_authority_trusts_nobody(issuer: Issuer) -> None:
     """As an earlier version may have stored it."""
-    site = await trusting(issuer)
+    agent = await trusting(issuer)
     config = {"OIDCDiscoveryURL": "https://127.0.0.1:1", "OIDCDiscoveryCACert": "/etc/ca.pem"}
-    (method,) = site.backend.consensus.store.acl.auth_methods.values()
-    site.backend.consensus.apply(AclSet(msgspec.structs.replace(method, config=config)))
-    assert await login(site, issuer.token(), 500) == "the auth method's CA certificate cannot be read"
+    (method,) = agent.backend.consensus.store.acl.auth_methods.values()
+    agent.backend.consensus.apply(AclSet(msgspec.structs.replace(method, config=config)))
+    assert await login(agent, issuer.token(), 500) == "the auth method's CA certificate cannot be read"
 
 
-async def test_service_accounts_of_kubernetes(issuer: Issuer) -> None:
+async def test_a_kubernetes_service_account_can_log_in(issuer: Issuer) -> None:
     provider = Provider(issuer)
     config = {"Host": provider.url, "CACert": f"Für alle\n{issuer.certificate}", "ServiceAccountJWT": "own"}
-    site = await trusting(issuer, Type="kubernetes", Config=config)
+    agent = await trusting(issuer, Type="kubernetes", Config=config)
     name = "${serviceaccount.namespace}-${serviceaccount.name}"
-    await rule(site, BindName=name, Selector='serviceaccount.namespace == "shop"')
-    assert (await login(site, "pod"))["ServiceIdentities"] == [{"ServiceName": "shop-web"}]
+    await rule(agent, BindName=name, Selector='serviceaccount.namespace == "shop"')
+    assert (await login(agent, "pod"))["ServiceIdentities"] == [{"ServiceName": "shop-web"}]
     assert provider.reviewed[-1] == ("/apis/authentication.k8s.io/v1/tokenreviews", "Bearer own")
-    assert "service account jwt not valid" in await login(site, "another", 403)
+    assert "service account jwt not valid" in await login(agent, "another", 403)
     provider.annotations = {"consul.hashicorp.com/service-name": "shop-front"}
-    assert (await login(site, "pod"))["ServiceIdentities"] == [{"ServiceName": "shop-shop-front"}]
+    assert (await login(agent, "pod"))["ServiceIdentities"] == [{"ServiceName": "shop-shop-front"}]
     provider.close()
 
 
-async def fetching(issuer: Issuer, url: str) -> LocalApi:
+async def fetching(issuer: Issuer, url: str) -> MemoryAgent:
     """An API that fetches the issuer's keys there."""
     config = {"JWKSURL": url, "BoundAudiences": ["consul"], "ClaimMappings": {"team": "team"}}
-    site = await trusting(issuer, Config=config)
-    await rule(site)
-    return site
+    agent = await trusting(issuer, Config=config)
+    await rule(agent)
+    return agent
 
 
-async def test_new_keys_and_keys_without_a_name_count_at_once(issuer: Issuer) -> None:
+async def test_new_keys_and_keys_without_a_name_count_at_once(issuer: Issuer, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyconsul.server.identity_providers.JWKS_REFETCH_SECONDS", 0.0)
     provider, new = Provider(issuer), Issuer()
-    site = await fetching(issuer, f"{provider.url}/keys")
-    await login(site, issuer.token())
+    agent = await fetching(issuer, f"{provider.url}/keys")
+    await login(agent, issuer.token())
     provider.keys = [{**new.jwk, "kid": "2"}]
-    await login(site, new.token(name="2"))
-    await login(site, new.token(name=None))
-    assert "no known key signed" in await login(site, new.token(name="3"), 403)
+    await login(agent, new.token(name="2"))
+    await login(agent, new.token(name=None))
+    assert "no known key signed" in await login(agent, new.token(name="3"), 403)
     nameless = {name: value for name, value in issuer.jwk.items() if name != "kid"}
     provider.keys = [{"kty": "of the future"}, nameless]
-    await login(site, issuer.token(name="4"))
+    await login(agent, issuer.token(name="4"))
     provider.close()
 
 
@@ -308,7 +305,7 @@ async def test_answers_that_hold_no_keys_name_the_address(issuer: Issuer, provid
         assert refused.startswith(f"cannot ask {provider.url}/{path}: ")
 
 
-async def test_a_silent_provider_keeps_only_its_own_people_waiting(issuer: Issuer, provider: Provider) -> None:
+async def test_a_silent_provider_delays_only_its_own_logins(issuer: Issuer, provider: Provider) -> None:
     heard, over = asyncio.Event(), asyncio.Event()
 
     async def say_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -317,8 +314,8 @@ async def test_a_silent_provider_keeps_only_its_own_people_waiting(issuer: Issue
         writer.close()
 
     async with await asyncio.start_server(say_nothing, "127.0.0.1", 0) as silent:
-        site = await fetching(issuer, f"http://127.0.0.1:{silent.sockets[0].getsockname()[1]}")
-        waiting = [asyncio.ensure_future(login(site, issuer.token(), 500)) for _ in range(40)]
+        agent = await fetching(issuer, f"http://127.0.0.1:{silent.sockets[0].getsockname()[1]}")
+        waiting = [asyncio.ensure_future(login(agent, issuer.token(), 500)) for _ in range(40)]
         await heard.wait()
         await login(await fetching(issuer, f"{provider.url}/keys"), issuer.token())
         await asyncio.to_thread(bool)  # threads are free for others
@@ -346,48 +343,48 @@ async def test_no_keys_are_taken_from_a_server_with_an_unknown_authority(issuer:
 
 async def test_kubernetes_over_tls_by_host_and_port(issuer: Issuer) -> None:
     provider, host, ca = over_tls(issuer)
-    site = await trusting(issuer, Type="kubernetes", Config={"Host": host, "CACert": ca, "ServiceAccountJWT": "own"})
-    await rule(site, BindName="${serviceaccount.name}")
-    assert (await login(site, "pod"))["ServiceIdentities"] == [{"ServiceName": "web"}]
+    agent = await trusting(issuer, Type="kubernetes", Config={"Host": host, "CACert": ca, "ServiceAccountJWT": "own"})
+    await rule(agent, BindName="${serviceaccount.name}")
+    assert (await login(agent, "pod"))["ServiceIdentities"] == [{"ServiceName": "web"}]
     provider.close()
 
 
 @pytest.mark.parametrize("form", ["{}\n", "  {}\r\n", "\t{}\u00a0", "wrapped"])
 async def test_white_space_in_a_bearer_token_is_ignored(issuer: Issuer, form: str) -> None:
-    site, token = await trusting(issuer), issuer.token()
-    await rule(site)
-    await login(site, f"{token[:76]}\n{token[76:]}" if form == "wrapped" else form.format(token))
+    agent, token = await trusting(issuer), issuer.token()
+    await rule(agent)
+    await login(agent, f"{token[:76]}\n{token[76:]}" if form == "wrapped" else form.format(token))
 
 
 async def test_tokens_of_kubernetes_may_come_from_files(issuer: Issuer, provider: Provider) -> None:
     config = {"Host": provider.url, "CACert": issuer.certificate, "ServiceAccountJWT": "own\n"}
-    site = await trusting(issuer, Type="kubernetes", Config=config)
-    await rule(site, BindName="web")
-    await login(site, "pod\n")
+    agent = await trusting(issuer, Type="kubernetes", Config=config)
+    await rule(agent, BindName="web")
+    await login(agent, "pod\n")
     assert provider.reviewed[-1][1] == "Bearer own"
 
 
 async def test_a_login_ignores_the_case_of_the_methods_name(issuer: Issuer) -> None:
-    site = await trusting(issuer)
-    await rule(site)
-    token = await site.ask("POST", "/v1/acl/login", {"AuthMethod": "CI", "BearerToken": issuer.token()})
+    agent = await trusting(issuer)
+    await rule(agent)
+    token = await agent.ask("POST", "/v1/acl/login", {"AuthMethod": "CI", "BearerToken": issuer.token()})
     assert token["AuthMethod"] == "ci"
-    await site.ask("POST", "/v1/acl/login", {"AuthMethod": "cd", "BearerToken": issuer.token()}, 403)
+    await agent.ask("POST", "/v1/acl/login", {"AuthMethod": "cd", "BearerToken": issuer.token()}, 403)
 
 
 @pytest.mark.parametrize(("given", "claims", "status"), LOGINS)
 async def test_a_configuration_is_decoded_as_in_consul(
     issuer: Issuer, given: dict[str, Any], claims: dict[str, Any], status: int
 ) -> None:
-    site = await trusting(issuer, Config={"JWTValidationPubKeys": issuer.public, **USUAL, **given})
-    await rule(site, BindName="web", Selector=SELECTOR)
-    await login(site, issuer.token(**claims), status)
+    agent = await trusting(issuer, Config={"JWTValidationPubKeys": issuer.public, **USUAL, **given})
+    await rule(agent, BindName="web", Selector=SELECTOR)
+    await login(agent, issuer.token(**claims), status)
 
 
 @pytest.mark.parametrize("given", NOT_DECODED)
 async def test_what_consul_cannot_decode_is_refused(issuer: Issuer, given: dict[str, Any]) -> None:
     method = {"Name": "n", "Type": "jwt", "Config": {"JWTValidationPubKeys": issuer.public, **given}}
-    await (await trusting(issuer)).ask("PUT", "/v1/acl/auth-method", method, 500, token=SECRET)
+    await (await trusting(issuer)).ask("PUT", "/v1/acl/auth-method", method, 500, token=MANAGEMENT)
 
 
 @pytest.mark.parametrize(("algorithms", "status"), [(None, 200), ("ES256", 200), ("RS256", 403)])
@@ -396,11 +393,11 @@ async def test_every_algorithm_of_a_key_counts_unless_some_are_named(
 ) -> None:
     key = new_key("ec", 256)
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
-    site = await trusting(issuer, Config={"JWTValidationPubKeys": public.decode(), "JWTSupportedAlgs": algorithms})
-    await rule(site, BindName="web")
+    agent = await trusting(issuer, Config={"JWTValidationPubKeys": public.decode(), "JWTSupportedAlgs": algorithms})
+    await rule(agent, BindName="web")
     claims = {"iat": int(time.time())}
-    await login(site, jwt.encode(claims, key, algorithm="ES256"), status)
-    await login(site, jwt.encode(claims, "a shared secret of sufficient length", algorithm="HS256"), 403)
+    await login(agent, jwt.encode(claims, key, algorithm="ES256"), status)
+    await login(agent, jwt.encode(claims, "a shared secret of sufficient length", algorithm="HS256"), 403)
 
 
 @pytest.mark.parametrize(
@@ -438,13 +435,13 @@ async def test_a_missing_claim_grants_nothing(
     if "matches" in fields.get("Selector", ""):
         pytest.importorskip("re2")
     mappings = {"ClaimMappings": {"team": "team", "iss": "iss"}, "ListClaimMappings": {"groups": "groups"}}
-    site = await trusting(
+    agent = await trusting(
         issuer, Config={"JWTValidationPubKeys": issuer.public, "BoundAudiences": "consul", **mappings}
     )
-    made = await rule(site, **{"BindName": "web", **fields})
-    await login(site, issuer.token())
+    made = await rule(agent, **{"BindName": "web", **fields})
+    await login(agent, issuer.token())
     assert not caplog.records
-    await login(site, issuer.token(team=None, groups=None), 200 if granted else 403)
+    await login(agent, issuer.token(team=None, groups=None), 200 if granted else 403)
     assert [made["ID"] in str(vars(record)) for record in caplog.records] == [True] * warned
 
 

@@ -38,7 +38,7 @@ FOR_EVERYBODY = {
 }
 
 
-def test_every_endpoint_says_which_right_it_takes() -> None:
+def test_every_endpoint_declares_its_permission() -> None:
     rights = {name: endpoint.permission.split() for name, endpoint in ENDPOINTS.items()}
     assert {name for name, needed in rights.items() if not needed} == FOR_EVERYBODY
     for name, needed in rights.items():
@@ -47,7 +47,7 @@ def test_every_endpoint_says_which_right_it_takes() -> None:
             assert resource in RESOURCES and level in ("read", "write"), f"{name}: {right}"
 
 
-def test_what_follows_a_path_has_a_name() -> None:
+def test_every_path_parameter_has_a_name() -> None:
     for route in ROUTES:
         assert bool(route.argument) == route.path.endswith(b"/"), route.path
 

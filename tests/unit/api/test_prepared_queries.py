@@ -9,103 +9,105 @@ from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.server.remote_datacenters import LookupResult
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
-from tests.unit.api.test_permissions import SomeTokens, guarded_site
+from tests.kit.memory import MemoryAgent
+from tests.unit.api.guarded_agent import SomeTokens, guarded_agent
 
 ADMIN = "managing"
 
 
-async def registered(site: LocalApi, token: str = "") -> None:
+async def registered(agent: MemoryAgent, token: str = "") -> None:
     """A service on three nodes."""
     for number in (1, 2, 3):
         node = {"Node": f"n{number}", "Address": f"10.0.0.{number}", "NodeMeta": {"consul-version": f"1.{number}"}}
         service = {"Service": "db", "Tags": ["Main"] if number == 1 else None}
-        await site.ask("PUT", "/v1/catalog/register", {**node, "Service": service}, token=token)
+        await agent.ask("PUT", "/v1/catalog/register", {**node, "Service": service}, token=token)
 
 
-async def created(site: LocalApi, name: str, token: str = "", **service: Any) -> str:
+async def created(agent: MemoryAgent, name: str, token: str = "", **service: Any) -> str:
     body = {"Name": name, "Service": {"Service": "db", **service}}
-    query_id: str = (await site.ask("POST", "/v1/query", body, token=token))["ID"]
+    query_id: str = (await agent.ask("POST", "/v1/query", body, token=token))["ID"]
     return query_id
 
 
-async def found(site: LocalApi, target: str, token: str = "") -> list[str]:
-    answer = await site.ask("GET", f"/v1/query/{target}", token=token)
+async def found(agent: MemoryAgent, target: str, token: str = "") -> list[str]:
+    answer = await agent.ask("GET", f"/v1/query/{target}", token=token)
     return [each["Node"]["Node"] for each in answer["Nodes"]]
 
 
-async def test_near_the_client_or_the_agent() -> None:
-    site = LocalApi()
-    await registered(site)
-    await created(site, "ip", Near="_ip")
+async def test_results_are_sorted_by_distance_from_the_client_or_the_agent() -> None:
+    agent = MemoryAgent()
+    await registered(agent)
+    await created(agent, "ip", Near="_ip")
     proxied = {b"x-forwarded-for": b"10.0.0.2, 10.0.0.3"}
-    assert client_address(Call(site.api, AccessRules(), headers=proxied, peer="10.0.0.1")) == "10.0.0.2"
+    assert client_address(Call(agent.api, AccessRules(), headers=proxied, peer="10.0.0.1")) == "10.0.0.2"
     untold = {b"x-forwarded-for": b"somebody"}
-    assert client_address(Call(site.api, AccessRules(), headers=untold, peer="10.0.0.1")) == "10.0.0.1"
+    assert client_address(Call(agent.api, AccessRules(), headers=untold, peer="10.0.0.1")) == "10.0.0.1"
     for number in (1, 2, 3):  # none of them has a coordinate
-        assert (await found(site, f"ip/execute?near=N{number}"))[0] == f"n{number}"
-    assert len(await found(site, "ip/execute?near=_agent")) == 3
+        assert (await found(agent, f"ip/execute?near=N{number}"))[0] == f"n{number}"
+    assert len(await found(agent, "ip/execute?near=_agent")) == 3
 
 
 async def test_metadata_of_consul_may_be_asked_for() -> None:
-    site = LocalApi()
-    await registered(site)
-    await created(site, "old", NodeMeta={"consul-version": "1.1"})
-    assert await found(site, "old/execute") == ["n1"]
-    assert sorted(await found(site, "old/execute?filter=Node.Node+%21%3D+n1")) == []
-    await created(site, "other", Tags=["!main"])
-    assert sorted(await found(site, "other/execute")) == ["n2", "n3"]
-    await created(site, "of a peer", Peer="elsewhere")
-    assert await found(site, "of%20a%20peer/execute") == []
+    agent = MemoryAgent()
+    await registered(agent)
+    await created(agent, "old", NodeMeta={"consul-version": "1.1"})
+    assert await found(agent, "old/execute") == ["n1"]
+    assert sorted(await found(agent, "old/execute?filter=Node.Node+%21%3D+n1")) == []
+    await created(agent, "other", Tags=["!main"])
+    assert sorted(await found(agent, "other/execute")) == ["n2", "n3"]
+    await created(agent, "of a peer", Peer="elsewhere")
+    assert await found(agent, "of%20a%20peer/execute") == []
 
 
 async def test_names_may_have_slashes() -> None:
-    site = LocalApi()
-    await registered(site)
-    await created(site, "a/execute")
-    assert len(await found(site, "a/execute/execute")) == 3
+    agent = MemoryAgent()
+    await registered(agent)
+    await created(agent, "a/execute")
+    assert len(await found(agent, "a/execute/execute")) == 3
 
 
 async def test_a_query_has_its_own_rights() -> None:
     """Whoever executes it sees what its token may see; the token itself is told to administrators only."""
     rules = 'service "db" { policy = "read" } node "n1" { policy = "read" }'
-    site, tokens, _ = await guarded_site(some=rules, reading='query_prefix "" { policy = "read" }')
-    await registered(site, ADMIN)
+    agent, tokens, _ = await guarded_agent(some=rules, reading='query_prefix "" { policy = "read" }')
+    await registered(agent, ADMIN)
     body = {"Name": "q", "Token": "some", "Service": {"Service": "db"}}
-    query_id = (await site.ask("POST", "/v1/query", body, token=ADMIN))["ID"]
-    assert await found(site, "q/execute") == ["n1"]
+    query_id = (await agent.ask("POST", "/v1/query", body, token=ADMIN))["ID"]
+    assert await found(agent, "q/execute") == ["n1"]
     for target in (f"/v1/query/{query_id}", "/v1/query", "/v1/query/q/explain"):
         for token, secret in (("reading", "<hidden>"), (ADMIN, "some")):
-            shown: Any = await site.ask("GET", target, token=token)
+            shown: Any = await agent.ask("GET", target, token=token)
             queries = shown if isinstance(shown, list) else [shown["Query"]]
             assert [each["Token"] for each in queries if each["Name"] == "q"] == [secret]
     tokens.revoke("some")
-    assert await site.ask("GET", "/v1/query/q/execute", status=403) == "ACL not found"
+    assert await agent.ask("GET", "/v1/query/q/execute", status=403) == "ACL not found"
 
 
-async def test_who_may_write_acls_reads_all_queries() -> None:
-    site, _, _ = await guarded_site(some='acl = "write" query_prefix "" { policy = "deny" }')
-    query_id = await created(site, "q", ADMIN)
+async def test_acl_write_permits_reading_all_queries() -> None:
+    agent, _, _ = await guarded_agent(some='acl = "write" query_prefix "" { policy = "deny" }')
+    query_id = await created(agent, "q", ADMIN)
     for target in (query_id, "q/explain?connect=x"):
-        await site.ask("GET", f"/v1/query/{target}", token="some")
+        await agent.ask("GET", f"/v1/query/{target}", token="some")
 
 
-async def test_kept_results_are_for_those_with_the_same_rights() -> None:
-    site, _, _ = await guarded_site(all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
-    await registered(site, ADMIN)
-    await created(site, "q", ADMIN)
+async def test_results_are_cached_per_set_of_permissions() -> None:
+    agent, _, _ = await guarded_agent(all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
+    await registered(agent, ADMIN)
+    await created(agent, "q", ADMIN)
     for _ in range(2):
-        assert len(await found(site, "q/execute?cached", "all")) == 3
-        assert await found(site, "q/execute?cached") == []
+        assert len(await found(agent, "q/execute?cached", "all")) == 3
+        assert await found(agent, "q/execute?cached") == []
 
 
 async def test_a_cached_result_goes_with_the_token_of_its_query() -> None:
-    site, tokens, _ = await guarded_site(all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
-    await registered(site, ADMIN)
-    await site.ask("POST", "/v1/query", {"Name": "q", "Token": "all", "Service": {"Service": "db"}}, token=ADMIN)
-    assert len(await found(site, "q/execute?cached")) == 3
+    agent, tokens, _ = await guarded_agent(
+        all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }'
+    )
+    await registered(agent, ADMIN)
+    await agent.ask("POST", "/v1/query", {"Name": "q", "Token": "all", "Service": {"Service": "db"}}, token=ADMIN)
+    assert len(await found(agent, "q/execute?cached")) == 3
     tokens.revoke("all")
-    await site.ask("GET", "/v1/query/q/execute?cached", status=403)
+    await agent.ask("GET", "/v1/query/q/execute?cached", status=403)
 
 
 async def test_what_another_datacenter_has_found_is_checked_again_and_outlasts_its_outage() -> None:
@@ -117,62 +119,62 @@ async def test_what_another_datacenter_has_found_is_checked_again_and_outlasts_i
         async def fail_over(self, *arguments: Any) -> LookupResult:
             return self.result
 
-    site = LocalApi(agent_config(acl={"token_ttl": "0s"}))
-    site.api.remote_datacenters = far = Far()
-    await created(site, "q")
-    assert await found(site, "q/execute?cached") == ["far"]
+    agent = MemoryAgent(agent_config(acl={"token_ttl": "0s"}))
+    agent.api.remote_datacenters = far = Far()
+    await created(agent, "q")
+    assert await found(agent, "q/execute?cached") == ["far"]
     far.result = LookupResult([], "dc2", tried=1)
-    assert await found(site, "q/execute?cached") == ["far"], "without ACLs it stays as it was fetched"
-    site.api.resolver = SomeTokens(anonymous="")
+    assert await found(agent, "q/execute?cached") == ["far"], "without ACLs it stays as it was fetched"
+    agent.api.resolver = SomeTokens(anonymous="")
     far.result = Far.result
-    assert await found(site, "q/execute?cached") == ["far"]
+    assert await found(agent, "q/execute?cached") == ["far"]
     far.result = LookupResult([], "", tried=1)
-    assert await found(site, "q/execute?cached") == ["far"], "no datacenter has replied"
+    assert await found(agent, "q/execute?cached") == ["far"], "no datacenter has replied"
     far.result = LookupResult([], "dc2", tried=1)
-    assert await found(site, "q/execute?cached") == []
+    assert await found(agent, "q/execute?cached") == []
 
 
-async def test_who_may_not_write_the_old_name_may_not_take_the_query() -> None:
-    site, _, _ = await guarded_site(mine='query_prefix "my-" { policy = "write" }')
-    query_id = await created(site, "theirs", ADMIN)
+async def test_renaming_a_query_needs_write_permission_on_its_old_name() -> None:
+    agent, _, _ = await guarded_agent(mine='query_prefix "my-" { policy = "write" }')
+    query_id = await created(agent, "theirs", ADMIN)
     body = {"Name": "my-own", "Service": {"Service": "db"}}
-    refused = await site.ask("PUT", f"/v1/query/{query_id}", body, status=403, token="mine")
+    refused = await agent.ask("PUT", f"/v1/query/{query_id}", body, status=403, token="mine")
     assert "lacks permission 'query:write' on \"theirs\"" in refused
     template = {"Template": {"Type": "name_prefix_match"}, "Service": {"Service": "db"}}
-    assert 'on ""' in await site.ask("POST", "/v1/query", template, status=403, token="mine")
-    await site.ask("POST", "/v1/query", body, token="mine")
+    assert 'on ""' in await agent.ask("POST", "/v1/query", template, status=403, token="mine")
+    await agent.ask("POST", "/v1/query", body, token="mine")
 
 
 async def test_templates_that_would_grow_are_refused() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     body = {"Name": "x", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.full}" * 257}}
-    assert "more than 256" in await site.ask("POST", "/v1/query", body, status=500)
+    assert "more than 256" in await agent.ask("POST", "/v1/query", body, status=500)
 
 
 async def test_a_rolled_back_end_of_a_session_keeps_its_queries() -> None:
-    site = LocalApi()
-    session = (await site.ask("PUT", "/v1/session/create", {"Node": "local", "Checks": []}))["ID"]
+    agent = MemoryAgent()
+    session = (await agent.ask("PUT", "/v1/session/create", {"Node": "local", "Checks": []}))["ID"]
     query = {"Session": session, "Service": {"Service": "db"}}
-    query_id = (await site.ask("POST", "/v1/query", query))["ID"]
+    query_id = (await agent.ask("POST", "/v1/query", query))["ID"]
     delete_node = {"Node": {"Verb": "delete", "Node": {"Node": "local"}}}
     failing = {"KV": {"Verb": "check-index", "Key": "a", "Index": 5}}
-    await site.ask("PUT", "/v1/txn", [delete_node, failing], status=409)
-    assert (await site.ask("GET", f"/v1/query/{query_id}"))[0]["Session"] == session
-    await site.ask("PUT", "/v1/txn", [delete_node])
-    assert await site.ask("GET", f"/v1/query/{query_id}", status=404) == "Query not found"
+    await agent.ask("PUT", "/v1/txn", [delete_node, failing], status=409)
+    assert (await agent.ask("GET", f"/v1/query/{query_id}"))[0]["Session"] == session
+    await agent.ask("PUT", "/v1/txn", [delete_node])
+    assert await agent.ask("GET", f"/v1/query/{query_id}", status=404) == "Query not found"
 
 
-async def test_other_datacenters_judge_by_the_token_that_counts_here() -> None:
+async def test_other_datacenters_get_the_effective_token() -> None:
     secrets = []
 
     class Others:
         async def fail_over(self, query: Any, secret: str, limit: int = 0) -> None:
             secrets.append(secret)
 
-    site = LocalApi()
-    site.api.remote_datacenters = Others()
-    await created(site, "far")
-    await site.api.tokens.set("default", "of the agent")
+    agent = MemoryAgent()
+    agent.api.remote_datacenters = Others()
+    await created(agent, "far")
+    await agent.api.tokens.set("default", "of the agent")
     for token in ("", "own"):
-        assert await found(site, "far/execute", token) == []
+        assert await found(agent, "far/execute", token) == []
     assert secrets == ["of the agent", "own"]

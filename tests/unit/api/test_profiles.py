@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.codec.pprof import Frame, encode_profile
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 
 async def work() -> None:
@@ -19,14 +19,14 @@ async def work() -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "found"), [("profile?seconds=1", b"work"), ("heap", b"LocalApi"), ("goroutine", b"work")]
+    ("path", "found"), [("profile?seconds=1", b"work"), ("heap", b"MemoryAgent"), ("goroutine", b"work")]
 )
-async def test_a_profile(path: str, found: bytes) -> None:
-    site = LocalApi(agent_config(enable_debug=True))
+async def test_a_profile_shows_running_code_or_live_objects(path: str, found: bytes) -> None:
+    agent = MemoryAgent(agent_config(enable_debug=True))
     task = asyncio.create_task(work())
     await asyncio.sleep(0)
     for _ in range(10):  # a busy machine may give this process no time in which it can be looked at
-        answer = await site.respond("GET", f"/debug/pprof/{path}")
+        answer = await agent.respond("GET", f"/debug/pprof/{path}")
         if found in gzip.decompress(answer.body):
             break
     task.cancel()
@@ -35,8 +35,8 @@ async def test_a_profile(path: str, found: bytes) -> None:
 
 @pytest.mark.parametrize("seconds", ["x", "0", "601"])
 async def test_a_wrong_time_is_refused(seconds: str) -> None:
-    site = LocalApi(agent_config(enable_debug=True))
-    answer = await site.respond("GET", f"/debug/pprof/profile?seconds={seconds}")
+    agent = MemoryAgent(agent_config(enable_debug=True))
+    answer = await agent.respond("GET", f"/debug/pprof/profile?seconds={seconds}")
     assert answer.status == 400 and b"Invalid seconds" in answer.body
 
 
@@ -47,7 +47,7 @@ EXPECTED = """
 """
 
 
-def test_the_format() -> None:
+def test_profiles_are_encoded_in_the_format_of_pprof() -> None:
     """Checked once with ``go tool pprof``."""
     inner, outer = Frame("inner", "a.py", 300), Frame("outer", "a.py", 2)
     assert gzip.decompress(encode_profile([("cpu", "ns")], {(inner, outer): [1000]}, 5)) == bytes.fromhex(EXPECTED)

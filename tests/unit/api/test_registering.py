@@ -7,44 +7,44 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 
 async def test_a_field_of_a_service_is_taken_and_shown_everywhere() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     place = {"Region": "r1", "Zone": "z1"}
     of_catalog = {"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "web", "Locality": place}}
-    assert (await site.respond("PUT", "/v1/catalog/register", json.dumps(of_catalog).encode())).body == b"true"
-    await site.respond("PUT", "/v1/agent/service/register", json.dumps({"Name": "db", "Locality": place}).encode())
+    assert (await agent.respond("PUT", "/v1/catalog/register", json.dumps(of_catalog).encode())).body == b"true"
+    await agent.respond("PUT", "/v1/agent/service/register", json.dumps({"Name": "db", "Locality": place}).encode())
     for target, name in (
         ("/v1/health/service/web", "Locality"),
         ("/v1/catalog/service/web", "ServiceLocality"),
         ("/v1/catalog/node/n1", "Locality"),
         ("/v1/agent/services", "Locality"),
     ):
-        shown = (await site.respond("GET", target)).body
+        shown = (await agent.respond("GET", target)).body
         assert f'"{name}":{{"Region":"r1","Zone":"z1"}}'.encode() in shown, target
 
 
 async def test_a_sidecar_comes_and_goes_with_its_service() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
 
     async def ids(kind: str) -> set[str]:
-        return set(await site.ask("GET", f"/v1/agent/{kind}"))
+        return set(await agent.ask("GET", f"/v1/agent/{kind}"))
 
     body = json.dumps({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).encode()
-    assert (await site.respond("PUT", "/v1/agent/service/register", body)).status == 200
+    assert (await agent.respond("PUT", "/v1/agent/service/register", body)).status == 200
     assert await ids("services") == {"web", "web-sidecar-proxy"}
     assert await ids("checks") == {"service:web-sidecar-proxy:1", "service:web-sidecar-proxy:2"}
-    await site.respond("PUT", "/v1/agent/service/deregister/web")
+    await agent.respond("PUT", "/v1/agent/service/deregister/web")
     assert await ids("services") == await ids("checks") == set()
     body = json.dumps({"Name": "web", "Connect": {"SidecarService": {"Nonsense": 1}}}).encode()
-    answer = await site.respond("PUT", "/v1/agent/service/register", body)
+    answer = await agent.respond("PUT", "/v1/agent/service/register", body)
     assert (answer.status, answer.body) == (400, b'Request decode failed: json: unknown field "Nonsense"')
 
 
 async def test_a_proxy_that_was_registered_by_itself_stays() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     proxy = {
         "Name": "web-sidecar-proxy",
         "Kind": "connect-proxy",
@@ -52,17 +52,17 @@ async def test_a_proxy_that_was_registered_by_itself_stays() -> None:
         "Proxy": {"DestinationServiceName": "web"},
     }
     for definition in ({"Name": "web"}, proxy):
-        await site.ask("PUT", "/v1/agent/service/register", definition)
-    await site.respond("PUT", "/v1/agent/service/deregister/web")
-    assert list(await site.ask("GET", "/v1/agent/services")) == ["web-sidecar-proxy"]
+        await agent.ask("PUT", "/v1/agent/service/register", definition)
+    await agent.respond("PUT", "/v1/agent/service/deregister/web")
+    assert list(await agent.ask("GET", "/v1/agent/services")) == ["web-sidecar-proxy"]
 
 
 async def test_names_inside_of_a_proxy_may_have_underscores() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     sidecar = {"proxy": {"upstreams": [{"destination_name": "db", "local_bind_port": 9}]}}
     definition = {"name": "web", "port": 80, "connect": {"sidecar_service": sidecar}}
-    await site.ask("PUT", "/v1/agent/service/register", definition)
-    found = (await site.ask("GET", "/v1/agent/service/web-sidecar-proxy"))["Proxy"]
+    await agent.ask("PUT", "/v1/agent/service/register", definition)
+    found = (await agent.ask("GET", "/v1/agent/service/web-sidecar-proxy"))["Proxy"]
     assert found["DestinationServiceName"] == "web"
     assert [(each["DestinationName"], each["LocalBindPort"]) for each in found["Upstreams"]] == [("db", 9)]
 
@@ -78,11 +78,14 @@ async def test_names_inside_of_a_proxy_may_have_underscores() -> None:
     ],
 )
 async def test_a_proxy_with_a_value_of_the_wrong_type_is_refused(wrong: dict[str, Any]) -> None:
-    site, proxy = LocalApi(), {"Kind": "connect-proxy", "Port": 1, "Proxy": {"DestinationServiceName": "web"} | wrong}
+    agent, proxy = (
+        MemoryAgent(),
+        {"Kind": "connect-proxy", "Port": 1, "Proxy": {"DestinationServiceName": "web"} | wrong},
+    )
     by_agent = json.dumps({"Name": "p"} | proxy).encode()
     by_catalog = json.dumps({"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "p"} | proxy}).encode()
     for path, body in (("agent/service/register", by_agent), ("catalog/register", by_catalog)):
-        answer = await site.respond("PUT", f"/v1/{path}", body)
+        answer = await agent.respond("PUT", f"/v1/{path}", body)
         assert answer.status == 400 and b"cannot unmarshal" in answer.body
 
 
@@ -99,12 +102,12 @@ UPSTREAM = {"DestinationName": "db", "LocalBindPort": 9}
     ],
 )
 async def test_services_that_break_a_rule_of_their_kind_are_refused(wrong: dict[str, Any], error: str) -> None:
-    site, service = LocalApi(), {"Port": 1} | wrong
+    agent, service = MemoryAgent(), {"Port": 1} | wrong
     for path, body, status, head in (
         ("agent/service/register", {"Name": "s"} | service, 400, "Validation failed: "),
         ("catalog/register", {"Node": "n", "Address": "a", "Service": {"Service": "s"} | service}, 500, ""),
     ):
-        answer = await site.respond("PUT", f"/v1/{path}", json.dumps(body).encode())
+        answer = await agent.respond("PUT", f"/v1/{path}", json.dumps(body).encode())
         assert answer.status == status
         assert answer.body.decode().startswith(f"{head}1 error occurred:\n\t* {error}")
 
@@ -112,7 +115,7 @@ async def test_services_that_break_a_rule_of_their_kind_are_refused(wrong: dict[
 async def test_transactions_know_the_rules_of_kinds() -> None:
     service = {"Service": "s", "Kind": "mesh-gateway"}
     operation = {"Service": {"Verb": "set", "Node": "n", "Service": service}}
-    answer = await LocalApi().respond("PUT", "/v1/txn", json.dumps([operation]).encode())
+    answer = await MemoryAgent().respond("PUT", "/v1/txn", json.dumps([operation]).encode())
     [error] = json.loads(answer.body)["Errors"]
     assert (answer.status, "Port must be non-zero for a mesh-gateway" in error["What"]) == (409, True)
 
@@ -126,10 +129,10 @@ async def test_transactions_know_the_rules_of_kinds() -> None:
     ],
 )
 async def test_what_is_wrong_with_a_sidecar_is_told_as_such(sidecar: dict[str, Any], error: str) -> None:
-    site, definition = LocalApi(), {"Name": "web", "Port": 80, "Connect": {"SidecarService": sidecar}}
-    answer = await site.respond("PUT", "/v1/agent/service/register", json.dumps(definition).encode())
+    agent, definition = MemoryAgent(), {"Name": "web", "Port": 80, "Connect": {"SidecarService": sidecar}}
+    answer = await agent.respond("PUT", "/v1/agent/service/register", json.dumps(definition).encode())
     assert answer.status == 400 and answer.body.decode().startswith(error)
-    assert await site.ask("GET", "/v1/agent/services") == {}
+    assert await agent.ask("GET", "/v1/agent/services") == {}
 
 
 @pytest.mark.parametrize(
@@ -144,14 +147,14 @@ async def test_what_is_wrong_with_a_sidecar_is_told_as_such(sidecar: dict[str, A
 async def test_a_sidecar_knows_where_its_service_is(
     service: dict[str, Any], given: dict[str, Any], found: dict[str, Any]
 ) -> None:
-    site, definition = LocalApi(), {"Name": "web", "Connect": {"SidecarService": {"Proxy": given}}} | service
-    await site.ask("PUT", "/v1/agent/service/register", definition)
-    proxy = (await site.ask("GET", "/v1/agent/service/web-sidecar-proxy"))["Proxy"]
+    agent, definition = MemoryAgent(), {"Name": "web", "Connect": {"SidecarService": {"Proxy": given}}} | service
+    await agent.ask("PUT", "/v1/agent/service/register", definition)
+    proxy = (await agent.ask("GET", "/v1/agent/service/web-sidecar-proxy"))["Proxy"]
     assert {name: value for name, value in proxy.items() if name.startswith("Local")} == found
 
 
 async def test_empty_fields_of_a_proxy_are_shown_as_consul_does() -> None:
-    site = LocalApi()
+    agent = MemoryAgent()
     given = {
         "DestinationServiceName": "web",
         "DestinationServiceID": "",
@@ -161,8 +164,8 @@ async def test_empty_fields_of_a_proxy_are_shown_as_consul_does() -> None:
         "Expose": {"Checks": False, "Paths": [{"Path": "/a", "ListenerPort": 5, "Protocol": ""}]},
     }
     service = {"Kind": "connect-proxy", "Port": 1, "Proxy": given}
-    await site.respond("PUT", "/v1/agent/service/register", json.dumps({"Name": "p"} | service).encode())
-    found = await site.ask("GET", "/v1/agent/service/p")
+    await agent.respond("PUT", "/v1/agent/service/register", json.dumps({"Name": "p"} | service).encode())
+    found = await agent.ask("GET", "/v1/agent/service/p")
     assert found["Meta"] == {}
     assert found["Proxy"] == {
         "DestinationServiceName": "web",
@@ -171,8 +174,8 @@ async def test_empty_fields_of_a_proxy_are_shown_as_consul_does() -> None:
         "Expose": {"Paths": [{"Path": "/a", "ListenerPort": 5, "ParsedFromCheck": False}]},
     }
     body = {"Node": "n1", "Address": "10.0.0.1", "Service": {"Service": "p"} | service}
-    await site.ask("PUT", "/v1/catalog/register", body)
-    listed = (await site.ask("GET", "/v1/catalog/node/n1"))["Services"]["p"]
+    await agent.ask("PUT", "/v1/catalog/register", body)
+    listed = (await agent.ask("GET", "/v1/catalog/node/n1"))["Services"]["p"]
     assert listed["Meta"] is None
     assert listed["Proxy"] == {
         "DestinationServiceName": "web",
@@ -191,13 +194,13 @@ async def test_an_empty_duration_of_a_check_is_none(field: str) -> None:
         ("agent/check/register", check),
         ("catalog/register", {"Node": "n", "Address": "a", "Check": {"Name": "c", "Definition": check}}),
     ):
-        answer = await LocalApi().respond("PUT", f"/v1/{path}", json.dumps(body).encode())
+        answer = await MemoryAgent().respond("PUT", f"/v1/{path}", json.dumps(body).encode())
         assert (answer.status, answer.body) == (400, b'Request decode failed: time: invalid duration ""')
 
 
 async def test_a_node_without_services_has_no_list_of_them_unless_it_is_filtered() -> None:
-    site = LocalApi()
-    await site.respond("PUT", "/v1/catalog/register", json.dumps({"Node": "n1", "Address": "10.0.0.1"}).encode())
+    agent = MemoryAgent()
+    await agent.respond("PUT", "/v1/catalog/register", json.dumps({"Node": "n1", "Address": "10.0.0.1"}).encode())
     for query, services in (("", None), ("?filter=Port==80", [])):
-        answer = await site.respond("GET", f"/v1/catalog/node-services/n1{query}")
+        answer = await agent.respond("GET", f"/v1/catalog/node-services/n1{query}")
         assert json.loads(answer.body)["Services"] == services

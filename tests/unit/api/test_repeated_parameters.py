@@ -7,30 +7,30 @@ import json
 from pyconsul.api.catalog.ui_search import INSTANCE_SEARCH, WORDS_MAX
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred, StreamedResponse
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 from tests.unit.rpc.forwarding.client_and_server import connected
 
 
 async def test_a_search_with_too_many_words_is_refused() -> None:
-    site, at_limit = LocalApi(), f"{INSTANCE_SEARCH}?has=a" + "&lacks=b" * (WORDS_MAX - 1)
-    assert (await site.ask("GET", at_limit))["Total"] == 0
-    assert await site.ask("GET", f"{at_limit}&has=c", status=400) == "Too many words: 33. Search for at most 32"
+    agent, at_limit = MemoryAgent(), f"{INSTANCE_SEARCH}?has=a" + "&lacks=b" * (WORDS_MAX - 1)
+    assert (await agent.ask("GET", at_limit))["Total"] == 0
+    assert await agent.ask("GET", f"{at_limit}&has=c", status=400) == "Too many words: 33. Search for at most 32"
 
 
 async def test_a_search_ends_with_its_client_at_a_server_and_at_a_client_agent() -> None:
     async with connected() as pair:
-        for app in (LocalApi().app, pair.app):
+        for app in (MemoryAgent().app, pair.app):
             search = app.handle(Request(b"GET", INSTANCE_SEARCH.encode(), {}))
             assert isinstance(search, Deferred) and search.waits_for_news
             search.cancel()
 
 
 async def test_a_match_with_many_names_is_made_in_steps_with_the_same_result() -> None:
-    site, match, names = LocalApi(), "/v1/connect/intentions/match?by=destination", "fedcba"
+    agent, match, names = MemoryAgent(), "/v1/connect/intentions/match?by=destination", "fedcba"
     entry = {"Kind": "service-intentions", "Name": "c", "Sources": [{"Name": "web", "Action": "deny"}]}
-    await site.ask("PUT", "/v1/config", entry)
-    response = await site.respond("GET", match + "".join(f"&name={name}" for name in names))
+    await agent.ask("PUT", "/v1/config", entry)
+    response = await agent.respond("GET", match + "".join(f"&name={name}" for name in names))
     assert isinstance(response, StreamedResponse)
     steps = [piece async for piece in response.pieces]
-    one_by_one = [(await site.ask("GET", f"{match}&name={name}")).popitem() for name in names]
+    one_by_one = [(await agent.ask("GET", f"{match}&name={name}")).popitem() for name in names]
     assert list(json.loads(b"".join(steps)).items()) == one_by_one

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import random
 from collections.abc import Coroutine
@@ -18,29 +17,24 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.acl_filter import acl_filtered
-from pyconsul.api.app import App
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.context import Api, CachedBody
 from pyconsul.api.keys.kv_lists import KeyNamesQuery, PrefixQuery
 from pyconsul.api.query import Query
 from pyconsul.codec import json as wire
 from pyconsul.errors import ApplyError
-from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.model.session import Session
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
-from pyconsul.net.http.streaming import join_json
+from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state import sorted_map
 from pyconsul.state.cache import ENTRY_BYTES, SHARE_MAX, Cache
 from pyconsul.state.fsm.commands import CoordinateBatch, PreparedQuerySet, Register, SessionCreate
 from pyconsul.state.sorted_map import Block
 from pyconsul.state.store import Store
-from pyconsul.system.clock import SystemClock
-from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent, headers_of, reply_of
 
 META = ReadMeta(known_leader=True, last_contact_ms=0, forwarded=False)
 KEYS = st.sampled_from([b"a", b"a/b", b"a/c", b"ab", b"b", b"\xff"])
@@ -73,7 +67,7 @@ def memory(bytes_max: int = 1_000_000) -> Cache[CachedBody]:
 
 @settings(max_examples=300, deadline=None)
 @given(steps=STEPS)
-def test_a_kept_list_is_the_list(steps: list[tuple[str, bytes, bytes]]) -> None:
+def test_a_cached_key_list_equals_an_uncached_one(steps: list[tuple[str, bytes, bytes]]) -> None:
     kept, store = memory(), Store()
     for number, (what, name, value) in enumerate(steps):
         index = number + 2
@@ -94,7 +88,11 @@ def test_a_kept_list_is_the_list(steps: list[tuple[str, bytes, bytes]]) -> None:
         ):
             for _ in range(2):
                 answer, expected = read.respond(store, META), fresh.respond(store, META)
-                assert (answer.status, answer.head, answer.body) == (expected.status, expected.head, expected.body)
+                assert (answer.status, headers_of(answer), answer.body) == (
+                    expected.status,
+                    headers_of(expected),
+                    expected.body,
+                )
                 assert read.index(store) == fresh.index(store)
 
 
@@ -145,15 +143,14 @@ def change(chance: random.Random) -> tuple[str, Any]:
     return "/v1/catalog/register", place | more
 
 
-async def test_kept_answers_of_the_catalog_follow_every_change() -> None:
-    chance, clock = random.Random(1), SystemClock()
-    api = Api(LocalBackend(), agent_config(), EventBuffer(), clock, chance)
-    app, kept, nothing = App(api), api.cache, memory(0)
+async def test_cached_catalog_responses_follow_every_change() -> None:
+    chance, agent = random.Random(1), MemoryAgent()
+    api, app, kept, nothing = agent.api, agent.app, agent.api.cache, memory(0)
 
-    def answer(method: bytes, target: str, body: Any = "") -> tuple[int, bytes, bytes]:
+    def answer(method: bytes, target: str, body: Any = "") -> tuple[int, dict[str, str], bytes]:
         found = app.handle(Request(method, target.encode(), body=json.dumps(body).encode()))
         assert isinstance(found, Response)
-        return found.status, found.head, found.body
+        return found.status, headers_of(found), found.body
 
     for _ in range(150):
         path, body = change(chance)
@@ -190,19 +187,6 @@ LONG = (
 KEPT = ("/v1/health/service/web", "/v1/catalog/nodes", "/v1/catalog/service/web")
 
 
-async def whole(answer: Answer) -> Response:
-    """With a body in one piece."""
-    if isinstance(answer, Deferred):
-        future: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
-        answer.then(future.set_result)
-        answer = future  # type: ignore[assignment]
-    response = answer if isinstance(answer, Response) else await answer  # type: ignore[misc]
-    if not isinstance(response, StreamedResponse):
-        return response
-    pieces = join_json(response.pieces, indented=False) if response.is_json else response.pieces
-    return Response(response.status, b"".join([piece async for piece in pieces]), response.head)
-
-
 SOME_RIGHTS = """
 node_prefix "" { policy = "read" }
 service "web" { policy = "read" }
@@ -216,7 +200,8 @@ operator = "read"
 @pytest.mark.parametrize("target", LONG)
 async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever the steps are, it is the same."""
-    api = Api(LocalBackend(), agent_config(), EventBuffer(), SystemClock(), random.Random(1))
+    agent = MemoryAgent()
+    api = agent.api
     for number in range(30):
         name = f"n{number:02}"
         check = Check("", "c", "c", "passing", service_id="web")
@@ -233,20 +218,20 @@ async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypat
         access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
         monkeypatch.setattr(Api, "resolve_token", lambda self, token: access)
         api.resolver = cast(Any, object())
-    at_once = await whole(App(api).handle(Request(b"GET", target.encode())))
+    at_once = await reply_of(agent.begin("GET", target))
     api.cache = memory()
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 4)
     monkeypatch.setattr("pyconsul.api.chunked_json.BATCH_ROWS", 4)
-    answer = App(api).handle(Request(b"GET", target.encode()))
+    answer = agent.begin("GET", target)
     assert not isinstance(answer, Response) or isinstance(answer, StreamedResponse) or at_once.status != 200
-    in_steps = await whole(answer)
-    assert (in_steps.status, in_steps.head, in_steps.body) == (at_once.status, at_once.head, at_once.body)
-    again = App(api).handle(Request(b"GET", target.encode()))
+    in_steps = await reply_of(answer)
+    assert in_steps == at_once
+    again = agent.begin("GET", target)
     assert (type(again) is Response) is (target in KEPT or "/catalog/services" in target or at_once.status != 200)
-    assert (await whole(again)).body == at_once.body
+    assert (await reply_of(again)).body == at_once.body
 
 
-def test_the_oldest_go_first_and_large_ones_are_not_kept() -> None:
+def test_the_cache_evicts_the_oldest_entries_and_skips_large_ones() -> None:
     most = 1000 - ENTRY_BYTES
     kept: Cache[str] = Cache(1000 * SHARE_MAX)
     for number in range(SHARE_MAX + 1):

@@ -68,7 +68,7 @@ TWICE_BOUND = "upstreams cannot contain duplicates by local bind address and por
         ),
     ],
 )
-def test_upstreams(upstreams: list[dict[str, Any]], errors: list[str]) -> None:
+def test_upstreams_are_validated(upstreams: list[dict[str, Any]], errors: list[str]) -> None:
     assert errors_of(proxy(Upstreams=upstreams)) == errors
 
 
@@ -86,7 +86,7 @@ def test_upstreams(upstreams: list[dict[str, Any]], errors: list[str]) -> None:
         ),
     ],
 )
-def test_exposed_paths(paths: list[dict[str, Any]], errors: list[str]) -> None:
+def test_exposed_paths_are_validated(paths: list[dict[str, Any]], errors: list[str]) -> None:
     assert errors_of(proxy(Expose={"Paths": paths})) == errors
 
 
@@ -115,7 +115,7 @@ def test_all_errors_of_a_proxy_are_told_in_order() -> None:
 
 
 @pytest.mark.parametrize("kind", GATEWAYS)
-def test_gateways(kind: str) -> None:
+def test_gateways_are_validated(kind: str) -> None:
     gateway = Service("n", "g", "g", kind=kind)
     port = [] if kind in ("ingress-gateway", "api-gateway") else [f"Port must be non-zero for a {kind}"]
     assert errors_of(gateway) == port

@@ -15,21 +15,21 @@ from pyconsul.net.http.response import StreamedResponse
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.system.descriptors import memory_file
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MemoryAgent
 from tests.support.paths import ROOT
 
 ARCHIVES = ROOT / "tests/unit/state/archive/data"
 
 
-async def saved(api: LocalApi) -> bytes:
+async def saved(api: MemoryAgent) -> bytes:
     answer = await api.respond("GET", "/v1/snapshot")
     assert isinstance(answer, StreamedResponse) and answer.status == 200
     return b"".join([piece async for piece in answer.pieces])
 
 
-async def test_a_state_comes_back() -> None:
-    api = LocalApi()
+async def test_a_saved_snapshot_restores_the_state() -> None:
+    api = MemoryAgent()
     await api.ask("PUT", "/v1/kv/a?flags=7", "first")
     archive = await saved(api)
     await api.ask("PUT", "/v1/kv/a", "second")
@@ -53,7 +53,7 @@ async def test_large_files_are_not_closed_by_the_event_loop(monkeypatch: pytest.
         return File(memory_file("archive"), "r+b")
 
     monkeypatch.setattr(tempfile, "TemporaryFile", opened)
-    api = LocalApi()
+    api = MemoryAgent()
     archive = await saved(api)
     assert len(closed_by) == 1
     assert (await api.respond("PUT", "/v1/snapshot", archive)).status == 200
@@ -61,12 +61,12 @@ async def test_large_files_are_not_closed_by_the_event_loop(monkeypatch: pytest.
 
 
 async def test_later_changes_have_larger_indexes_than_the_archive() -> None:
-    api = LocalApi()
+    api = MemoryAgent()
     assert (await api.respond("PUT", "/v1/snapshot", (ARCHIVES / "kv.snap").read_bytes())).status == 200
     await api.ask("PUT", "/v1/kv/new", 1)
     (entry,) = await api.ask("GET", "/v1/kv/new")
     assert entry["CreateIndex"] > 35
-    again = LocalApi()
+    again = MemoryAgent()
     await again.respond("PUT", "/v1/snapshot", await saved(api))
     await again.ask("PUT", "/v1/kv/newer", 1)
     (newer,) = await again.ask("GET", "/v1/kv/newer")
@@ -74,7 +74,7 @@ async def test_later_changes_have_larger_indexes_than_the_archive() -> None:
 
 
 async def test_a_damaged_archive_changes_nothing() -> None:
-    api = LocalApi()
+    api = MemoryAgent()
     await api.ask("PUT", "/v1/kv/a", 1)
     before = api.backend.consensus.store
     whole = (ARCHIVES / "full.snap").read_bytes()
@@ -94,7 +94,7 @@ def archive_of(kind: int, record: dict[str, Any]) -> bytes:
 
 async def test_no_record_that_cannot_be_read_again_reaches_the_log() -> None:
     """All servers would fail at it, at each start."""
-    api = LocalApi()
+    api = MemoryAgent()
     answer = await api.respond("PUT", "/v1/snapshot", archive_of(kinds.SESSION, {"ID": "1", "Name": 5}))
     assert answer.status == 500 and b"unreadable Session record" in answer.body
     answer = await api.respond("PUT", "/v1/snapshot", archive_of(kinds.TOMBSTONE, {"Key": 5, "ModifyIndex": 1}))
@@ -104,15 +104,15 @@ async def test_no_record_that_cannot_be_read_again_reaches_the_log() -> None:
 
 
 async def test_outputs_of_checks_can_have_any_bytes() -> None:
-    api = LocalApi()
+    api = MemoryAgent()
     check = {"Node": "n", "CheckID": "c", "Output": b"caf\xe9"}
     record = {"Node": "n", "Address": "10.0.0.1", "Check": check}
     assert (await api.respond("PUT", "/v1/snapshot", archive_of(kinds.REGISTRATION, record))).status == 200
     assert [found["Output"] for found in await api.ask("GET", "/v1/health/node/n")] == ["caf\ufffd"]
 
 
-async def test_waiting_readers_are_woken() -> None:
-    api = LocalApi()
+async def test_a_restore_wakes_blocking_queries() -> None:
+    api = MemoryAgent()
     await api.ask("PUT", "/v1/kv/config/a", 1)
     waiting = api.backend.consensus.store.watches
     answer = await api.respond("PUT", "/v1/snapshot", (ARCHIVES / "full.snap").read_bytes())
@@ -120,9 +120,9 @@ async def test_waiting_readers_are_woken() -> None:
     assert await api.ask("GET", "/v1/kv/config/a?raw") == "1"
 
 
-async def test_other_tokens_come_with_the_state_and_hold_at_once() -> None:
+async def test_restored_tokens_take_effect_at_once() -> None:
     """Also for whoever restores it: the own token may be gone afterwards."""
-    here, there = LocalApi(), LocalApi()
+    here, there = MemoryAgent(), MemoryAgent()
     here.api.resolver = await tokens_of(here.backend, "here")
     there.api.resolver = await tokens_of(there.backend, "there")
     await there.ask("PUT", "/v1/kv/a", 1, token="there")

@@ -11,6 +11,7 @@ from pyconsul.api import timeouts
 from pyconsul.api.timeouts import Timeouts
 
 
+@pytest.mark.virtual_time
 async def test_timeouts_share_a_timer_and_never_expire_early(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(timeouts, "SHARED_FROM_SECONDS", 0)
     shared, expired = Timeouts(), asyncio.Queue[int]()

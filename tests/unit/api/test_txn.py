@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 NODE = {"Node": {"Verb": "set", "Node": {"Node": "n", "Address": "1.2.3.4", "Partition": "", "PeerName": ""}}}
 
 
 async def test_a_service_can_be_written_as_its_agent_shows_it() -> None:
-    api = LocalApi()
+    api = MemoryAgent()
     await api.ask("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80})
     shown = await api.ask("GET", "/v1/agent/service/web")
     written = {"Service": {"Verb": "set", "Node": "n", "Service": {**shown, "Partition": "", "PeerName": ""}}}
@@ -25,7 +25,7 @@ async def test_a_service_can_be_written_as_its_agent_shows_it() -> None:
 async def test_the_definition_of_a_check_is_kept(ending: str) -> None:
     definition = {f"Interval{ending}": "10s", f"Timeout{ending}": 3e9, f"DeregisterCriticalServiceAfter{ending}": "1m"}
     check: dict[str, Any] = {"Node": "n", "Name": "c", "Partition": "", "PeerName": "", "Definition": definition}
-    answer = await LocalApi().ask("PUT", "/v1/txn", [NODE, {"Check": {"Verb": "set", "Check": check}}])
+    answer = await MemoryAgent().ask("PUT", "/v1/txn", [NODE, {"Check": {"Verb": "set", "Check": check}}])
     kept = answer["Results"][1]["Check"]["Definition"]
     assert kept == {"Interval": "10s", "Timeout": "3s", "DeregisterCriticalServiceAfter": "1m0s"}
 
@@ -59,11 +59,11 @@ async def test_operations_on_keys_mean_the_same_however_they_are_written(old: st
     answers = []
     for name in ("KV", "kv"):
         body = SET.replace(old, new).replace('"KV"', f'"{name}"')
-        site = LocalApi()
-        written = await site.respond("PUT", "/v1/txn", f"[{body}]".encode())
-        answers.append((written.status, written.body, (await site.respond("GET", "/v1/kv/?recurse")).body))
+        agent = MemoryAgent()
+        written = await agent.respond("PUT", "/v1/txn", f"[{body}]".encode())
+        answers.append((written.status, written.body, (await agent.respond("GET", "/v1/kv/?recurse")).body))
     assert answers[0] == answers[1]
 
 
-async def test_a_key_of_the_default_partition() -> None:
-    await LocalApi().ask("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "a", "Value": "", "Partition": ""}}])
+async def test_a_key_operation_may_name_the_default_partition() -> None:
+    await MemoryAgent().ask("PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "a", "Value": "", "Partition": ""}}])

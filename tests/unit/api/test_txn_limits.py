@@ -10,7 +10,7 @@ from pyconsul.api.keys.txn_limits import KEYS_MAX, KEYS_PER_RECORD
 from pyconsul.model.catalog import PASSING, Check, Node, Service
 from pyconsul.model.session import Session
 from pyconsul.state.store import Store
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 ID = "11111111-0000-0000-0000-000000000000"
 RECORDS_MAX = KEYS_MAX // KEYS_PER_RECORD
@@ -34,15 +34,15 @@ def fill(store: Store, services: int, sessions: int = 0) -> None:
         store.sessions.create(1, Session(id_, "", "big", 0, "release", "", None, None, ["alive"]))
 
 
-async def refused(api: LocalApi, *operations: dict[str, Any]) -> tuple[int, str]:
+async def refused(api: MemoryAgent, *operations: dict[str, Any]) -> tuple[int, str]:
     answer = await api.ask("PUT", "/v1/txn", list(operations), status=409)
     (error,) = answer["Errors"]
     return error["OpIndex"], error["What"]
 
 
 @pytest.mark.parametrize("operation", [DELETE_NODE, RENAME])
-async def test_a_node_with_many_services(operation: dict[str, Any]) -> None:
-    api = LocalApi()
+async def test_the_services_of_a_node_count_towards_the_limit(operation: dict[str, Any]) -> None:
+    api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, RECORDS_MAX)
     at, why = await refused(api, {"KV": {"Verb": "set", "Key": "a", "Value": ""}}, operation)
@@ -53,8 +53,8 @@ async def test_a_node_with_many_services(operation: dict[str, Any]) -> None:
     assert store.catalog.node("big") is None
 
 
-async def test_a_registration_that_renames_a_node_with_many_services() -> None:
-    api = LocalApi()
+async def test_the_services_of_a_renamed_node_count_towards_the_limit() -> None:
+    api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, RECORDS_MAX)
     renamed = {"ID": ID, "Node": "other", "Address": "10.0.0.1"}
@@ -67,8 +67,8 @@ async def test_a_registration_that_renames_a_node_with_many_services() -> None:
 
 
 @pytest.mark.parametrize("operation", [DELETE_NODE, DELETE_SERVICE, DELETE_CHECK, FAIL])
-async def test_a_check_that_many_sessions_need(operation: dict[str, Any]) -> None:
-    api = LocalApi()
+async def test_the_sessions_of_a_check_count_towards_the_limit(operation: dict[str, Any]) -> None:
+    api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, 1, RECORDS_MAX + 1)
     assert f"{RECORDS_MAX + 1} sessions" in (await refused(api, operation))[1]
@@ -76,8 +76,8 @@ async def test_a_check_that_many_sessions_need(operation: dict[str, Any]) -> Non
     assert len(store.sessions.list()) == RECORDS_MAX + 1
 
 
-async def test_a_service_with_many_checks() -> None:
-    api = LocalApi()
+async def test_the_checks_of_a_service_count_towards_the_limit() -> None:
+    api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, 1)
     for number in range(RECORDS_MAX):
@@ -85,8 +85,8 @@ async def test_a_service_with_many_checks() -> None:
     assert f"{RECORDS_MAX + 1} services and checks" in (await refused(api, DELETE_SERVICE))[1]
 
 
-async def test_sessions_with_many_keys() -> None:
-    api = LocalApi()
+async def test_the_locked_keys_of_sessions_count_towards_the_limit() -> None:
+    api = MemoryAgent()
     store = api.backend.consensus.store
     fill(store, 1, 2)
     for number in range(KEYS_MAX):

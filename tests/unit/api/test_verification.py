@@ -7,28 +7,28 @@ import json
 import pytest
 
 from pyconsul.model.verification import AGREES, DIFFERS, ServerVerdict, Verification
-from tests.unit.api.test_handlers import Site
+from tests.kit.memory import MemoryAgent
 
 PATH = "/v1/operator/raft/verify"
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT"])
 async def test_get_starts_no_verification_and_returns_the_last_one(method: str) -> None:
-    site = Site()
+    agent = MemoryAgent()
     for _ in range(2):
-        before = await site.ask("GET", PATH)
+        before = await agent.fetch("GET", PATH)
         assert json.loads(before.body) == {"Status": "none", "Index": 0, "Time": None, "Servers": []}
-    verified = await site.ask(method, PATH)
+    verified = await agent.fetch(method, PATH)
     assert json.loads(verified.body)["Status"] == AGREES
-    assert (await site.ask("GET", f"{PATH}?stale")).body == verified.body
+    assert (await agent.fetch("GET", f"{PATH}?stale")).body == verified.body
 
 
 async def test_a_difference_has_status_200_and_names_the_tables(monkeypatch: pytest.MonkeyPatch) -> None:
-    site = Site()
+    agent = MemoryAgent()
     verdict = ServerVerdict("id", "b", DIFFERS, ["keys"], "it is out of service", False, ["/data/state-5.snap"])
     result = Verification(7, 86_400_500_000_000, [verdict])
-    monkeypatch.setattr(site.backend.operators, "last_verification", lambda: result)
-    response = await site.ask("GET", PATH)
+    monkeypatch.setattr(agent.backend.operators, "last_verification", lambda: result)
+    response = await agent.fetch("GET", PATH)
     assert response.status == 200
     server = {
         "ID": "id",

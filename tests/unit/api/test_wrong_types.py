@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 SERVICE, CHECK = "/v1/agent/service/register", "/v1/agent/check/register"
 UPSTREAM = {"Proxy": {"Upstreams": [{"LocalBindPort": "x"}]}}
@@ -72,12 +72,12 @@ UPSTREAM = {"Proxy": {"Upstreams": [{"LocalBindPort": "x"}]}}
         ),
     ],
 )
-async def test_the_field_is_named(path: str, body: Any, what: str) -> None:
+async def test_a_type_error_names_the_field(path: str, body: Any, what: str) -> None:
     before = "Failed to parse body" if path == "/v1/txn" else "Request decode failed"
-    assert await LocalApi().ask("PUT", path, body, 400) == f"{before}: json: cannot unmarshal {what}"
+    assert await MemoryAgent().ask("PUT", path, body, 400) == f"{before}: json: cannot unmarshal {what}"
 
 
-async def test_prepared_queries() -> None:
+async def test_a_type_error_in_a_prepared_query_names_the_field() -> None:
     body = {"Service": {"Failover": {"NearestN": "x"}}}
-    told = await LocalApi().ask("POST", "/v1/query", body, 400)
+    told = await MemoryAgent().ask("POST", "/v1/query", body, 400)
     assert told.endswith("string into Go struct field QueryFailoverOptions.Service.Failover.NearestN of type int")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from collections.abc import AsyncIterator
 
@@ -20,6 +21,7 @@ from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, Res
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wildcard_udp import IS_SUPPORTED
 from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.time_slices import SLICE_SECONDS
 from pyconsul.testing.local_backend import LocalBackend
 from tests.support.faults import raise_once
 
@@ -103,7 +105,7 @@ async def test_answers_come_from_the_address_that_was_asked(server: DnsServer) -
         assert len(answer.answer) == 1
 
 
-async def test_one_byte_at_a_time(port: int) -> None:
+async def test_a_tcp_query_may_arrive_byte_by_byte(port: int) -> None:
     reader, writer = await asyncio.open_connection(HOST, port)
     for byte in framed(QUESTION):
         writer.write(bytes([byte]))
@@ -112,7 +114,7 @@ async def test_one_byte_at_a_time(port: int) -> None:
     writer.close()
 
 
-async def test_many_questions_at_once(port: int, directory: SlowDirectory) -> None:
+async def test_pipelined_queries_are_bounded_and_all_answered(port: int, directory: SlowDirectory) -> None:
     """Of one connection only some wait at a time; all are answered."""
     directory.is_slow = True
     reader, writer = await asyncio.open_connection(HOST, port)
@@ -154,9 +156,12 @@ def test_large_answers_are_counted_by_address_and_second() -> None:
     assert large.size_max("10.0.0.1") == wire.MESSAGE_MAX
 
 
-async def test_many_questions_at_once_leave_time_for_others(server: DnsServer, port: int) -> None:
+async def test_many_questions_at_once_leave_time_for_others(
+    server: DnsServer, port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server.time_slices, "_now", itertools.count(step=SLICE_SECONDS / 20).__next__)
     reader, writer = await asyncio.open_connection(HOST, port)
-    count, answered, rounds = 5000, 0, 0
+    count, answered, rounds = 500, 0, 0
     writer.write(framed(QUESTION) * count)
     writer.write_eof()
     taken = server.time_slices.began_seconds

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator
 
 import dns.flags
@@ -12,14 +11,10 @@ import dns.rcode
 import dns.rrset
 import pytest
 
-from pyconsul.dns.backend import LocalDnsBackend
-from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.model.catalog import Node, Service
 from pyconsul.state.fsm.commands import Register
-from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
 
 KNOWN = {
     ("both.example.com.", "A"): "192.0.2.1",
@@ -50,21 +45,19 @@ class NameServer(asyncio.DatagramProtocol):
         self.transport.sendto(made.to_wire(), addr)  # type: ignore[attr-defined]
 
 
-class Site:
+class ZoneWithRecursor:
     """Nodes and services whose addresses are names."""
 
     def __init__(self) -> None:
         self.other = NameServer()
-        consensus = LocalBackend().consensus
-        directory = LocalDnsBackend(consensus, "dc1", SystemClock(), seeded_random(1))
-        times = DnsMetrics(Metrics(), "here", SystemClock().monotonic)
-        self.responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
+        agent = MemoryAgent()
+        self.responder = agent.dns
         for name in ("both", "six"):
             node = Node("", name, f"{name}.example.com", "dc1")
-            consensus.apply(Register(node, Service(name, name, name, port=80), [], False))
+            agent.apply(Register(node, Service(name, name, name, port=80), [], False))
         inside = Node("", "inside", "10.0.0.1", "dc1", tagged_addresses={"lan_ipv6": "2001:db8::2"})
         alias = Service("inside", "alias", "alias", address="inside.node.consul")
-        consensus.apply(Register(inside, alias, [], False))
+        agent.apply(Register(inside, alias, [], False))
 
     async def ask(self, name: str, kind: str = "A", recurse: bool = True) -> dns.message.Message:
         flags = dns.flags.RD if recurse else 0
@@ -78,8 +71,8 @@ class Site:
 
 
 @pytest.fixture
-async def site() -> AsyncIterator[Site]:
-    found = Site()
+async def zone() -> AsyncIterator[ZoneWithRecursor]:
+    found = ZoneWithRecursor()
     loop = asyncio.get_running_loop()
     transport, _ = await loop.create_datagram_endpoint(lambda: found.other, local_addr=("127.0.0.1", 0))
     port = transport.get_extra_info("sockname")[1]
@@ -90,31 +83,31 @@ async def site() -> AsyncIterator[Site]:
 
 
 @pytest.mark.parametrize("name", ["both.service.consul", "both.node.consul"])
-async def test_a_host_name_has_addresses_of_the_wanted_family(site: Site, name: str) -> None:
-    assert await site.records(name, "A") == ["CNAME both.example.com.", "A 192.0.2.1"]
-    assert await site.records(name, "AAAA") == ["CNAME both.example.com.", "AAAA 2001:db8::1"]
+async def test_a_host_name_has_addresses_of_the_wanted_family(zone: ZoneWithRecursor, name: str) -> None:
+    assert await zone.records(name, "A") == ["CNAME both.example.com.", "A 192.0.2.1"]
+    assert await zone.records(name, "AAAA") == ["CNAME both.example.com.", "AAAA 2001:db8::1"]
 
 
-async def test_hosts_with_ipv6_alone(site: Site) -> None:
-    assert await site.records("six.service.consul", "A") == ["CNAME six.example.com."]
-    assert await site.records("six.service.consul", "AAAA") == ["CNAME six.example.com.", "AAAA 2001:db8::6"]
+async def test_an_ipv6_only_host_has_no_a_record_behind_its_cname(zone: ZoneWithRecursor) -> None:
+    assert await zone.records("six.service.consul", "A") == ["CNAME six.example.com."]
+    assert await zone.records("six.service.consul", "AAAA") == ["CNAME six.example.com.", "AAAA 2001:db8::6"]
 
 
-async def test_a_name_of_the_zone_gives_the_wanted_family_too(site: Site) -> None:
-    assert await site.records("alias.service.consul", "A") == ["CNAME inside.node.consul.", "A 10.0.0.1"]
-    assert await site.records("alias.service.consul", "AAAA") == ["CNAME inside.node.consul.", "AAAA 2001:db8::2"]
+async def test_a_name_of_the_zone_gives_the_wanted_family_too(zone: ZoneWithRecursor) -> None:
+    assert await zone.records("alias.service.consul", "A") == ["CNAME inside.node.consul.", "A 10.0.0.1"]
+    assert await zone.records("alias.service.consul", "AAAA") == ["CNAME inside.node.consul.", "AAAA 2001:db8::2"]
 
 
-async def test_whose_an_address_is(site: Site) -> None:
+async def test_unknown_ptr_queries_go_to_a_recursor_only_if_recursion_is_desired(zone: ZoneWithRecursor) -> None:
     """Other servers are asked only by those who want that. What nobody knows does not exist."""
     own, others, nobodys = (f"{digits}.in-addr.arpa" for digits in ("1.0.0.10", "1.2.0.192", "9.9.9.9"))
-    assert await site.records(own, "PTR") == ["PTR inside.node.dc1.consul."]
-    assert not site.other.asked
-    assert await site.records(others, "PTR") == ["PTR both.example.com."]
-    assert (await site.ask(nobodys, "PTR")).rcode() == dns.rcode.NXDOMAIN
-    assert site.other.asked == [f"{others}. PTR", f"{nobodys}. PTR"]
-    assert (await site.ask(others, "PTR", recurse=False)).rcode() == dns.rcode.NXDOMAIN
-    assert len(site.other.asked) == 2
-    site.responder.settings = DnsSettings()
+    assert await zone.records(own, "PTR") == ["PTR inside.node.dc1.consul."]
+    assert not zone.other.asked
+    assert await zone.records(others, "PTR") == ["PTR both.example.com."]
+    assert (await zone.ask(nobodys, "PTR")).rcode() == dns.rcode.NXDOMAIN
+    assert zone.other.asked == [f"{others}. PTR", f"{nobodys}. PTR"]
+    assert (await zone.ask(others, "PTR", recurse=False)).rcode() == dns.rcode.NXDOMAIN
+    assert len(zone.other.asked) == 2
+    zone.responder.settings = DnsSettings()
     for unknown in (others, "8.b.d.0.1.0.0.2.ip6.arpa", "in-addr.arpa"):
-        assert (await site.ask(unknown, "PTR")).rcode() == dns.rcode.NXDOMAIN
+        assert (await zone.ask(unknown, "PTR")).rcode() == dns.rcode.NXDOMAIN

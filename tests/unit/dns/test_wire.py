@@ -70,7 +70,7 @@ def test_dnspython_reads_the_same_records(answers: list[Record], others: list[Re
 
 
 @given(NAMES, st.sampled_from(["A", "SRV", "ANY"]), st.booleans())
-def test_questions_of_dnspython(name: str, kind: str, with_subnet: bool) -> None:
+def test_queries_of_dnspython_are_parsed(name: str, kind: str, with_subnet: bool) -> None:
     asked = dns.message.make_query(name, kind)
     if with_subnet:
         asked.use_edns(0, payload=1400, options=[dns.edns.ECSOption("192.0.2.0", 24)])
@@ -84,7 +84,7 @@ def test_questions_of_dnspython(name: str, kind: str, with_subnet: bool) -> None
     assert [str(option) for option in answer.options] == [str(option) for option in asked.options]
 
 
-def test_what_is_not_for_this_server() -> None:
+def test_unsupported_queries_are_refused() -> None:
     """A later EDNS, and other classes than the internet's."""
     for asked, code in (
         (dns.message.make_query("web.service.consul", "A", use_edns=1), dns.rcode.BADVERS),
@@ -98,7 +98,7 @@ def test_what_is_not_for_this_server() -> None:
     assert read_question(dns.message.make_query("web.service.consul", "A", "ANY").to_wire()).type == wire.A
 
 
-def test_names_that_dns_cannot_say_are_left_out() -> None:
+def test_names_that_cannot_be_encoded_are_left_out() -> None:
     writer = MessageWriter(read_question(QUESTION), True)
     good = wire.srv_record("", 0, 1, 80, "a.consul")
     writer.add([wire.srv_record("", 0, 1, 80, target) for target in ("x" * 64, "a..b", ".".join(["x" * 60] * 5))])
@@ -107,7 +107,7 @@ def test_names_that_dns_cannot_say_are_left_out() -> None:
     assert (len(message.answer), len(message.authority)) == (0, 1)
 
 
-def test_a_question_cut_at_each_byte() -> None:
+def test_a_truncated_query_is_refused() -> None:
     asked = dns.message.make_query("web.service.consul", "A", use_edns=0, payload=1400).to_wire()
     for length in range(len(asked)):
         with pytest.raises(DecodeError) as raised:
@@ -118,7 +118,7 @@ def test_a_question_cut_at_each_byte() -> None:
 @pytest.mark.parametrize(
     "name", [b"\xc0\x0c", b"\x03abc\xc0\x0c", b"\x40" + b"a" * 64 + b"\0", b"\x3f" + b"a" * 63 + b"\0", b"\x01a" * 200]
 )
-def test_names_in_questions(name: bytes) -> None:
+def test_malformed_names_in_queries_give_formerr(name: bytes) -> None:
     """Pointers, long labels and long names are refused; a label of 63 bytes is not."""
     data = QUESTION[: wire.HEADER_BYTES] + name + b"\0\1\0\1"
     if name[0] == 63:
@@ -140,7 +140,9 @@ def test_names_in_questions(name: bytes) -> None:
         (9, 24, b"abc", ""),
     ],
 )
-def test_client_subnets(family: int, source: int, address: bytes, network: str) -> None:
+def test_the_client_subnet_option_is_parsed_or_gives_formerr(
+    family: int, source: int, address: bytes, network: str
+) -> None:
     asked = dns.message.make_query("web.query.consul", "A", use_edns=0).to_wire()
     option = struct.pack(">HHHBB", wire.SUBNET_OPTION, 4 + len(address), family, source, 0) + address
     data = asked[:-2] + len(option).to_bytes(2, "big") + option
@@ -153,13 +155,13 @@ def test_client_subnets(family: int, source: int, address: bytes, network: str) 
     assert raised.value.code == wire.FORMERR
 
 
-def test_an_answer_gets_no_answer() -> None:
+def test_a_dns_response_is_not_answered() -> None:
     with pytest.raises(DecodeError) as raised:
         read_question(dns.message.make_response(dns.message.from_wire(QUESTION)).to_wire())
     assert not isinstance(raised.value, RcodeError)
 
 
-def test_records_of_other_servers() -> None:
+def test_records_of_a_recursor_are_parsed() -> None:
     answer = dns.message.make_response(dns.message.make_query("a.example.com", "A"))
     answer.answer.append(dns.rrset.from_text("a.example.com.", 5, "IN", "CNAME", "b.example.com."))
     answer.answer.append(dns.rrset.from_text("b.example.com.", 6, "IN", "A", "192.0.2.1"))
@@ -174,7 +176,7 @@ def test_records_of_other_servers() -> None:
 
 
 @pytest.mark.parametrize("name", [b"\xc0\x0c", b"\xc0\x20", b"\x01a\xc0\x0c"])
-def test_pointers_without_an_end(name: bytes) -> None:
+def test_a_loop_of_compression_pointers_is_refused(name: bytes) -> None:
     data = b"\0\0\x81\x80\0\0\0\1\0\0\0\0" + name + b"\0\1\0\1\0\0\0\0\0\4\1\2\3\4"
     with pytest.raises(DecodeError):
         read_records(data)

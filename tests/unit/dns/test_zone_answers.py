@@ -3,35 +3,28 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import Counter
+from ipaddress import IPv4Address
 
 import dns.flags
 import dns.message
 import pytest
 
-from pyconsul.dns.backend import LocalDnsBackend
-from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.state.fsm.commands import Deregister, PreparedQuerySet, Register
-from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
 
 INSTANCES = 100
 
 
-class Site:
+class WebZone:
     """A service ``web`` with an instance on each of the nodes n0, n1, ..."""
 
     def __init__(self) -> None:
-        self.consensus = LocalBackend().consensus
-        directory = LocalDnsBackend(self.consensus, "dc1", SystemClock(), seeded_random(1))
-        self.metrics = Metrics()
-        times = DnsMetrics(self.metrics, "n0", SystemClock().monotonic)
-        self.responder = Responder(directory, seeded_random(1), logging.getLogger("dns"), times)
+        agent = MemoryAgent()
+        self.consensus, self.metrics, self.responder = agent.backend.consensus, agent.api.metrics, agent.dns
         for number in range(INSTANCES):
             self.register(number)
 
@@ -55,34 +48,34 @@ class Site:
 
 
 @pytest.fixture
-async def site() -> Site:
-    return Site()
+async def zone() -> WebZone:
+    return WebZone()
 
 
-def test_questions_are_measured(site: Site) -> None:
+def test_questions_are_measured(zone: WebZone) -> None:
     for name in ("n1.node", "n1.node", "web.service", "nobody.node"):
-        site.ask(name)
+        zone.ask(name)
     reverse = dns.message.make_query("1.0.0.10.in-addr.arpa", "PTR")
     outside = dns.message.make_query("example.com", "A")
     for query in (reverse, outside):
-        site.responder.respond(query.to_wire(), False, lambda answer: None)
-    counts = {metric.name: sample.totals[0] for (metric, labels), sample in site.metrics.samples.items() if labels}
+        zone.responder.respond(query.to_wire(), False, lambda answer: None)
+    counts = {metric.name: sample.totals[0] for (metric, labels), sample in zone.metrics.samples.items() if labels}
     assert counts == {"dns.domain_query": 4, "dns.ptr_query": 1}, "also what is answered from memory"
 
 
-async def test_the_answer_about_a_node_follows_its_changes(site: Site) -> None:
+async def test_the_answer_about_a_node_follows_its_changes(zone: WebZone) -> None:
     for address in ("10.0.0.1", "10.1.0.1", "10.1.0.2"):
-        site.register(1, address)
-        assert [site.addresses("n1.node") for _ in range(2)] == [[address]] * 2
-    site.consensus.apply(Deregister("n1", "", ""))
-    assert site.addresses("n1.node") == []
-    site.responder.settings = DnsSettings(node_ttl=7)
-    assert site.ask("n2.node").answer[0].ttl == 7
-    site.responder.settings = DnsSettings(node_ttl=8)
-    assert site.ask("n2.node").answer[0].ttl == 8
+        zone.register(1, address)
+        assert [zone.addresses("n1.node") for _ in range(2)] == [[address]] * 2
+    zone.consensus.apply(Deregister("n1", "", ""))
+    assert zone.addresses("n1.node") == []
+    zone.responder.settings = DnsSettings(node_ttl=7)
+    assert zone.ask("n2.node").answer[0].ttl == 7
+    zone.responder.settings = DnsSettings(node_ttl=8)
+    assert zone.ask("n2.node").answer[0].ttl == 8
 
 
-async def test_hosts_with_both_families_are_found_by_both(site: Site) -> None:
+async def test_hosts_with_both_families_are_found_by_both(zone: WebZone) -> None:
     node = Node("", "dual", "10.0.0.200", "dc1", {"lan_ipv4": "10.0.0.200", "lan_ipv6": "fd00::200"})
     tagged = {"lan_ipv6": {"Address": "fd00::201", "Port": 80}}
     for service in (
@@ -90,8 +83,8 @@ async def test_hosts_with_both_families_are_found_by_both(site: Site) -> None:
         Service("dual", "own", "own", address="10.0.0.201", tagged_addresses=tagged),
         Service("dual", "old", "old", address="10.0.0.202"),
     ):
-        site.consensus.apply(Register(node, service, [], False))
-    site.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("own")), True))
+        zone.consensus.apply(Register(node, service, [], False))
+    zone.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("own")), True))
     for name, four, six in (
         ("dual.node", ["10.0.0.200"], ["fd00::200"]),
         ("plain.service", ["10.0.0.200"], ["fd00::200"]),
@@ -99,59 +92,65 @@ async def test_hosts_with_both_families_are_found_by_both(site: Site) -> None:
         ("old.service", ["10.0.0.202"], []),
         ("_q._tcp.query", ["10.0.0.201"], ["fd00::201"]),
     ):
-        assert (site.addresses(name), site.addresses(name, "AAAA")) == (four, six), name
-        assert sorted(site.addresses(name, "ANY")) == four + six, name
+        assert (zone.addresses(name), zone.addresses(name, "AAAA")) == (four, six), name
+        assert sorted(zone.addresses(name, "ANY")) == four + six, name
 
 
-async def test_instances_follow_their_checks_and_come_in_random_order(site: Site) -> None:
-    first = Counter(site.addresses("web.service")[0] for _ in range(20 * INSTANCES))
+async def test_instances_follow_their_checks_and_come_in_random_order(zone: WebZone) -> None:
+    query, answers = dns.message.make_query("web.service.consul", "A").to_wire(), list[bytes]()
+    for _ in range(20 * INSTANCES):
+        zone.responder.respond(query, False, answers.append)
+    # Parsing each answer with dnspython would take ten times as long as making it.
+    addresses = [answer[answer.index(b"\x00\x04\x0a\x00\x00", len(query)) + 2 :][:4] for answer in answers]
+    assert str(dns.message.from_wire(answers[0]).answer[0][0]) == str(IPv4Address(addresses[0]))
+    first = Counter(addresses)
     assert len(first) == INSTANCES
     assert max(first.values()) < 3 * 20
     for number in range(2, INSTANCES):
-        site.register(number, status=CRITICAL)
-    assert sorted(site.addresses("web.service")) == ["10.0.0.0", "10.0.0.1"]
-    site.register(0, status=CRITICAL)
-    assert site.addresses("web.service") == ["10.0.0.1"]
+        zone.register(number, status=CRITICAL)
+    assert sorted(zone.addresses("web.service")) == ["10.0.0.0", "10.0.0.1"]
+    zone.register(0, status=CRITICAL)
+    assert zone.addresses("web.service") == ["10.0.0.1"]
 
 
-async def test_a_large_service_is_searched_in_steps(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_large_service_is_searched_in_steps(zone: WebZone, monkeypatch: pytest.MonkeyPatch) -> None:
     """Changes meanwhile do no harm, and what was found is kept."""
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 10)
-    site.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("web")), True))
+    zone.consensus.apply(PreparedQuerySet(PreparedQuery("q", "q", service=ServiceQuery("web")), True))
     for name, is_kept in (("web.service.consul", True), ("q.query.consul", False)):
         query = dns.message.make_query(name, "A").to_wire()
         for again in (False, True):
             answer = asyncio.get_running_loop().create_future()
-            site.responder.respond(query, False, answer.set_result)
+            zone.responder.respond(query, False, answer.set_result)
             assert answer.done() is (again and is_kept)
             assert len(dns.message.from_wire(await answer).answer[0]) == 3
-    site.register(1, status=CRITICAL)
+    zone.register(1, status=CRITICAL)
     answer = asyncio.get_running_loop().create_future()
-    site.responder.respond(query, False, answer.set_result)
-    site.consensus.apply(Deregister(f"n{INSTANCES - 1}", "", ""))
+    zone.responder.respond(query, False, answer.set_result)
+    zone.consensus.apply(Deregister(f"n{INSTANCES - 1}", "", ""))
     assert len(dns.message.from_wire(await answer).answer[0]) == 3
 
 
-async def test_a_domain_below_the_other_is_found(site: Site) -> None:
+async def test_a_domain_below_the_other_is_found(zone: WebZone) -> None:
     for settings in (DnsSettings(alt_domain="test.consul"), DnsSettings(domain="test.consul", alt_domain="consul")):
-        site.responder.settings = settings
-        assert site.addresses("n1.node.test") == site.addresses("n1.node") == ["10.0.0.1"]
+        zone.responder.settings = settings
+        assert zone.addresses("n1.node.test") == zone.addresses("n1.node") == ["10.0.0.1"]
 
 
-async def test_an_empty_answer_is_whole_whatever_the_node_has_to_say(site: Site) -> None:
-    site.register(1, meta="x" * 250)
-    site.consensus.apply(Register(Node("", "n1", "10.0.0.1", "dc1", meta={str(at): "x" * 60 for at in range(10)})))
-    answer = site.ask("n1.node", "AAAA")
+async def test_node_metadata_does_not_truncate_an_empty_answer(zone: WebZone) -> None:
+    zone.register(1, meta="x" * 250)
+    zone.consensus.apply(Register(Node("", "n1", "10.0.0.1", "dc1", meta={str(at): "x" * 60 for at in range(10)})))
+    answer = zone.ask("n1.node", "AAAA")
     assert (answer.rcode(), answer.answer, answer.flags & dns.flags.TC) == (0, [], 0)
 
 
 @pytest.mark.parametrize("payload", [0, 600, 1232, 4096])
 @pytest.mark.parametrize("kind", ["A", "SRV"])
-async def test_as_many_instances_as_fit(site: Site, kind: str, payload: int) -> None:
-    site.responder.settings = DnsSettings(enable_truncate=True)
+async def test_an_answer_has_as_many_instances_as_fit_its_size_limit(zone: WebZone, kind: str, payload: int) -> None:
+    zone.responder.settings = DnsSettings(enable_truncate=True)
     for number in range(0, INSTANCES, 3):
-        site.register(number, meta="x" * 200)
-    answer = site.ask("web.service", kind, payload)
+        zone.register(number, meta="x" * 200)
+    answer = zone.ask("web.service", kind, payload)
     count = len(answer.answer[0])
     if not payload:
         assert count == 3

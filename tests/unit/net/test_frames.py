@@ -11,7 +11,7 @@ from pyconsul.net.frames import FrameReader, frame
 
 
 @given(st.lists(st.binary(max_size=50), max_size=10), st.lists(st.integers(1, 20), min_size=1, max_size=20))
-def test_any_cutting_gives_the_payloads(payloads: list[bytes], cuts: list[int]) -> None:
+def test_frames_are_decoded_however_their_bytes_are_split(payloads: list[bytes], cuts: list[int]) -> None:
     stream = b"".join(frame(payload) for payload in payloads)
     reader = FrameReader()
     got: list[bytes] = []

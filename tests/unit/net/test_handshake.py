@@ -26,7 +26,7 @@ ADD = Method[tuple[int, int], int]("add", FORMAT)
 PEER_IDS = Method[None, bytes](handshake.KNOWN_SINCE_SECOND, FORMAT_2)
 
 
-class Server:
+class VersionedPeer:
     """Answers ECHO, and counts what it was asked. ``said``: its format and version; None: it does not tell."""
 
     def __init__(self, said: tuple[int, str] | None) -> None:
@@ -48,8 +48,8 @@ class Server:
 
 
 @pytest.fixture
-async def stopped() -> AsyncIterator[list[Server]]:
-    servers: list[Server] = []
+async def stopped() -> AsyncIterator[list[VersionedPeer]]:
+    servers: list[VersionedPeer] = []
     yield servers
     for server in servers:
         await server.listener.stop()
@@ -66,10 +66,14 @@ async def stopped() -> AsyncIterator[list[Server]]:
     ],
     ids=["same", "newer", "second release", "second release, asked by a client agent", "first release"],
 )
-async def test_each_server_is_known_by_its_answers(
-    stopped: list[Server], said: tuple[int, str] | None, knows_peer_ids: bool, is_server: bool, found: tuple[int, str]
+async def test_the_handshake_detects_the_format_and_version_of_a_server(
+    stopped: list[VersionedPeer],
+    said: tuple[int, str] | None,
+    knows_peer_ids: bool,
+    is_server: bool,
+    found: tuple[int, str],
 ) -> None:
-    server = Server(said)
+    server = VersionedPeer(said)
     stopped.append(server)
     server.listener.is_server = lambda transport: is_server  # type: ignore[method-assign]
     if knows_peer_ids:
@@ -91,10 +95,10 @@ async def test_each_server_is_known_by_its_answers(
         ((FORMAT, VERSION), "rpc: can't find method add"),
     ],
 )
-async def test_who_may_not_know_a_request_does_not_get_it(
-    stopped: list[Server], said: tuple[int, str], text: str
+async def test_a_method_is_not_sent_to_a_server_that_is_too_old_for_it(
+    stopped: list[VersionedPeer], said: tuple[int, str], text: str
 ) -> None:
-    server = Server(said)
+    server = VersionedPeer(said)
     stopped.append(server)
     if said[0] < FORMAT:
         server.rpc.register_for_clients(ADD, server.add)
@@ -106,9 +110,9 @@ async def test_who_may_not_know_a_request_does_not_get_it(
     client.close()
 
 
-async def test_what_cannot_be_read_is_refused_and_harms_no_other_request(stopped: list[Server]) -> None:
+async def test_what_cannot_be_read_is_refused_and_harms_no_other_request(stopped: list[VersionedPeer]) -> None:
     """A newer server has dropped this layout."""
-    server = Server((FORMAT + 5, "9.1.0"))
+    server = VersionedPeer((FORMAT + 5, "9.1.0"))
     stopped.append(server)
     server.rpc.register_for_clients(Method[tuple[int, int, int], int]("add", FORMAT + 5), lambda *_: None)
     held = []
@@ -124,9 +128,9 @@ async def test_what_cannot_be_read_is_refused_and_harms_no_other_request(stopped
     client.close()
 
 
-async def answering(stopped: list[Server], answer: Callable[[FrameConnection, str], object]) -> RpcClient:
+async def answering(stopped: list[VersionedPeer], answer: Callable[[FrameConnection, str], object]) -> RpcClient:
     """A client of a server that answers by hand, with request number and name."""
-    server = Server(None)
+    server = VersionedPeer(None)
     stopped.append(server)
 
     def take(connection: FrameConnection, payloads: list[bytes]) -> None:
@@ -147,8 +151,9 @@ async def answering(stopped: list[Server], answer: Callable[[FrameConnection, st
     ],
     ids=["silent", "closes", "garbage", "another answer"],
 )
+@pytest.mark.virtual_time
 async def test_a_server_that_does_not_tell_its_version_gets_no_request(
-    stopped: list[Server], answer: bytes | None, text: str, monkeypatch: pytest.MonkeyPatch
+    stopped: list[VersionedPeer], answer: bytes | None, text: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """So the request can go to another one."""
     monkeypatch.setattr(handshake, "DIAL_SECONDS_MAX", 0.05 if answer is None else 5.0)
@@ -170,7 +175,7 @@ async def test_a_server_that_does_not_tell_its_version_gets_no_request(
     assert asked == [GET_VERSION.name] * 2
 
 
-async def test_a_connection_may_have_to_be_replaced_at_once(stopped: list[Server]) -> None:
+async def test_a_connection_may_have_to_be_replaced_at_once(stopped: list[VersionedPeer]) -> None:
     def reply(connection: FrameConnection, name: str) -> None:
         result = msgspec.msgpack.encode((FORMAT, VERSION))
         connection.send(REDIAL)

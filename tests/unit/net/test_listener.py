@@ -18,6 +18,7 @@ from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
+from tests.kit.virtual_time import until
 
 PER_ADDRESS = 3
 
@@ -48,7 +49,7 @@ async def connected(port: Port) -> tuple[asyncio.StreamReader, asyncio.StreamWri
 
 
 @pytest.mark.skipif(not has_ipv6(), reason="no IPv6 on this machine")
-async def test_any_address_is_one_of_both_families() -> None:
+async def test_the_wildcard_address_listens_on_ipv4_and_ipv6() -> None:
     """Who comes by IPv4 has the same address as ever, for the log and the limit."""
     listener = Listener(logging.getLogger("test"), 5.0, 1)
     number = await listener.start("::", 0)
@@ -98,7 +99,7 @@ async def test_half_frames_are_bounded_and_others_are_served(port: Port) -> None
         writer.close()
 
 
-async def test_who_does_not_read_answers_cannot_ask_for_more(port: Port) -> None:
+async def test_unread_responses_are_bounded_and_other_peers_are_served(port: Port) -> None:
     port.listener.unread = BufferBudget("answers", port.listener.unread.drop, 20_000_000)
     attackers = [await connected(port) for _ in range(PER_ADDRESS - 1)]
     answer = 300_000
@@ -106,8 +107,7 @@ async def test_who_does_not_read_answers_cannot_ask_for_more(port: Port) -> None
     for _, writer in attackers:
         cast(asyncio.Transport, writer.transport).pause_reading()
         writer.write(bytes([RPC_PROTOCOL]) + question * 150)
-    while not port.listener.refusals.count:
-        await asyncio.sleep(0.001)
+    await until(lambda: port.listener.refusals.count)
     assert port.listener.unread.bytes <= 20_000_000
     client = RpcClient(f"127.0.0.1:{port.number}")
     assert len(await client.invoke(LARGE, b"5000000")) == 5_000_000
@@ -116,7 +116,7 @@ async def test_who_does_not_read_answers_cannot_ask_for_more(port: Port) -> None
         writer.transport.abort()
 
 
-async def test_who_reads_answers_gets_all_however_much_it_asks_for(port: Port) -> None:
+async def test_a_peer_that_reads_gets_responses_of_any_total_size(port: Port) -> None:
     client = RpcClient(f"127.0.0.1:{port.number}")
     answers = await asyncio.gather(*(client.invoke(LARGE, b"300000", None) for _ in range(200)))
     assert sum(map(len, answers)) == 60_000_000

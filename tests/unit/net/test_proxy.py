@@ -29,7 +29,7 @@ PROXIES = {"HTTPS_PROXY": "http://proxy:3128", "http_proxy": "proxy:80"}
         ("https://127.0.0.1:6443", "", None),
     ],
 )
-def test_who_is_asked_by_a_proxy(url: str, excluded: str, proxy: str | None) -> None:
+def test_the_proxy_is_chosen_by_scheme_and_no_proxy(url: str, excluded: str, proxy: str | None) -> None:
     assert proxy_for(url, {**PROXIES, "NO_PROXY": excluded}) == proxy
     assert proxy_for(url, {"NO_PROXY": excluded}) is None
 

@@ -3,26 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import socket
 
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.net.listener import Listener
-from pyconsul.net.raft_transport import RaftTransport
-
-LOGGER = logging.getLogger("test")
+from tests.unit.net.transports import LOGGER, transport
 
 
-def transport() -> tuple[RaftTransport, asyncio.Queue[list[bytes]], asyncio.Queue[str]]:
-    """One, what it receives, and what it loses."""
-    received: asyncio.Queue[list[bytes]] = asyncio.Queue()
-    lost: asyncio.Queue[str] = asyncio.Queue()
-    made = RaftTransport(LOGGER, received.put_nowait)
-    made.on_lost = lost.put_nowait
-    return made, received, lost
-
-
-async def test_messages_arrive_and_the_end_of_the_connection_is_told() -> None:
+async def test_messages_arrive_and_a_lost_connection_is_reported() -> None:
     sender, _, lost = transport()
     receiver, received, _ = transport()
     listener = Listener(LOGGER)
@@ -36,7 +24,7 @@ async def test_messages_arrive_and_the_end_of_the_connection_is_told() -> None:
     sender.close()
 
 
-async def test_an_address_where_nobody_listens_is_told() -> None:
+async def test_a_refused_connection_is_reported() -> None:
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         address = f"127.0.0.1:{free.getsockname()[1]}"
@@ -46,7 +34,7 @@ async def test_an_address_where_nobody_listens_is_told() -> None:
         sender.close()
 
 
-async def test_nobody_is_called_after_the_end() -> None:
+async def test_a_closed_transport_dials_no_peer() -> None:
     sender, _, _ = transport()
     sender.close()
     before = asyncio.all_tasks()
@@ -54,7 +42,7 @@ async def test_nobody_is_called_after_the_end() -> None:
     assert asyncio.all_tasks() == before
 
 
-async def test_a_part_of_a_large_message_is_told_as_no_payloads_and_a_part_of_a_small_one_is_not() -> None:
+async def test_only_a_large_partial_message_is_reported_as_an_empty_batch() -> None:
     receiver, received, _ = transport()
     connection = receiver.accept()
     connection.data_received((100_000).to_bytes(4, "big") + bytes(100))

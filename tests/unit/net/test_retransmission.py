@@ -15,8 +15,7 @@ from pyconsul.net.connection import configure_socket
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.retransmission import LIMITS, TCP_RTO_MIN_US, in_flight, limit_backoff
-from tests.unit.net.test_raft_transport import LOGGER, transport
-from tests.unit.net.test_rpc import deafen
+from tests.unit.net.transports import LOGGER, deafen, transport
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has these socket options")
 

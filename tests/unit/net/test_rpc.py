@@ -3,11 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import logging
-import os
-import socket
-import struct
 import sys
 from collections.abc import AsyncIterator
 from typing import Any
@@ -24,10 +20,7 @@ from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcFailure, RpcServer
 from pyconsul.net.rpc_client import RpcClient
-
-SO_ATTACH_FILTER = 26
-BPF_RETURN = 0x06
-
+from tests.unit.net.transports import deafen
 
 ECHO, REFUSE, HOLD, NOTHING = (Method[bytes, bytes](name, FORMAT_1) for name in ("echo", "refuse", "hold", "nothing"))
 
@@ -102,17 +95,9 @@ async def test_a_cut_connection_fails_what_was_sent_and_the_next_call_dials_agai
     client.close()
 
 
-def deafen(transport: asyncio.Transport) -> None:
-    """The system drops all that arrives for this socket, as a firewall would."""
-    drop_all = ctypes.create_string_buffer(struct.pack("HBBI", BPF_RETURN, 0, 0, 0))
-    program = struct.pack("HP", 1, ctypes.addressof(drop_all))
-    with socket.socket(fileno=os.dup(transport.get_extra_info("socket").fileno())) as same:
-        same.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
-
-
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="sockets have no filters")
-async def test_who_says_nothing_any_more_is_given_up(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_connection_to_a_silent_peer_is_replaced(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.net.connection.USER_TIMEOUT_SECONDS", 1)
     waiting, asking = RpcClient(peer.address), RpcClient(peer.address)
     asked = [asyncio.ensure_future(client.invoke(HOLD, b"", seconds_max=None)) for client in (waiting, asking)]
@@ -130,7 +115,7 @@ async def test_who_says_nothing_any_more_is_given_up(peer: Peer, monkeypatch: py
         client.close()
 
 
-async def test_a_question_without_an_answer_in_time_is_forgotten(peer: Peer) -> None:
+async def test_a_call_that_times_out_is_forgotten(peer: Peer) -> None:
     client = RpcClient(peer.address)
     with pytest.raises(RpcError, match="i/o timeout"):
         await client.invoke(HOLD, b"", seconds_max=0.0)
@@ -139,7 +124,7 @@ async def test_a_question_without_an_answer_in_time_is_forgotten(peer: Peer) -> 
     client.close()
 
 
-async def test_nobody_listens_is_said_in_consuls_words() -> None:
+async def test_a_refused_connection_gives_consuls_error_text() -> None:
     listener = Listener(logging.getLogger("test"))
     port = await listener.start("127.0.0.1", 0)
     await listener.stop()
@@ -151,7 +136,7 @@ async def test_nobody_listens_is_said_in_consuls_words() -> None:
 
 
 @pytest.mark.parametrize("hello", [b"\x00", b"GET / HTTP/1.1\r\n\r\n", b""])
-async def test_strangers_are_closed_and_counted(peer: Peer, hello: bytes) -> None:
+async def test_connections_without_a_known_protocol_are_closed_and_counted(peer: Peer, hello: bytes) -> None:
     peer.listener.handshake_seconds = 0.2
     reader, writer = await asyncio.open_connection("127.0.0.1", peer.port)
     writer.write(hello)
@@ -175,7 +160,7 @@ async def test_garbage_after_the_protocol_byte_closes_only_that_connection(peer:
     client.close()
 
 
-async def test_who_gives_up_just_when_it_is_connected_leaves_nothing_open(peer: Peer) -> None:
+async def test_a_dial_that_is_cancelled_as_it_connects_leaks_no_connection(peer: Peer) -> None:
     connected = asyncio.Event()
 
     class Slow(Dialer):

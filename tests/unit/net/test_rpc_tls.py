@@ -143,7 +143,7 @@ async def may_speak_raft(port: Port, dialer: Dialer) -> bool:
         ("any", True, True),
     ],
 )
-async def test_only_servers_may_do_what_servers_do(
+async def test_raft_and_server_methods_need_a_server_certificate(
     port: Port, certificates: Certificates, who: str, reads: bool, writes: bool
 ) -> None:
     """Otherwise whoever has a certificate of a client could write to the log (CVE-2021-37219 in Consul)."""
@@ -156,7 +156,7 @@ async def test_only_servers_may_do_what_servers_do(
     assert await may_speak_raft(port, asking) is writes
 
 
-async def test_roots_for_client_agents_make_no_servers(port: Port, certificates: Certificates) -> None:
+async def test_a_ca_for_client_agents_cannot_certify_a_server(port: Port, certificates: Certificates) -> None:
     """Whoever may configure the authority for services could make any certificate of it."""
     assert port.listener.tls is not None
     port.listener.tls.context.verify_mode = ssl.CERT_REQUIRED
@@ -174,7 +174,7 @@ async def test_roots_for_client_agents_make_no_servers(port: Port, certificates:
     ("who", "reads", "certified"),
     [(PLAIN, False, False), ("", False, True), ("stranger", False, False), ("client", True, True)],
 )
-async def test_who_has_no_certificate_may_only_ask_for_one(
+async def test_a_peer_without_a_certificate_may_only_request_one(
     port: Port, certificates: Certificates, who: str, reads: bool, certified: bool
 ) -> None:
     assert port.listener.tls is not None
@@ -196,7 +196,7 @@ async def test_while_tls_is_switched_on_everybody_is_served(port: Port, certific
     ("name", "authority", "served"),
     [(SERVER_NAME, "ca", True), ("server.dc2.consul", "ca", False), (SERVER_NAME, "other", False)],
 )
-async def test_whom_a_caller_trusts(
+async def test_a_caller_verifies_the_certificate_of_the_server(
     port: Port, certificates: Certificates, name: str, authority: str, served: bool
 ) -> None:
     asking = Dialer()
@@ -225,7 +225,7 @@ async def test_a_port_that_closes_at_once_is_an_error_of_the_call_only(certifica
     assert not failed
 
 
-async def test_large_frames_both_ways(port: Port, certificates: Certificates) -> None:
+async def test_large_frames_pass_through_tls_in_both_directions(port: Port, certificates: Certificates) -> None:
     client = RpcClient(port.address, dialler(certificates, "server"))
     data = bytes(range(256)) * 20_000
     assert await client.invoke(READ, data, None) == data

@@ -21,7 +21,7 @@ NO_ROUTE = OSError(errno.ENETUNREACH, "no route")
 SILENT, OPEN = "silent", "open"
 
 
-class Site:
+class Firewall:
     """A server behind a firewall. ``bound`` and ``unbound``: what becomes of the attempts; the last entry repeats."""
 
     def __init__(self) -> None:
@@ -63,13 +63,13 @@ class Site:
 
 
 @pytest.fixture
-async def site(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
+async def firewall(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Firewall]:
     with socket.socket() as probe:
         try:
             probe.bind((BOUND, 0))
         except OSError:
             pytest.skip("this host has one loopback address")
-    found = Site()
+    found = Firewall()
 
     class WithFirewall:
         def __getattr__(self, name: str) -> Any:
@@ -89,40 +89,42 @@ def warnings(caplog: pytest.LogCaptureFixture) -> list[dict[str, str]]:
 
 @pytest.mark.parametrize(("address", "source"), [(BOUND, BOUND), ("0.0.0.0", CHOSEN), ("::", CHOSEN)])
 async def test_a_specific_address_is_the_source(
-    site: Site, caplog: pytest.LogCaptureFixture, address: str, source: str
+    firewall: Firewall, caplog: pytest.LogCaptureFixture, address: str, source: str
 ) -> None:
-    site.dialer.bind(address, logging.getLogger("test"))
-    assert await site.source() == source and not warnings(caplog)
+    firewall.dialer.bind(address, logging.getLogger("test"))
+    assert await firewall.source() == source and not warnings(caplog)
 
 
 @pytest.mark.parametrize("address", ["192.0.2.77", "::1"], ids=["gone from the host", "other family"])
-async def test_an_unusable_source_warns_once(site: Site, caplog: pytest.LogCaptureFixture, address: str) -> None:
-    site.dialer.bind(address, logging.getLogger("test"))
-    assert [await site.source(), await site.source()] == [CHOSEN, CHOSEN]
+async def test_an_unusable_source_warns_once(
+    firewall: Firewall, caplog: pytest.LogCaptureFixture, address: str
+) -> None:
+    firewall.dialer.bind(address, logging.getLogger("test"))
+    assert [await firewall.source(), await firewall.source()] == [CHOSEN, CHOSEN]
     [warning] = warnings(caplog)
     assert (warning["bind_addr"], warning["source"]) == (address, CHOSEN)
 
 
 @pytest.mark.parametrize("fate", [REFUSED, NO_ROUTE])
-async def test_the_bound_address_is_used_again_when_it_works(site: Site, fate: OSError) -> None:
-    site.bound = [fate, fate, OPEN]
-    assert [await site.source(), await site.source()] == [CHOSEN, BOUND]
+async def test_the_bound_address_is_used_again_when_it_works(firewall: Firewall, fate: OSError) -> None:
+    firewall.bound = [fate, fate, OPEN]
+    assert [await firewall.source(), await firewall.source()] == [CHOSEN, BOUND]
 
 
-async def test_a_firewall_that_drops_the_bound_address(
-    site: Site, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+async def test_a_dial_falls_back_if_a_firewall_drops_the_bound_address(
+    firewall: Firewall, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
-    site.bound = [SILENT]
-    assert await site.source() == CHOSEN
-    assert warnings(caplog)[0]["error"] == "i/o timeout" and site.waiting == 0
+    firewall.bound = [SILENT]
+    assert await firewall.source() == CHOSEN
+    assert warnings(caplog)[0]["error"] == "i/o timeout" and firewall.waiting == 0
 
 
 async def test_a_server_that_starts_between_the_attempts_gets_the_bound_address(
-    site: Site, caplog: pytest.LogCaptureFixture
+    firewall: Firewall, caplog: pytest.LogCaptureFixture
 ) -> None:
-    site.bound = [REFUSED, OPEN]
-    assert await site.source() == BOUND and not warnings(caplog)
+    firewall.bound = [REFUSED, OPEN]
+    assert await firewall.source() == BOUND and not warnings(caplog)
 
 
 @pytest.mark.parametrize(
@@ -130,20 +132,21 @@ async def test_a_server_that_starts_between_the_attempts_gets_the_bound_address(
     [(REFUSED, REFUSED), (REFUSED, SILENT), (SILENT, REFUSED), (REFUSED, NO_ROUTE), (NO_ROUTE, REFUSED)],
 )
 async def test_a_refusal_does_not_wait_for_the_timeout(
-    site: Site, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, bound: Any, unbound: Any
+    firewall: Firewall, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, bound: Any, unbound: Any
 ) -> None:
     monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
-    site.bound, site.unbound = [bound], [unbound]
+    firewall.bound, firewall.unbound = [bound], [unbound]
     with pytest.raises(RpcError, match="connection refused"):
-        await site.source()
+        await firewall.source()
     assert not warnings(caplog)
 
 
-async def test_both_attempts_share_one_timeout(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.virtual_time
+async def test_both_attempts_share_one_timeout(firewall: Firewall, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(source_address, "HEAD_START_SECONDS", 0.001)
     monkeypatch.setattr(dial, "DIAL_SECONDS_MAX", 0.01)
-    site.bound = site.unbound = [SILENT]
+    firewall.bound = firewall.unbound = [SILENT]
     with pytest.raises(RpcError, match="i/o timeout"):
-        await site.source()
+        await firewall.source()
     await asyncio.sleep(0)
-    assert site.waiting == 0
+    assert firewall.waiting == 0

@@ -28,7 +28,7 @@ from pyconsul.system.clock import SystemClock
 from pyconsul.system.failures import INTERNAL
 from pyconsul.telemetry.metrics import Metrics
 from tests.support.faults import raise_once
-from tests.unit.net.http.wire import site
+from tests.unit.net.http.wire import http_port
 
 BUGGY = Method[None, None]("buggy", 1)
 GET = b"GET /v1/status/leader HTTP/1.1\r\nHost: a\r\n\r\n"
@@ -141,7 +141,7 @@ async def test_a_token_is_fetched_again() -> None:
 async def test_an_http_connection_is_closed_and_the_next_one_is_served(
     monkeypatch: pytest.MonkeyPatch, owner: type, name: str
 ) -> None:
-    async with site() as here:
+    async with http_port() as here:
         raise_once(monkeypatch, owner, name)
         with pytest.raises((EOFError, ConnectionError)):
             await (await here.connect()).ask(GET)

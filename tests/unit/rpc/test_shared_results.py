@@ -3,37 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import json
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
-import msgpack
 import pytest
 
-from pyconsul.acl.resolver import Resolver
 from pyconsul.api import shared_results
-from pyconsul.api.app import App
 from pyconsul.api.blocking import response_of
-from pyconsul.api.context import Api
-from pyconsul.local.events import EventBuffer
 from pyconsul.model.catalog import Node, Service
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import StreamedResponse
 from pyconsul.rpc.consul import reply_encoding
-from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import RpcEndpoints, query_meta
-from pyconsul.rpc.forwarding.http_messages import HttpCall
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.state.fsm.commands import CoordinateBatch, KVSet, Register
 from pyconsul.state.store import Contents
-from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import BATCH_ROWS, TimeSlices
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from pyconsul.system.time_slices import BATCH_ROWS
+from tests.kit.memory import MANAGEMENT, MemoryAgent, Reply, index_of, reply_of
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 READ_ALL = " ".join(f'{kind}_prefix "" {{ policy = "read" }}' for kind in ("node", "service", "key"))
 WITHOUT_B = READ_ALL + ' node "b" { policy = "deny" } key "k/b" { policy = "deny" }'
 
@@ -59,132 +43,97 @@ class Seen(NamedTuple):
     filtered_by_acls: bool = False
 
 
-class Server:
-    def __init__(self, backend: LocalBackend, resolver: Resolver | None) -> None:
-        clock, metrics = SystemClock(), Metrics()
-        self.apply, self.store = backend.consensus.apply, backend.consensus.store
-        self.api = Api(backend, agent_config(), EventBuffer(), clock, seeded_random(1), metrics)
-        self.api.resolver = resolver
-        self.app = App(self.api)
-        self.forwarded = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), metrics, resolver=resolver)
-        self.dispatcher = RpcDispatcher(RpcEndpoints(self.forwarded, backend.datacenter))
-
-    def add(self, name: str) -> None:
-        self.apply(Register(Node("", name, "10.0.0.1", "dc1"), Service(name, "web", "web")))
-        self.apply(KVSet(b"k/" + name.encode(), b"1"))
-
-    async def acl(self, method: bytes, path: str, body: Any = None) -> Any:
-        data = json.dumps(body).encode()
-        request = Request(method, f"/v1/acl/{path}?token={MANAGEMENT}".encode(), {}, data, len(data))
-        response = await response_of(self.app.handle(request))
-        assert response.status == 200, response.body
-        return json.loads(response.body)
-
-    async def tokens(self, name: str, rules: str, count: int = 1) -> list[Any]:
-        await self.acl(b"PUT", "policy", {"Name": name, "Rules": rules})
-        return [await self.acl(b"PUT", "token", {"Policies": [{"Name": name}]}) for _ in range(count)]
-
-    # Each route starts a blocking query at once, and returns its outcome
-
-    def by_http(self, read: Read, secret: str = "") -> Awaitable[Seen]:
-        answer = self.app.handle(Request(b"GET", self._target(read), {b"x-consul-token": secret.encode()}))
-
-        async def seen() -> Seen:
-            response = await response_of(answer)
-            pieces = [one async for one in response.pieces] if isinstance(response, StreamedResponse) else []
-            return _seen(read, response.status, response.head, [response.body, *pieces])
-
-        return seen()
-
-    def by_client_agent(self, read: Read, secret: str = "", node: str = "agent") -> Awaitable[Seen]:
-        came: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        call = HttpCall(1, node, b"GET", self._target(read), {b"x-consul-token": secret.encode()}, b"", None, False)
-        self.forwarded.serve(call, TimeSlices(SystemClock()), None, lambda *answer: came.set_result(answer))
-
-        async def seen() -> Seen:
-            answer, chunks = await came
-            body = b"".join([chunk async for chunk in chunks]) if chunks else answer.body
-            return _seen(read, answer.status, answer.head, [body])
-
-        return seen()
-
-    def by_rpc(self, read: Read, secret: str = "") -> Awaitable[Seen]:
-        came: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        argument = {**read.argument, "Token": secret, "MinQueryIndex": self.store.applied_index}
-        self.dispatcher.begin(RpcCall(read.method, 1, argument), TimeSlices(SystemClock()), came.set_result)
-
-        async def seen() -> Seen:
-            unpacker = msgpack.Unpacker()
-            unpacker.feed(await came)
-            head, reply = unpacker
-            if head["Error"]:
-                return Seen(None)
-            return Seen(list(map(read.name, reply[read.field])), reply["ResultsFilteredByACLs"])
-
-        return seen()
-
-    def _target(self, read: Read) -> bytes:
-        return f"{read.target}index={self.store.applied_index}".encode()
+def add(server: MemoryAgent, name: str) -> None:
+    server.apply(Register(Node("", name, "10.0.0.1", "dc1"), Service(name, "web", "web")))
+    server.apply(KVSet(b"k/" + name.encode(), b"1"))
 
 
-def _seen(read: Read, status: int, head: bytes, lists: list[bytes]) -> Seen:
-    if status != 200:
+async def create_tokens(server: MemoryAgent, name: str, rules: str, count: int = 1) -> list[Any]:
+    await server.ask("PUT", "/v1/acl/policy", {"Name": name, "Rules": rules})
+    return [await server.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": name}]}) for _ in range(count)]
+
+
+# Each route starts a blocking query at once, and returns its outcome
+
+
+def by_http(server: MemoryAgent, read: Read, secret: str = "") -> Awaitable[Seen]:
+    return _seen(read, reply_of(server.begin("GET", _target(server, read), token=secret)))
+
+
+def by_client_agent(server: MemoryAgent, read: Read, secret: str = "", node: str = "agent") -> Awaitable[Seen]:
+    return _seen(read, server.forward("GET", _target(server, read), token=secret, node=node))
+
+
+def by_rpc(server: MemoryAgent, read: Read, secret: str = "") -> Awaitable[Seen]:
+    call = server.call(read.method, **read.argument, Token=secret, MinQueryIndex=server.store.applied_index)
+
+    async def seen() -> Seen:
+        error, reply = await call
+        return Seen(None) if error else Seen(list(map(read.name, reply[read.field])), reply["ResultsFilteredByACLs"])
+
+    return seen()
+
+
+def _target(server: MemoryAgent, read: Read) -> str:
+    return f"{read.target}index={server.store.applied_index}"
+
+
+async def _seen(read: Read, pending: Awaitable[Reply]) -> Seen:
+    reply = await pending
+    if reply.status != 200:
         return Seen(None)
-    assert head.count(b"X-Consul-Index") == 1
-    rows = [row for each in lists if each for row in json.loads(each)]
-    return Seen(list(map(read.name, rows)), query_meta(head)["ResultsFilteredByACLs"])
+    assert index_of(reply) > 0
+    return Seen(list(map(read.name, reply.json())), reply.headers.get("X-Consul-Results-Filtered-By-Acls") == "true")
 
 
 @pytest.fixture
-async def server() -> AsyncIterator[Server]:
-    backend = LocalBackend()
-    yield Server(backend, None)
-    backend.consensus.close()
+async def server() -> MemoryAgent:
+    return MemoryAgent()
 
 
 @pytest.fixture
-async def with_acls() -> AsyncIterator[Server]:
-    backend = LocalBackend()
-    yield Server(backend, await tokens_of(backend, MANAGEMENT))
-    backend.consensus.close()
+async def with_acls() -> MemoryAgent:
+    return await MemoryAgent().with_acls()
 
 
 Route = Callable[..., Awaitable[Seen]]
-routes = pytest.mark.parametrize("route", [Server.by_http, Server.by_client_agent, Server.by_rpc])
+routes = pytest.mark.parametrize("route", [by_http, by_client_agent, by_rpc])
 reads = pytest.mark.parametrize("read", [SERVICE, KEYS], ids=["service", "keys"])
 
 
 @routes
 @reads
-async def test_a_change_is_evaluated_once(server: Server, route: Route, read: Read) -> None:
+async def test_a_change_is_evaluated_once(server: MemoryAgent, route: Route, read: Read) -> None:
     for changes, name in enumerate("abc", 1):
         waiting = [route(server, read) for _ in range(20)]
-        server.add(name)
+        add(server, name)
         assert await asyncio.gather(*waiting) == [Seen(list("abc"[:changes]))] * 20
         assert (server.api.woken.total, server.api.evaluated.total) == (20 * changes, changes)
 
 
 @reads
-async def test_no_json_is_parsed_for_rpc(server: Server, read: Read, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_no_json_is_parsed_for_rpc(server: MemoryAgent, read: Read, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(reply_encoding, "_decode")
-    waiting = server.by_rpc(read)
-    server.add("a")
+    waiting = by_rpc(server, read)
+    add(server, "a")
     assert await asyncio.wait_for(waiting, 30) == Seen(["a"])
 
 
 @routes
 @reads
-async def test_a_change_is_evaluated_once_per_set_of_permissions(with_acls: Server, route: Route, read: Read) -> None:
+async def test_a_change_is_evaluated_once_per_set_of_permissions(
+    with_acls: MemoryAgent, route: Route, read: Read
+) -> None:
     server = with_acls
-    server.add("b")
-    restricted = [token["SecretID"] for token in await server.tokens("some", WITHOUT_B, 5)]
+    add(server, "b")
+    restricted = [token["SecretID"] for token in await create_tokens(server, "some", WITHOUT_B, 5)]
     unrestricted = [MANAGEMENT]
     for name in "xyz":  # each with a policy of its own
-        [token] = await server.tokens(name, f'{READ_ALL} node "{name}" {{ policy = "write" }}')
+        [token] = await create_tokens(server, name, f'{READ_ALL} node "{name}" {{ policy = "write" }}')
         unrestricted.append(token["SecretID"])
-    await server.acl(b"PUT", "token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "some"}]})
+    await server.ask("PUT", "/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "some"}]})
     waiting = [route(server, read, secret) for secret in ["", *unrestricted, *restricted, ""]]
-    server.add("a")
+    add(server, "a")
     anonymous = [Seen(["a"])]
     assert await asyncio.gather(*waiting) == anonymous + [Seen(["a", "b"])] * 4 + [Seen(["a"], True)] * 5 + anonymous
     assert server.api.evaluated.total == 2
@@ -192,83 +141,82 @@ async def test_a_change_is_evaluated_once_per_set_of_permissions(with_acls: Serv
 
 @routes
 @reads
-async def test_a_deleted_token_gets_no_shared_result(with_acls: Server, route: Route, read: Read) -> None:
-    tokens = await with_acls.tokens("all", READ_ALL, 3)
+async def test_a_deleted_token_gets_no_shared_result(with_acls: MemoryAgent, route: Route, read: Read) -> None:
+    tokens = await create_tokens(with_acls, "all", READ_ALL, 3)
     waiting = [route(with_acls, read, token["SecretID"]) for token in tokens]
-    await with_acls.acl(b"DELETE", f"token/{tokens[1]['AccessorID']}")
-    with_acls.add("a")
+    await with_acls.ask("DELETE", f"/v1/acl/token/{tokens[1]['AccessorID']}")
+    add(with_acls, "a")
     assert await asyncio.gather(*waiting) == [Seen(["a"]), Seen(None), Seen(["a"])]
 
 
 @routes
-async def test_permissions_lost_while_waiting_count(with_acls: Server, route: Route) -> None:
-    await with_acls.tokens("some", WITHOUT_B, 0)
-    tokens = await with_acls.tokens("all", READ_ALL, 2)
+async def test_permissions_lost_while_waiting_count(with_acls: MemoryAgent, route: Route) -> None:
+    await create_tokens(with_acls, "some", WITHOUT_B, 0)
+    tokens = await create_tokens(with_acls, "all", READ_ALL, 2)
     waiting = [route(with_acls, SERVICE, token["SecretID"]) for token in tokens]
-    await with_acls.acl(b"PUT", f"token/{tokens[1]['AccessorID']}", {"Policies": [{"Name": "some"}]})
-    with_acls.add("b")
+    await with_acls.ask("PUT", f"/v1/acl/token/{tokens[1]['AccessorID']}", {"Policies": [{"Name": "some"}]})
+    add(with_acls, "b")
     assert await asyncio.gather(*waiting) == [Seen(["b"]), Seen([], True)]
 
 
 @routes
 @pytest.mark.parametrize("is_too_long", [False, True])
 async def test_a_streamed_result_is_shared_unless_it_is_too_long(
-    with_acls: Server, route: Route, is_too_long: bool, monkeypatch: pytest.MonkeyPatch
+    with_acls: MemoryAgent, route: Route, is_too_long: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if is_too_long:
         monkeypatch.setattr(shared_results, "COLLECTED_BYTES_MAX", 1000)
     names = [f"n{number:03}" for number in range(BATCH_ROWS + 20)]
     for name in names:
-        with_acls.add(name)
-    waiting = [route(with_acls, SERVICE, token["SecretID"]) for token in await with_acls.tokens("some", WITHOUT_B, 4)]
+        add(with_acls, name)
+    waiting = [
+        route(with_acls, SERVICE, token["SecretID"]) for token in await create_tokens(with_acls, "some", WITHOUT_B, 4)
+    ]
     for name in "ab":
-        with_acls.add(name)
+        add(with_acls, name)
     assert await asyncio.gather(*waiting) == [Seen(["a", *names], True)] * 4
     assert with_acls.api.evaluated.total == (5 if is_too_long else 1)
 
 
-async def test_each_client_agent_is_nearest_to_itself(server: Server) -> None:
+async def test_each_client_agent_is_nearest_to_itself(server: MemoryAgent) -> None:
     for name in "ab":
-        server.add(name)
+        add(server, name)
     server.apply(CoordinateBatch([(name, [at] * 8, 0.1, 0.0, 0.0) for name, at in (("a", 0.0), ("b", 1.0))]))
     read = SERVICE._replace(target=f"{SERVICE.target}near=_agent&")
-    waiting = [server.by_client_agent(read, node=node) for node in "abab"]
-    server.add("c")
+    waiting = [by_client_agent(server, read, node=node) for node in "abab"]
+    add(server, "c")
     assert await asyncio.gather(*waiting) == [Seen(list("abc")), Seen(list("bac"))] * 2
     assert server.api.evaluated.total == 2
 
 
-async def test_headers_belong_to_the_request(server: Server) -> None:
-    server.add("a")
+async def test_headers_belong_to_the_request(server: MemoryAgent) -> None:
+    add(server, "a")
     expected = {
-        "cached": b"X-Cache: MISS",
-        "cached&wait=9s": b"X-Cache: HIT",
-        "stale": b"Consistency: stale",
-        "consistent": b"Consistency: consistent",
+        "cached": ("X-Cache", "MISS"),
+        "cached&wait=9s": ("X-Cache", "HIT"),
+        "stale": ("X-Consul-Effective-Consistency", "stale"),
+        "consistent": ("X-Consul-Effective-Consistency", "consistent"),
     }
     target = f"{SERVICE.target}index={server.store.applied_index}&"
-    waiting = [server.app.handle(Request(b"GET", (target + more).encode())) for more in expected]
-    server.add("b")
+    waiting = [server.begin("GET", target + more) for more in expected]
+    add(server, "b")
     for answer, own in zip(waiting, expected.values(), strict=True):
-        head = (await response_of(answer)).head
-        assert [line for line in expected.values() if line in head] == [own]
+        headers = (await reply_of(answer)).headers
+        assert [line for line in expected.values() if line in headers.items()] == [own]
     assert server.api.evaluated.total == 1
 
 
-async def test_client_agents_do_not_share_cache_hits(server: Server) -> None:
-    heads: list[bytes] = []
-    for node in "aba":
-        call = HttpCall(1, node, b"GET", b"/v1/health/service/web?cached", {}, b"", None, False)
-        server.forwarded.serve(call, TimeSlices(SystemClock()), None, lambda answer, _: heads.append(answer.head))
-    assert [b"X-Cache: HIT" in head for head in heads] == [False, False, True]
+async def test_client_agents_do_not_share_cache_hits(server: MemoryAgent) -> None:
+    replies = [await server.forward("GET", "/v1/health/service/web?cached", node=node) for node in "aba"]
+    assert [reply.headers["X-Cache"] for reply in replies] == ["MISS", "MISS", "HIT"]
 
 
-async def test_a_restore_ends_a_result(server: Server) -> None:
+async def test_a_restore_invalidates_a_shared_result(server: MemoryAgent) -> None:
     """The same applied index may stand for another state then."""
-    server.add("a")
+    add(server, "a")
     frozen = server.store.freeze()
     rows = {part: list(records) for part, records in frozen.rows.items()}
-    server.add("b")
+    add(server, "b")
     request = Request(b"GET", b"/v1/kv/k/?keys&index=1")
     assert (await response_of(server.app.handle(request))).body == b'["k/a","k/b"]'
     server.store.replace(Contents(server.store.applied_index, server.store.applied_index, rows, server.store.format))

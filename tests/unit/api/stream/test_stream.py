@@ -30,7 +30,7 @@ from pyconsul.state.fsm.commands import (
 )
 from pyconsul.telemetry.names import FEED_ENCODED
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent, headers_of
 from tests.support.feed_subscribers import FeedServer, set_policy, through_primary
 from tests.unit.api.stream.reader import Reader, identity, until
 from tests.unit.rpc.forwarding.client_and_server import connected
@@ -75,16 +75,16 @@ def changes(event) -> list[tuple[str, ...]]:
     return [(change["Op"], *identity(change)) for change in event.data["Changes"]]
 
 
-async def test_entries_are_those_of_the_reads(follow: Follow) -> None:
-    site = LocalApi()
-    site.backend.consensus.apply(KVSet(b"a/\n\ndata: \r\xff", b"\0", 7))
-    site.backend.consensus.apply(Register(NODE, Service("", "w", "web", ["x"]), [Check("", "c", "c")]))
-    reader = await follow(site, "kv=a/&service=WEB")
+async def test_streamed_entries_equal_those_of_plain_reads(follow: Follow) -> None:
+    agent = MemoryAgent()
+    agent.backend.consensus.apply(KVSet(b"a/\n\ndata: \r\xff", b"\0", 7))
+    agent.backend.consensus.apply(Register(NODE, Service("", "w", "web", ["x"]), [Check("", "c", "c")]))
+    reader = await follow(agent, "kv=a/&service=WEB")
     assert reader.names == ["snapshot", "snapshot", "end-of-snapshot"]
-    assert [each.id for each in reader.seen] == [0, 0, site.backend.consensus.store.state_index]
-    reads = [*await site.ask("GET", "/v1/kv/a/?recurse"), *await site.ask("GET", "/v1/health/service/web")]
+    assert [each.id for each in reader.seen] == [0, 0, agent.backend.consensus.store.state_index]
+    reads = [*await agent.ask("GET", "/v1/kv/a/?recurse"), *await agent.ask("GET", "/v1/health/service/web")]
     assert list(reader.view.values()) == reads
-    assert reader.response.head.startswith(b"Content-Type: text/event-stream\r\n")
+    assert headers_of(reader.response)["Content-Type"] == "text/event-stream"
 
 
 @pytest.mark.parametrize("resumes", [False, True])
@@ -122,7 +122,9 @@ async def test_a_log_entry_is_one_event_in_the_order_of_its_operations(server, f
         ("index=21", None, subscription.UNKNOWN_INDEX),
     ],
 )
-async def test_where_it_resumes(server, query: str, last_id, reason, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_stream_resumes_or_is_reset_with_a_reason(
+    server, query: str, last_id, reason, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(recent_changes, "RECENT_BYTES_MAX", 5 * recent_changes.CHANGE_BYTES)
     for number in range(11, 21):
         server.apply(KVSet(b"a/0", b"%d" % number))
@@ -252,7 +254,9 @@ async def test_a_token_of_the_primary_datacenter_resumes_and_is_revoked(follow: 
         ("kv=&dc=dc1", "t", 200, ""),
     ],
 )
-async def test_what_is_refused(follow: Follow, query: str, token: str, status: int, text: str) -> None:
+async def test_an_invalid_stream_request_is_refused(
+    follow: Follow, query: str, token: str, status: int, text: str
+) -> None:
     response = (await follow(guarded('key_prefix "a" { policy = "read" }'), query, token)).response
     assert (response.status, text in response.body.decode()) == (status, True)
 
@@ -333,9 +337,9 @@ async def test_a_prefix_needs_the_permission_to_list_if_lists_do(follow: Follow)
 @pytest.mark.parametrize(
     ("blocked", "status"), [("/v1/kv", 403), ("/v1/kv/secret/", 403), ("/v1/health", 403), ("/v1/health/node", 200)]
 )
-async def test_it_is_no_way_around_a_blocked_endpoint(follow: Follow, blocked: str, status: int) -> None:
-    site = LocalApi(agent_config(http_config={"block_endpoints": [blocked]}))
-    assert (await follow(site, "kv=")).response.status == status
+async def test_a_stream_does_not_bypass_block_endpoints(follow: Follow, blocked: str, status: int) -> None:
+    agent = MemoryAgent(agent_config(http_config={"block_endpoints": [blocked]}))
+    assert (await follow(agent, "kv=")).response.status == status
 
 
 async def test_a_snapshot_comes_in_events_below_64_kib_unless_one_value_is_larger(server) -> None:
@@ -351,14 +355,14 @@ async def test_a_snapshot_comes_in_events_below_64_kib_unless_one_value_is_large
     assert [len(each.data["Changes"]) for each in large] == [1]
 
 
-async def test_through_a_client_agent_until_it_stops(follow: Follow) -> None:
+async def test_a_client_agent_relays_a_stream_until_it_stops(follow: Follow) -> None:
     async with connected() as pair:
         await pair.put("/v1/kv/a/1", b"x" * 400_000)
         reader = await follow(pair)
         await pair.put("/v1/kv/a/2", b"")
         await reader.got("change")
         await reader.disconnect()
-        await until(lambda: not len(pair.server.publisher))
+        await until(lambda: not len(pair.server.forwarded.publisher))
         await pair.put("/v1/kv/a/3", b"")
         await reader.connect(pair.app)
         await reader.got("change", 2)

@@ -13,7 +13,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet, TimelineSet
 from pyconsul.state.store import Store
 from pyconsul.state.timeline import RECOVERED
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 from tests.support.feed_subscribers import FeedServer
 from tests.unit.api.stream.reader import Reader, until
 from tests.unit.rpc.forwarding.client_and_server import connected
@@ -102,12 +102,12 @@ async def test_raft_snapshots_have_the_timeline_and_backups_do_not() -> None:
 
 @pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
 async def test_each_restore_renews_the_timeline_if_the_format_has_one(number: int) -> None:
-    site = LocalApi()
-    consensus = site.backend.consensus
+    agent = MemoryAgent()
+    consensus = agent.backend.consensus
     consensus.store.use_format(number)
     consensus.store.timeline.set("before" if number == FORMAT_5 else NO_TIMELINE)
-    archive, seen = (await buffered(await site.respond("GET", "/v1/snapshot"))).body, {consensus.store.timeline.id}
+    archive, seen = (await buffered(await agent.respond("GET", "/v1/snapshot"))).body, {consensus.store.timeline.id}
     for _ in range(2):
-        assert (await site.respond("PUT", "/v1/snapshot", archive)).status == 200
+        assert (await agent.respond("PUT", "/v1/snapshot", archive)).status == 200
         seen.add(consensus.store.timeline.id)
     assert (consensus.store.format, len(seen)) == (number, 3 if number == FORMAT_5 else 1)

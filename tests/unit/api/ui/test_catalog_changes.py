@@ -16,7 +16,7 @@ from pyconsul.api.blocking import buffered
 from pyconsul.api.context import Api
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm.commands import Deregister, Register
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 PATH = "/v1/internal/ui/catalog-changes"
 TABLES = {"Node": "nodes", "Service": "services", "Check": "checks"}
@@ -27,7 +27,7 @@ WEB = 'service "web" { policy = "read" }\n'
 class Reader:
     """Keeps a copy as the web UI does."""
 
-    def __init__(self, local: LocalApi) -> None:
+    def __init__(self, local: MemoryAgent) -> None:
         self.local, self.cursor = local, ""
         self.copy: dict[tuple[str, str, str], Any] = {}
 
@@ -53,21 +53,21 @@ class Reader:
         return changes
 
 
-def register(local: LocalApi, node: str, service: str = "web", status: str = "passing", **more: Any) -> None:
+def register(local: MemoryAgent, node: str, service: str = "web", status: str = "passing", **more: Any) -> None:
     check = Check("", "c", "alive", status, output=more.pop("output", ""), service_id="i")
     local.backend.consensus.apply(
         Register(Node("", node, "10.0.0.1", "dc1"), Service("", "i", service, **more), [check])
     )
 
 
-def grant(local: LocalApi, monkeypatch: pytest.MonkeyPatch, rules: str) -> None:
+def grant(local: MemoryAgent, monkeypatch: pytest.MonkeyPatch, rules: str) -> None:
     access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
     monkeypatch.setattr(Api, "resolve_token", lambda self, token: access)
     local.api.resolver = cast(Any, object())
 
 
 async def test_the_cursor_of_another_cluster_gives_a_reset() -> None:
-    lost, rebuilt = LocalApi(), LocalApi()
+    lost, rebuilt = MemoryAgent(), MemoryAgent()
     register(lost, "a")
     register(rebuilt, "b")
     reader = Reader(lost)
@@ -77,7 +77,7 @@ async def test_the_cursor_of_another_cluster_gives_a_reset() -> None:
 
 
 async def test_a_blocking_query_gets_only_the_row_that_changed() -> None:
-    reader = Reader(local := LocalApi())
+    reader = Reader(local := MemoryAgent())
     register(local, "a")
     register(local, "b")
     assert (await reader.read())["Reset"]
@@ -90,7 +90,7 @@ async def test_a_blocking_query_gets_only_the_row_that_changed() -> None:
 
 
 async def test_equal_tags_are_sent_once() -> None:
-    reader = Reader(local := LocalApi())
+    reader = Reader(local := MemoryAgent())
     for node, tags in (("a", ["x"]), ("b", ["y"]), ("c", ["y"]), ("d", ["x"])):
         register(local, node, "tagged", tags=tags)
     services = [row["Service"] for row in (await reader.read())["Rows"] if "Service" in row]
@@ -104,7 +104,7 @@ async def test_equal_tags_are_sent_once() -> None:
 async def test_a_copy_equals_the_catalog(rules: str, batch: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", batch)
     monkeypatch.setattr("pyconsul.api.chunked_json.BATCH_ROWS", batch)
-    reader, choose = Reader(local := LocalApi()), random.Random(batch).choice
+    reader, choose = Reader(local := MemoryAgent()), random.Random(batch).choice
     if rules:
         grant(local, monkeypatch, rules)
     await reader.read()
@@ -136,7 +136,7 @@ async def test_permissions_follow_the_case_of_a_name(
     steps: list[tuple[str, str | None]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The catalog ignores case, and ACL rules do not. Each step has a node and a service; None deregisters."""
-    reader = Reader(local := LocalApi())
+    reader = Reader(local := MemoryAgent())
     grant(local, monkeypatch, 'node "a" { policy = "read" }\n' + WEB)
     for number, (name, service) in enumerate(steps):
         node, instance = Node("", name, f"10.0.0.{number}", "dc1"), Service("", "i", service) if service else None
@@ -147,7 +147,7 @@ async def test_permissions_follow_the_case_of_a_name(
 
 
 async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    reader = Reader(local := LocalApi())
+    reader = Reader(local := MemoryAgent())
     register(local, "a")
     for rules, resets, sees in (
         (ALL_NODES, True, False),
@@ -161,7 +161,7 @@ async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatc
 
 async def test_a_cursor_that_cannot_be_continued_replaces_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.changed_rows.CHANGES_MAX", 5)
-    reader = Reader(local := LocalApi())
+    reader = Reader(local := MemoryAgent())
     await reader.read()
     register(local, "a")
     register(local, "b")
@@ -181,4 +181,6 @@ async def test_a_cursor_that_cannot_be_continued_replaces_the_copy(monkeypatch: 
     "cursor", ["x", "7", "-1-all", "7-", "9" * 5000 + "-all", "%ff-all"], ids=lambda text: text[:9]
 )
 async def test_an_invalid_cursor_is_refused(cursor: str) -> None:
-    assert "give the Cursor of the last response" in await LocalApi().ask("GET", f"{PATH}?cursor={cursor}", status=400)
+    assert "give the Cursor of the last response" in await MemoryAgent().ask(
+        "GET", f"{PATH}?cursor={cursor}", status=400
+    )

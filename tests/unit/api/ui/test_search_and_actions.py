@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from pyconsul.api.catalog import ui_search
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MemoryAgent
 
 ROOT = "11111111-2222-3333-4444-555555555555"
 INSTANCES = (
@@ -21,23 +21,23 @@ INSTANCES = (
 
 
 @pytest.fixture
-async def site() -> LocalApi:
-    site = LocalApi()
-    site.api.resolver = await tokens_of(site.backend, ROOT, default=False)
+async def agent() -> MemoryAgent:
+    agent = MemoryAgent()
+    agent.api.resolver = await tokens_of(agent.backend, ROOT, default=False)
     for node, address, service in INSTANCES:
-        await site.ask(
+        await agent.ask(
             "PUT", "/v1/catalog/register", {"Node": node, "Address": address, "Service": service}, token=ROOT
         )
-    return site
+    return agent
 
 
-async def token_with(site: LocalApi, rules: str) -> str:
-    await site.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": rules}, token=ROOT)
-    return str((await site.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "p"}]}, token=ROOT))["SecretID"])
+async def token_with(agent: MemoryAgent, rules: str) -> str:
+    await agent.ask("PUT", "/v1/acl/policy", {"Name": "p", "Rules": rules}, token=ROOT)
+    return str((await agent.ask("PUT", "/v1/acl/token", {"Policies": [{"Name": "p"}]}, token=ROOT))["SecretID"])
 
 
-async def search(site: LocalApi, query: str, token: str = ROOT) -> tuple[int, list[str]]:
-    found: Any = await site.ask("GET", f"/v1/internal/ui/instance-search?{query}", token=token)
+async def search(agent: MemoryAgent, query: str, token: str = ROOT) -> tuple[int, list[str]]:
+    found: Any = await agent.ask("GET", f"/v1/internal/ui/instance-search?{query}", token=token)
     return found["Total"], [each["ID"] for each in found["Instances"]]
 
 
@@ -55,42 +55,44 @@ async def search(site: LocalApi, query: str, token: str = ROOT) -> tuple[int, li
         ("has=.*", []),
     ],
 )
-async def test_instances_are_found_best_first(site: LocalApi, query: str, ids: list[str]) -> None:
-    assert await search(site, query) == (len(ids), ids)
+async def test_instances_are_found_best_first(agent: MemoryAgent, query: str, ids: list[str]) -> None:
+    assert await search(agent, query) == (len(ids), ids)
 
 
-async def test_all_matches_count_but_only_the_best_are_listed(site: LocalApi, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_all_matches_count_but_only_the_best_are_listed(
+    agent: MemoryAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(ui_search, "RESULTS_MAX", 1)
-    assert await search(site, "has=web-4") == (3, ["Web-4"])
+    assert await search(agent, "has=web-4") == (3, ["Web-4"])
 
 
-async def test_an_instance_is_found_only_with_permission_on_node_and_service(site: LocalApi) -> None:
-    token = await token_with(site, 'node "n2" { policy = "read" } service "web" { policy = "read" }')
-    assert await search(site, "has=", token) == (1, ["Web-4"])
-    assert await search(site, "has=", "") == (0, [])
+async def test_an_instance_is_found_only_with_permission_on_node_and_service(agent: MemoryAgent) -> None:
+    token = await token_with(agent, 'node "n2" { policy = "read" } service "web" { policy = "read" }')
+    assert await search(agent, "has=", token) == (1, ["Web-4"])
+    assert await search(agent, "has=", "") == (0, [])
 
 
-async def test_a_token_learns_which_keys_it_may_read(site: LocalApi) -> None:
+async def test_a_token_learns_which_keys_it_may_read(agent: MemoryAgent) -> None:
     rules = 'key_prefix "a/b/" { policy = "write" } key_prefix "a/b/c" { policy = "deny" } key "k" { policy = "read" }'
-    token = await token_with(site, rules + ' service "web" { policy = "read" }')
-    found = await site.ask("GET", "/v1/internal/acl/readable-keys", token=token)
+    token = await token_with(agent, rules + ' service "web" { policy = "read" }')
+    found = await agent.ask("GET", "/v1/internal/acl/readable-keys", token=token)
     assert found == [{"Name": "a/b/", "Prefix": True}, {"Name": "k", "Prefix": False}]
-    assert await site.ask("GET", "/v1/internal/acl/readable-keys") == []
+    assert await agent.ask("GET", "/v1/internal/acl/readable-keys") == []
 
 
 @pytest.mark.parametrize(
     "target", ["maintenance?enable=true", "service/maintenance/web?enable=true", "service/deregister/web?"]
 )
 async def test_an_agent_refuses_what_is_meant_for_another(target: str) -> None:
-    site = LocalApi()
-    await site.ask("PUT", "/v1/agent/service/register", {"Name": "web"})
+    agent = MemoryAgent()
+    await agent.ask("PUT", "/v1/agent/service/register", {"Name": "web"})
 
     async def state() -> list[Any]:
-        return [await site.ask("GET", f"/v1/agent/{what}") for what in ("services", "checks")]
+        return [await agent.ask("GET", f"/v1/agent/{what}") for what in ("services", "checks")]
 
     before = await state()
-    refused = await site.respond("PUT", f"/v1/agent/{target}&if-node=other")
+    refused = await agent.respond("PUT", f"/v1/agent/{target}&if-node=other")
     assert refused.status == 409 and b'node "other"' in refused.body
     assert await state() == before
-    assert (await site.respond("PUT", f"/v1/agent/{target}&if-node={site.backend.node_name.upper()}")).status == 200
+    assert (await agent.respond("PUT", f"/v1/agent/{target}&if-node={agent.backend.node_name.upper()}")).status == 200
     assert await state() != before

@@ -3,23 +3,17 @@
 from __future__ import annotations
 
 import gzip
-import random
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyconsul.api.app import App
-from pyconsul.api.context import Api
 from pyconsul.api.ui.files import DIST, BuiltFiles, FolderFiles, UiFiles
 from pyconsul.api.ui.handler import UiHandler
 from pyconsul.api.ui.headers import SECURITY_HEADERS, accepted_codings
 from pyconsul.errors import ConfigError
-from pyconsul.local.events import EventBuffer
-from pyconsul.net.http.request import Request
-from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
 
 PAGE = b'<!doctype html><html data-datacenter="" data-access=""><script src="/ui/assets/app-1.js"></script></html>'
 SCRIPT = b"console.log(1);" * 200
@@ -34,19 +28,19 @@ class Answer:
         self.headers = {name.lower(): value for name, value in self.lines}
 
 
-class Site:
-    def __init__(self, files: UiFiles, content_path: str = "/ui/", by_token: bool = False, **settings: Any) -> None:
-        config = agent_config(**{"ui_config": {"enabled": True}, **settings})
-        self.api = Api(LocalBackend(), config, EventBuffer(), SystemClock(), random.Random(1))
-        self.api.ui_path = content_path.encode()
-        self.api.ui_handler = UiHandler(files, self.api, by_token)
-        self.app = App(self.api)
+def serving(files: UiFiles, content_path: str = "/ui/", by_token: bool = False, **settings: Any) -> MemoryAgent:
+    agent = MemoryAgent(agent_config(**{"ui_config": {"enabled": True}, **settings}))
+    agent.api.ui_path = content_path.encode()
+    agent.api.ui_handler = UiHandler(files, agent.api, by_token)
+    return agent
 
-    def ask(self, target: str, method: str = "GET", peer: str = "", **headers: str) -> Answer:
-        wire = {name.replace("_", "-").encode(): value.encode() for name, value in headers.items()}
-        request = Request(method.encode(), target.encode(), wire, peer=peer)
-        answer: Any = self.app.handle(request)
-        return Answer(self.app.encoder.encode(request, answer, True))
+
+def browse(agent: MemoryAgent, target: str, method: str = "GET", peer: str = "", **headers: str) -> Answer:
+    """The web UI is served at once, so there is nothing to await."""
+    sent = {name.replace("_", "-"): value for name, value in headers.items()}
+    request = agent.request(method, target, headers=sent, peer=peer)
+    response: Any = agent.app.handle(request)
+    return Answer(agent.app.encoder.encode(request, response, True))
 
 
 @pytest.fixture
@@ -60,16 +54,16 @@ def dist(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-async def site(dist: Path) -> Site:
-    return Site(BuiltFiles("/ui/", "dc1", dist))
+async def agent(dist: Path) -> MemoryAgent:
+    return serving(BuiltFiles("/ui/", "dc1", dist))
 
 
 @pytest.mark.parametrize(
     "path",
     ["/ui/", "/ui/dc1/kv/docker/nodes/", "/ui/dc1/kv/docker/nodes", "/ui/dc1/kv/a//b/edit", "/ui/dc1/overview?x=1"],
 )
-async def test_every_bookmark_is_the_page_itself(site: Site, path: str) -> None:
-    answer = site.ask(path)
+async def test_every_deep_link_serves_index_html(agent: MemoryAgent, path: str) -> None:
+    answer = browse(agent, path)
     assert (answer.status, answer.headers["content-type"]) == (200, "text/html; charset=utf-8")
     assert b'data-datacenter="dc1"' in answer.body
     assert answer.headers["cache-control"] == "no-cache"
@@ -77,116 +71,119 @@ async def test_every_bookmark_is_the_page_itself(site: Site, path: str) -> None:
 
 async def test_the_page_knows_at_once_whether_it_may_write(dist: Path) -> None:
     files = BuiltFiles("/ui/", "dc1", dist)
-    assert b'data-access="open"' in Site(files).ask("/ui/").body
-    assert b'data-access="by-token"' in Site(files, by_token=True).ask("/ui/").body
-    some = Site(files, http_config={"allow_write_http_from": ["192.0.2.0/24"]})
-    inside, outside = (some.ask("/ui/dc1/kv", peer=peer) for peer in ("192.0.2.7", "198.51.100.7"))
+    assert b'data-access="open"' in browse(serving(files), "/ui/").body
+    assert b'data-access="by-token"' in browse(serving(files, by_token=True), "/ui/").body
+    some = serving(files, http_config={"allow_write_http_from": ["192.0.2.0/24"]})
+    inside, outside = (browse(some, "/ui/dc1/kv", peer=peer) for peer in ("192.0.2.7", "198.51.100.7"))
     assert b'data-access="open"' in inside.body
     assert b'data-access="read-only"' in outside.body
     assert inside.headers["etag"] != outside.headers["etag"]
 
 
-async def test_redirects_and_what_is_not_there(site: Site) -> None:
-    assert (site.ask("/").status, site.ask("/").headers["location"]) == (301, "/ui/")
-    assert (site.ask("/ui").status, site.ask("/ui").headers["location"]) == (301, "/ui/")
-    assert (site.ask("/ui/index.html").status, site.ask("/ui/index.html").headers["location"]) == (301, "/ui/")
-    assert site.ask("/ui/assets/other.js").status == 404
-    assert site.ask("/ui/", "POST").status == 405
-    assert site.ask("/favicon.ico").status == 404
-    assert site.ask("/robots.txt").body == b"User-agent: *\nDisallow: /\n"
+async def test_entry_paths_redirect_and_missing_files_give_404(agent: MemoryAgent) -> None:
+    assert (browse(agent, "/").status, browse(agent, "/").headers["location"]) == (301, "/ui/")
+    assert (browse(agent, "/ui").status, browse(agent, "/ui").headers["location"]) == (301, "/ui/")
+    assert (browse(agent, "/ui/index.html").status, browse(agent, "/ui/index.html").headers["location"]) == (
+        301,
+        "/ui/",
+    )
+    assert browse(agent, "/ui/assets/other.js").status == 404
+    assert browse(agent, "/ui/", "POST").status == 405
+    assert browse(agent, "/favicon.ico").status == 404
+    assert browse(agent, "/robots.txt").body == b"User-agent: *\nDisallow: /\n"
 
 
 async def test_without_the_page_its_paths_are_404(dist: Path) -> None:
-    site = Site(BuiltFiles("/ui/", "dc1", dist), ui_config={"enabled": False})
-    assert site.ask("/").body.startswith(b"Consul Agent")
+    agent = serving(BuiltFiles("/ui/", "dc1", dist), ui_config={"enabled": False})
+    assert browse(agent, "/").body.startswith(b"Consul Agent")
     for path in ("/ui", "/ui/", "/ui/dc1/kv", "/robots.txt", "/ui/assets/app-1.js"):
-        assert site.ask(path).status == 404, path
+        assert browse(agent, path).status == 404, path
 
 
-async def test_files_come_as_they_were_compressed_beforehand(site: Site) -> None:
+async def test_files_come_as_they_were_compressed_beforehand(agent: MemoryAgent) -> None:
     path = "/ui/assets/app-1.js"
     plain, zipped, smaller = (
-        site.ask(path, accept_encoding=each) for each in ("identity", "gzip", "gzip, deflate, br")
+        browse(agent, path, accept_encoding=each) for each in ("identity", "gzip", "gzip, deflate, br")
     )
     assert plain.body == SCRIPT and "content-encoding" not in plain.headers
     assert gzip.decompress(zipped.body) == SCRIPT and zipped.headers["content-encoding"] == "gzip"
     assert smaller.body == b"as brotli" and smaller.headers["content-encoding"] == "br"
-    assert site.ask(path, accept_encoding="br;q=0, gzip;q=0").body == SCRIPT
+    assert browse(agent, path, accept_encoding="br;q=0, gzip;q=0").body == SCRIPT
     for answer in (plain, zipped, smaller):
         assert answer.headers["vary"] == "Accept-Encoding"
         assert answer.headers["cache-control"] == "public, max-age=31536000, immutable"
         assert int(answer.headers["content-length"]) == len(answer.body)
-    head = site.ask(path, "HEAD")
+    head = browse(agent, path, "HEAD")
     assert head.body == b"" and int(head.headers["content-length"]) == len(SCRIPT)
 
 
-async def test_an_unchanged_page_is_not_sent_again(site: Site) -> None:
-    etag = site.ask("/ui/").headers["etag"]
-    again = site.ask("/ui/dc1/nodes", if_none_match=f'"other", W/{etag}')
+async def test_an_unchanged_page_is_not_sent_again(agent: MemoryAgent) -> None:
+    etag = browse(agent, "/ui/").headers["etag"]
+    again = browse(agent, "/ui/dc1/nodes", if_none_match=f'"other", W/{etag}')
     assert (again.status, again.body) == (304, b"")
     assert "content-length" not in again.headers  # that of the page, if any
-    assert site.ask("/ui/", if_none_match='"other"').status == 200
+    assert browse(agent, "/ui/", if_none_match='"other"').status == 200
 
 
-async def test_security_headers_are_on_every_answer_of_the_page(site: Site, dist: Path) -> None:
+async def test_security_headers_are_on_every_answer_of_the_page(agent: MemoryAgent, dist: Path) -> None:
     for path in ("/ui/", "/ui/assets/app-1.js", "/ui/dc1/services"):
-        headers = site.ask(path).headers
+        headers = browse(agent, path).headers
         for name, value in SECURITY_HEADERS.items():
             assert headers[name.lower()] == value
     assert "unsafe" not in SECURITY_HEADERS["Content-Security-Policy"]
-    own = Site(
+    own = serving(
         BuiltFiles("/ui/", "dc1", dist),
         http_config={"response_headers": {"X-Frame-Options": "SAMEORIGIN", "X-Other": "1"}},
     )
-    lines = own.ask("/ui/").lines
+    lines = browse(own, "/ui/").lines
     assert [value for name, value in lines if name.lower() == "x-frame-options"] == ["SAMEORIGIN"]
     assert [value for name, value in lines if name.lower() == "x-content-type-options"] == ["nosniff"]
 
 
-async def test_another_content_path(dist: Path) -> None:
-    site = Site(BuiltFiles("/c/page/", 'a"b', dist), "/c/page/")
-    assert site.ask("/").headers["location"] == "/c/page/"
-    page = site.ask("/c/page/dc1/kv/x")
+async def test_the_web_ui_is_served_at_the_configured_content_path(dist: Path) -> None:
+    agent = serving(BuiltFiles("/c/page/", 'a"b', dist), "/c/page/")
+    assert browse(agent, "/").headers["location"] == "/c/page/"
+    page = browse(agent, "/c/page/dc1/kv/x")
     assert b'src="/c/page/assets/app-1.js"' in page.body
     assert b'data-datacenter="a&quot;b"' in page.body
-    assert site.ask("/ui/").status == 404
-    assert site.ask("/c/page/assets/app-1.js").status == 200
+    assert browse(agent, "/ui/").status == 404
+    assert browse(agent, "/c/page/assets/app-1.js").status == 200
 
 
 async def test_the_page_at_the_root_leaves_the_api_alone(dist: Path) -> None:
-    site = Site(BuiltFiles("/", "dc1", dist), "/")
-    assert site.ask("/dc1/nodes").status == 200
-    assert site.ask("/v1/status/leader").headers["content-type"] == "application/json"
+    agent = serving(BuiltFiles("/", "dc1", dist), "/")
+    assert browse(agent, "/dc1/nodes").status == 200
+    assert browse(agent, "/v1/status/leader").headers["content-type"] == "application/json"
 
 
-async def test_a_folder_of_the_operator(dist: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+async def test_a_custom_ui_directory_is_served(dist: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     secret = tmp_path_factory.mktemp("elsewhere") / "secret"
     secret.write_text("secret")
     (dist / "link").symlink_to(secret)
-    site = Site(FolderFiles(dist))
-    assert site.ask("/ui/").body == PAGE.replace(b'data-access=""', b'data-access="open"')
-    assert site.ask("/ui/assets/app-1.js").body == SCRIPT
-    assert site.ask("/ui/assets/app-1.js").headers["cache-control"] == "no-cache"
+    agent = serving(FolderFiles(dist))
+    assert browse(agent, "/ui/").body == PAGE.replace(b'data-access=""', b'data-access="open"')
+    assert browse(agent, "/ui/assets/app-1.js").body == SCRIPT
+    assert browse(agent, "/ui/assets/app-1.js").headers["cache-control"] == "no-cache"
     for path in ("/ui/link", "/ui/../../etc/passwd", "/ui/%2e%2e/%2e%2e/etc/passwd", f"/ui/{secret}"):
-        assert b"secret" not in site.ask(path).body and b"root:" not in site.ask(path).body, path
+        assert b"secret" not in browse(agent, path).body and b"root:" not in browse(agent, path).body, path
     (dist / "index.html").unlink()
-    assert site.ask("/ui/").status == 404
+    assert browse(agent, "/ui/").status == 404
 
 
-def test_an_unbuilt_page_is_told(tmp_path: Path) -> None:
+def test_a_missing_ui_build_is_reported(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="not part of this installation"):
         BuiltFiles("/ui/", "dc1", tmp_path)
 
 
 async def test_what_is_in_the_package_is_complete_and_small() -> None:
-    site = Site(BuiltFiles("/ui/", "dc1"))
-    page = site.ask("/ui/").body.decode()
+    agent = serving(BuiltFiles("/ui/", "dc1"))
+    page = browse(agent, "/ui/").body.decode()
     names = [part.split('"')[0] for part in page.split('="/ui/')[1:]]
     names = [name for name in names if name.startswith("assets/")]
     assert len(names) == 3
     total = 0
     for name in names:
-        answer = site.ask(f"/ui/{name}", accept_encoding="gzip")
+        answer = browse(agent, f"/ui/{name}", accept_encoding="gzip")
         assert answer.status == 200 and answer.headers["content-encoding"] == "gzip", name
         assert gzip.decompress(answer.body) == (DIST / name).read_bytes()
         total += len(answer.body)
@@ -195,7 +192,7 @@ async def test_what_is_in_the_package_is_complete_and_small() -> None:
     assert b"Preact" in (DIST / "licenses.txt").read_bytes() or b"preact" in (DIST / "licenses.txt").read_bytes()
 
 
-def test_codings_that_a_client_takes() -> None:
+def test_accept_encoding_is_parsed() -> None:
     assert accepted_codings(None) == []
     assert accepted_codings(b"gzip, br") == ["br", "gzip"]
     assert accepted_codings(b"gzip;q=1.0, br;q=0.0") == ["gzip"]

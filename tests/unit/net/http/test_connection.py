@@ -52,7 +52,7 @@ def requests_in(data: bytes, pieces: int = 1) -> tuple[list[Seen], bytes]:
     return found, sent
 
 
-def test_one_request_at_a_time() -> None:
+def test_the_next_request_is_parsed_only_after_the_response() -> None:
     http = ServerConnection(Rules())
     http.receive(put(b"/a", b"1") + put(b"/b", b"2"))
     first = http.next_event()
@@ -66,7 +66,7 @@ def test_one_request_at_a_time() -> None:
     assert http.state is CLOSED
 
 
-def test_a_streamed_body_and_an_answer_before_its_end() -> None:
+def test_a_response_may_precede_the_end_of_a_streamed_body() -> None:
     http = ServerConnection(Rules())
     whole = put(b"/stream", b"x" * 300, b"Expect: 100-continue")
     http.receive(whole[:-300])
@@ -88,7 +88,7 @@ def test_a_streamed_body_and_an_answer_before_its_end() -> None:
     assert (http.state, http.must_linger) == (CLOSED, True)
 
 
-def test_a_streamed_body_that_is_none() -> None:
+def test_a_malformed_streamed_body_is_refused() -> None:
     http = ServerConnection(Rules())
     http.receive(b"PUT /stream HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nabXX")
     assert isinstance(http.next_event(), Request)
@@ -131,7 +131,7 @@ CHUNKED = b"PUT /a" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
     ],
 )
 @pytest.mark.parametrize("pieces", [1, 1000])
-def test_what_could_be_read_in_two_ways_is_refused(data: bytes, pieces: int) -> None:
+def test_ambiguous_requests_are_refused(data: bytes, pieces: int) -> None:
     found, sent = requests_in(data + put(b"/hidden", b"1"), pieces)
     assert found == []
     assert sent.startswith((b"HTTP/1.1 400 ", b"HTTP/1.1 501 "))

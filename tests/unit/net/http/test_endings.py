@@ -15,11 +15,12 @@ from pyconsul.api.call import Call
 from pyconsul.net.http.response import Response
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import META
-from tests.unit.net.http.wire import DEADLINE_S, Peer, site
+from tests.kit.virtual_time import until
+from tests.unit.net.http.wire import DEADLINE_S, Peer, http_port
 
 
 async def test_the_answer_is_not_lost_when_the_client_ends_its_side() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
         peer.writer.write_eof()
@@ -28,7 +29,7 @@ async def test_the_answer_is_not_lost_when_the_client_ends_its_side() -> None:
 
 
 async def test_an_answer_that_needs_another_server_is_not_lost_when_the_client_ends_its_side() -> None:
-    async with site() as here:
+    async with http_port() as here:
         consensus, asked = here.backend.consensus, asyncio.get_running_loop().create_future()
         consensus.is_leader = False
         consensus.read_then = lambda mode, done: asked.set_result(done)  # type: ignore[method-assign]
@@ -37,16 +38,16 @@ async def test_an_answer_that_needs_another_server_is_not_lost_when_the_client_e
         peer.writer.write_eof()
         tell = await asked
         [connection] = here.server.connections
-        await here.until(lambda: connection._eof, "the server knows of the end")
+        await until(lambda: connection._eof, "the server knows of the end")
         tell(META)
         assert (await peer.answer())[0] == 200
 
 
 async def test_a_server_that_stops_answers_what_it_has_of_a_request() -> None:
-    async with site() as here:
+    async with http_port() as here:
         writes, idle = await here.connect(), await here.connect()
         writes.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n1")
-        await here.until(lambda: len(here.server.reading) == 1 and len(here.server.connections) == 2, "it has begun")
+        await until(lambda: len(here.server.reading) == 1 and len(here.server.connections) == 2, "it has begun")
         closing = asyncio.create_task(here.server.close(DEADLINE_S))
         assert await idle.rest() == b""
         writes.writer.write(b"2")
@@ -56,7 +57,7 @@ async def test_a_server_that_stops_answers_what_it_has_of_a_request() -> None:
 
 
 async def test_a_change_that_has_begun_goes_on_without_its_client() -> None:
-    async with site() as here:
+    async with http_port() as here:
         begun, goes_on, left = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
         async def leave() -> None:
@@ -70,14 +71,14 @@ async def test_a_change_that_has_begun_goes_on_without_its_client() -> None:
         await begun.wait()
         peer.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         peer.writer.transport.abort()
-        await here.until(lambda: not here.server.connections, "the connection is gone")
+        await until(lambda: not here.server.connections, "the connection is gone")
         goes_on.set()
         async with asyncio.timeout(DEADLINE_S):
             await left.wait()
 
 
 async def test_an_idle_connection_does_not_hold_what_was_sent() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         body = b"x" * 100_000
         assert (await peer.ask(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\n" + body))[0] == 200
@@ -86,7 +87,7 @@ async def test_an_idle_connection_does_not_hold_what_was_sent() -> None:
 
 
 async def test_an_idle_connection_does_not_hold_a_large_head_and_a_waiting_one_counts_it() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         long = b"x" * 1_000_000
         await peer.ask(b"GET /v1/kv/%b HTTP/1.1\r\nHost: x\r\n\r\n" % long)
@@ -97,11 +98,11 @@ async def test_an_idle_connection_does_not_hold_a_large_head_and_a_waiting_one_c
             not held._data and not held.request.target and not held._tail.headers and not here.server.unfinished.bytes
         )
         peer.writer.write(b"GET /v1/kv/%b?index=99 HTTP/1.1\r\nHost: x\r\n\r\n" % long)
-        await here.until(lambda: here.server.unfinished.bytes > 900_000, "what a waiting read holds is counted")
+        await until(lambda: here.server.unfinished.bytes > 900_000, "what a waiting read holds is counted")
 
 
 async def test_a_large_body_counts_as_held_until_it_is_answered() -> None:
-    async with site() as here:
+    async with http_port() as here:
         consensus, writes = here.backend.consensus, []
         submit = consensus.submit
         consensus.submit = lambda *write: writes.append(write)  # type: ignore[method-assign]
@@ -109,15 +110,15 @@ async def test_a_large_body_counts_as_held_until_it_is_answered() -> None:
         body = b'{"Node":"n","Address":"1.2.3.4","Check":{"Name":"c","Output":"%b"}}' % (b"x" * 1_000_000)
         put = b"PUT /v1/catalog/register HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % len(body)
         peer.writer.write(put + body)
-        await here.until(lambda: bool(writes), "the write waits")
+        await until(lambda: bool(writes), "the write waits")
         assert here.server.unfinished.bytes > 1_000_000
         submit(*writes.pop())
         assert (await peer.answer())[0] == 200
-        await here.until(lambda: not here.server.unfinished.bytes, "an answered one is not held")
+        await until(lambda: not here.server.unfinished.bytes, "an answered one is not held")
 
 
 async def test_nobody_writes_by_closing_the_connection_before_its_address_is_known() -> None:
-    async with site(agent_config(http_config={"allow_write_http_from": ["192.0.2.0/24"]})) as here:
+    async with http_port(agent_config(http_config={"allow_write_http_from": ["192.0.2.0/24"]})) as here:
         for _ in range(20):
             with socket.create_connection(("127.0.0.1", here.port)) as client:
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
@@ -132,7 +133,7 @@ async def test_an_upload_is_not_dropped_when_the_client_ends_its_side(monkeypatc
         await goes_on.wait()
         return Response(200, str(sum([len(piece) async for piece in call.pieces()])).encode())
 
-    async with site() as here:
+    async with http_port() as here:
         assert isinstance(here.server.app, App)
         route, _ = here.server.app._router.find(b"/v1/snapshot") or (None, 0)
         assert route is not None
@@ -140,13 +141,13 @@ async def test_an_upload_is_not_dropped_when_the_client_ends_its_side(monkeypatc
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 30000\r\n\r\n" + b"x" * 30_000)
         peer.writer.write_eof()
-        await here.until(lambda: any(each._eof for each in here.server.connections), "the server knows of the end")
+        await until(lambda: any(each._eof for each in here.server.connections), "the server knows of the end")
         goes_on.set()
         assert (await peer.answer())[2] == b"30000"
 
 
 async def test_all_that_was_sent_before_the_end_is_answered() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" * 1000)
         peer.writer.write_eof()
@@ -154,18 +155,18 @@ async def test_all_that_was_sent_before_the_end_is_answered() -> None:
 
 
 async def test_a_waiting_read_of_a_client_that_has_gone_leaves_nothing_behind() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"GET /v1/kv/a?index=99&wait=5m HTTP/1.1\r\nHost: x\r\n\r\n")
         watches = here.backend.consensus.store.watches
-        await here.until(lambda: len(watches) == 1, "the read waits")
+        await until(lambda: len(watches) == 1, "the read waits")
         await peer.close()
-        await here.until(lambda: not here.server.connections, "the connection is gone")
+        await until(lambda: not here.server.connections, "the connection is gone")
         assert len(watches) == 0
 
 
 async def test_a_read_that_begins_to_wait_after_its_client_has_gone_leaves_nothing_behind() -> None:
-    async with site() as here:
+    async with http_port() as here:
         consensus, asked = here.backend.consensus, asyncio.get_running_loop().create_future()
         consensus.is_leader = False
         consensus.read_then = lambda mode, done: asked.set_result(done)  # type: ignore[method-assign]
@@ -173,23 +174,23 @@ async def test_a_read_that_begins_to_wait_after_its_client_has_gone_leaves_nothi
         peer.writer.write(b"GET /v1/kv/a?index=99&wait=5m HTTP/1.1\r\nHost: x\r\n\r\n")
         peer.writer.write_eof()
         tell_index = await asked
-        await here.until(lambda: bool(here.server.half_closed), "the server knows of the end")
+        await until(lambda: bool(here.server.half_closed), "the server knows of the end")
         here.server.sweep(asyncio.get_running_loop().time())
         assert here.server.connections  # it may have news for a client that still reads
         tell_index(META)
         assert len(consensus.store.watches) == 1
         here.server.sweep(asyncio.get_running_loop().time())
         assert await peer.rest() == b""
-        await here.until(lambda: not here.server.connections, "the connection is gone")
+        await until(lambda: not here.server.connections, "the connection is gone")
         assert len(consensus.store.watches) == 0 and not here.server.half_closed
 
 
 async def test_closing_answers_what_waits_and_refuses_what_comes() -> None:
-    async with site() as here:
+    async with http_port() as here:
         idle, waiting = await here.connect(), await here.connect()
         waiting.writer.write(b"GET /v1/kv/a?index=99&wait=5m HTTP/1.1\r\nHost: x\r\n\r\n")
-        await here.until(lambda: len(here.backend.consensus.store.watches) == 1, "the read waits")
-        await here.until(lambda: len(here.server.connections) == 2, "both are connected")
+        await until(lambda: len(here.backend.consensus.store.watches) == 1, "the read waits")
+        await until(lambda: len(here.server.connections) == 2, "both are connected")
         await here.server.close()
         status, headers, _ = await waiting.answer()
         assert (status, headers["Connection"]) == (404, "close")
@@ -199,8 +200,8 @@ async def test_closing_answers_what_waits_and_refuses_what_comes() -> None:
             await here.connect()
 
 
-async def test_local_sockets_and_ipv6(tmp_path: Path) -> None:
-    async with site() as here:
+async def test_unix_sockets_and_ipv6_are_served(tmp_path: Path) -> None:
+    async with http_port() as here:
         path = str(tmp_path / "http.sock")
         await here.server.start(unix_sockets=[path])
         peer = Peer(*await asyncio.open_unix_connection(path))
@@ -216,7 +217,7 @@ async def test_local_sockets_and_ipv6(tmp_path: Path) -> None:
 
 
 async def test_a_port_in_use_is_an_error_and_leaves_nothing_open() -> None:
-    async with site() as here:
+    async with http_port() as here:
         with pytest.raises(OSError):
             await here.server.start(["127.0.0.2", "127.0.0.1"], here.port)
         with pytest.raises(OSError):
@@ -225,7 +226,7 @@ async def test_a_port_in_use_is_an_error_and_leaves_nothing_open() -> None:
 
 async def test_a_dead_local_socket_is_replaced_and_a_living_one_is_not(tmp_path: Path) -> None:
     path = str(tmp_path / "http.sock")
-    async with site() as here, site() as there:
+    async with http_port() as here, http_port() as there:
         await here.server.start(unix_sockets=[path])
         with pytest.raises(OSError):
             await there.server.start(unix_sockets=[path])

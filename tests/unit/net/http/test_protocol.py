@@ -9,7 +9,7 @@ import pytest
 
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.config import agent_config
-from tests.unit.net.http.wire import site
+from tests.unit.net.http.wire import http_port
 
 HOST = b"Host: x\r\n"
 EXPECTATION = b"417 Expectation Failed"
@@ -17,7 +17,7 @@ TOO_LARGE = b"431 Request Header Fields Too Large"
 
 
 async def test_pipelined_requests_are_answered_in_order_and_see_each_other() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(
             b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"
@@ -37,7 +37,7 @@ async def test_pipelined_requests_are_answered_in_order_and_see_each_other() -> 
 
 
 async def test_many_pipelined_requests_stop_the_reading_and_all_are_answered() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         count = 3000  # more than is read ahead
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1" * count)
@@ -57,7 +57,7 @@ async def test_many_pipelined_requests_stop_the_reading_and_all_are_answered() -
     ],
 )
 async def test_byte_by_byte_is_the_same_as_whole(request_bytes: bytes) -> None:
-    async with site() as here:
+    async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"a", b"1"))
         whole, slow = await here.connect(), await here.connect()
         expected = await whole.ask(request_bytes)
@@ -72,7 +72,7 @@ async def test_byte_by_byte_is_the_same_as_whole(request_bytes: bytes) -> None:
 
 
 async def test_raw_bytes_in_a_path_are_the_key() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         await peer.ask(b"PUT /v1/kv/\xff\xc3\xbc HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
         entry = here.backend.consensus.store.kv.get(b"\xff\xc3\xbc")
@@ -80,7 +80,7 @@ async def test_raw_bytes_in_a_path_are_the_key() -> None:
 
 
 async def test_100_continue_is_sent_when_the_body_is_wanted() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n")
         assert (await peer.answer())[0] == 100
@@ -88,7 +88,7 @@ async def test_100_continue_is_sent_when_the_body_is_wanted() -> None:
 
 
 async def test_100_continue_is_not_sent_for_a_body_that_is_refused() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(
             b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 9000000\r\nExpect: 100-continue\r\n\r\n"
@@ -99,7 +99,7 @@ async def test_100_continue_is_not_sent_for_a_body_that_is_refused() -> None:
 
 
 async def test_100_continue_waits_for_the_request_in_front() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(
             b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"
@@ -111,7 +111,7 @@ async def test_100_continue_waits_for_the_request_in_front() -> None:
 
 
 async def test_http_1_0_gets_its_own_answer_and_the_end() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"GET /v1/status/leader HTTP/1.0\r\n\r\n")
         text = await peer.rest()
@@ -120,7 +120,7 @@ async def test_http_1_0_gets_its_own_answer_and_the_end() -> None:
 
 
 async def test_http_1_0_may_ask_to_keep_the_connection() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         for _ in range(2):
             status, headers, _ = await peer.ask(b"GET /v1/kv/a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
@@ -145,7 +145,7 @@ async def test_http_1_0_may_ask_to_keep_the_connection() -> None:
 async def test_what_is_no_request_is_refused_and_the_connection_closed(
     request_bytes: bytes, status: int, text: bytes
 ) -> None:
-    async with site(agent_config(http_config={"max_header_bytes": 4000})) as here:
+    async with http_port(agent_config(http_config={"max_header_bytes": 4000})) as here:
         peer = await here.connect()
         got, headers, body = await peer.ask(request_bytes)
         assert (got, body) == (status, text)
@@ -155,7 +155,7 @@ async def test_what_is_no_request_is_refused_and_the_connection_closed(
 
 
 async def test_garbage_behind_a_request_does_not_take_its_answer() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1garbage\r\n\r\n")
         assert (await peer.answer())[2] == b"true"
@@ -164,14 +164,14 @@ async def test_garbage_behind_a_request_does_not_take_its_answer() -> None:
 
 
 async def test_too_many_header_lines_are_refused() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         lines = b"".join(b"h%d: 1\r\n" % n for n in range(3000))
         assert (await peer.ask(b"GET /v1/kv/a HTTP/1.1\r\n" + lines + HOST + b"\r\n"))[0] == 431
 
 
 async def test_headers_without_end_do_not_grow_in_memory() -> None:
-    async with site(agent_config(http_config={"max_header_bytes": 10_000})) as here:
+    async with http_port(agent_config(http_config={"max_header_bytes": 10_000})) as here:
         peer = await here.connect()
         peer.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nEndless: ")
         with contextlib.suppress(ConnectionError):
@@ -183,7 +183,7 @@ async def test_headers_without_end_do_not_grow_in_memory() -> None:
 
 
 async def test_an_offer_to_upgrade_is_not_taken() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         ask = b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\n\r\n"
         assert (await peer.ask(ask + b"GET /v1/nothing HTTP/1.1\r\nHost: x\r\n\r\n"))[0] == 404
@@ -205,7 +205,7 @@ async def test_the_body_behind_an_offer_to_upgrade_is_the_requests(head: bytes, 
     else:
         head, sent = head + b"Content-Length: %d\r\n" % len(body), body
     data = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\n" + UPGRADE + head + b"\r\n" + sent
-    async with site() as here:
+    async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"a", b"old"))
         peer = await here.connect()
         size = max(1, len(data) // pieces)
@@ -224,7 +224,7 @@ async def test_the_body_behind_an_offer_to_upgrade_is_the_requests(head: bytes, 
 @pytest.mark.parametrize("before", [b"", b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n"])
 @pytest.mark.parametrize("target", [b"/v1/kv/a", b"x:80"])
 async def test_nothing_in_the_body_of_a_connect_is_a_request(before: bytes, target: bytes) -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         head = b"CONNECT %b HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (target, len(PUT_HIDDEN))
         peer.writer.write(before + head + PUT_HIDDEN)
@@ -234,7 +234,7 @@ async def test_nothing_in_the_body_of_a_connect_is_a_request(before: bytes, targ
 
 
 async def test_transfer_codings_in_two_lines_behind_an_offer_to_upgrade_count_together() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         codings = b"Transfer-Encoding: chunked\r\nTransfer-Encoding: gzip\r\n"
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\n" + UPGRADE + codings + b"\r\n0\r\n\r\n" + PUT_HIDDEN)
@@ -244,7 +244,7 @@ async def test_transfer_codings_in_two_lines_behind_an_offer_to_upgrade_count_to
 
 
 async def test_a_large_refused_body_ends_the_connection_and_the_client_reads_why() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         size = 3_000_000
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size)
@@ -256,7 +256,7 @@ async def test_a_large_refused_body_ends_the_connection_and_the_client_reads_why
 
 
 async def test_a_check_reports_with_much_output_which_is_cut() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         put = b"PUT %b HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%b"
         check = b'{"Name":"backup","TTL":"1m"}'
@@ -269,7 +269,7 @@ async def test_a_check_reports_with_much_output_which_is_cut() -> None:
 
 
 async def test_a_small_refused_body_keeps_the_connection() -> None:
-    async with site(agent_config(limits={"kv_max_value_size": 10})) as here:
+    async with http_port(agent_config(limits={"kv_max_value_size": 10})) as here:
         peer = await here.connect()
         put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 11\r\n\r\n" + b"x" * 11
         assert (await peer.ask(put))[0] == 413
@@ -277,7 +277,7 @@ async def test_a_small_refused_body_keeps_the_connection() -> None:
 
 
 async def test_a_chunked_body_has_a_bound() -> None:
-    async with site(agent_config(limits={"kv_max_value_size": 10, "txn_max_req_len": 10})) as here:
+    async with http_port(agent_config(limits={"kv_max_value_size": 10, "txn_max_req_len": 10})) as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
         with contextlib.suppress(ConnectionError):
@@ -290,7 +290,7 @@ async def test_a_chunked_body_has_a_bound() -> None:
 
 
 async def test_the_limit_of_values_holds_for_chunked_bodies() -> None:
-    async with site(agent_config(limits={"kv_max_value_size": 10})) as here:
+    async with http_port(agent_config(limits={"kv_max_value_size": 10})) as here:
         peer = await here.connect()
         put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n"
         assert (await peer.ask(put % (10, b"x" * 10)))[2] == b"true"
@@ -301,7 +301,7 @@ async def test_the_limit_of_values_holds_for_chunked_bodies() -> None:
 
 async def test_requests_are_logged_without_tokens(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG", logger="agent.http")
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         await peer.ask(b"GET /v1/kv/a?token=secret&raw HTTP/1.1\r\nHost: x\r\n\r\n")
         await peer.ask(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")

@@ -12,14 +12,15 @@ from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import local_server
-from tests.unit.net.http.wire import DEADLINE_S, site
+from tests.kit.virtual_time import until
+from tests.unit.net.http.wire import DEADLINE_S, http_port
 
 
 async def test_a_body_in_tiny_chunks_is_parsed_in_steps() -> None:
     chunks = b"1\r\nx\r\n" * (2 * CHUNKS_MAX + 1)
     body = ChunkedBody()
     assert len(body.take(chunks, 0)[0]) == CHUNKS_MAX and body.paused and not body.complete
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         put = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%b0\r\n\r\n" % chunks
         assert (await peer.ask(put * 2))[2] == (await peer.answer())[2] == b"true"
@@ -27,26 +28,26 @@ async def test_a_body_in_tiny_chunks_is_parsed_in_steps() -> None:
 
 
 async def test_unfinished_requests_of_all_clients_are_bounded() -> None:
-    async with site() as here:
+    async with http_port() as here:
         server = here.server
         server.unfinished = BufferBudget("unfinished requests", server.unfinished.drop, 1_000_000)
         part = b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 500000\r\n\r\n" + b"x" * 400_000
         first, second, third = [await here.connect() for _ in range(3)]
         first.writer.write(part)
-        await here.until(lambda: server.unfinished.bytes == 400_000, "the first is held")
+        await until(lambda: server.unfinished.bytes == 400_000, "the first is held")
         second.writer.write(part)
-        await here.until(lambda: server.unfinished.bytes == 800_000, "the second is held")
+        await until(lambda: server.unfinished.bytes == 800_000, "the second is held")
         third.writer.write(part)
-        await here.until(lambda: server.refusals.count == 1, "the oldest had to go")
+        await until(lambda: server.refusals.count == 1, "the oldest had to go")
         with contextlib.suppress(ConnectionError):
             assert await first.rest() == b""
         second.writer.write(b"x" * 100_000)
         assert (await second.answer())[2] == b"true"
-        await here.until(lambda: server.unfinished.bytes == 400_000, "a whole request is not held")
+        await until(lambda: server.unfinished.bytes == 400_000, "a whole request is not held")
 
 
 async def test_responses_that_nobody_reads_are_bounded() -> None:
-    async with site() as here:
+    async with http_port() as here:
         server = here.server
         server.unread = BufferBudget("responses", server.unread.drop, 1_000_000)
         here.backend.consensus.apply(KVSet(b"big", b"x" * 500_000))
@@ -54,23 +55,23 @@ async def test_responses_that_nobody_reads_are_bounded() -> None:
             peer = await here.connect()
             peer.writer.transport.pause_reading()  # type: ignore[attr-defined]
             peer.writer.write(b"GET /v1/kv/big?raw HTTP/1.1\r\nHost: x\r\n\r\n" * 200)
-        await here.until(lambda: server.refusals.count > 0, "the oldest had to go")
+        await until(lambda: server.refusals.count > 0, "the oldest had to go")
         assert server.unread.bytes <= 1_000_000
 
 
 async def test_a_connection_cut_in_the_middle_of_a_put_writes_nothing() -> None:
-    async with site() as here:
+    async with http_port() as here:
         peer = await here.connect()
         peer.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n12345")
-        await here.until(lambda: bool(here.server.reading), "the server has begun to read")
+        await until(lambda: bool(here.server.reading), "the server has begun to read")
         await peer.close()
-        await here.until(lambda: not here.server.connections, "the connection is gone")
+        await until(lambda: not here.server.connections, "the connection is gone")
         assert here.backend.consensus.store.kv.get(b"a") is None
         assert not here.server.reading
 
 
 async def test_a_further_connection_of_a_client_is_turned_away() -> None:
-    async with site(agent_config(limits={"http_max_conns_per_client": 2})) as here:
+    async with http_port(agent_config(limits={"http_max_conns_per_client": 2})) as here:
         first, second = await here.connect(), await here.connect()
         get = b"GET /v1/nothing HTTP/1.1\r\nHost: x\r\n\r\n"
         assert (await first.ask(get))[0] == 404
@@ -83,16 +84,16 @@ async def test_a_further_connection_of_a_client_is_turned_away() -> None:
         assert reason == b"(limits.http_max_conns_per_client is 2)\n"
         assert await third.rest() == b""
         await first.close()
-        await here.until(lambda: len(here.server.connections) <= 2, "the first is gone")
+        await until(lambda: len(here.server.connections) <= 2, "the first is gone")
         await third.close()
         assert (await (await here.connect()).ask(get))[0] == 404
 
 
 async def test_a_client_that_does_not_finish_its_headers_is_cut_off() -> None:
-    async with site() as here:
+    async with http_port() as here:
         quiet, slow = await here.connect(), await here.connect()
         slow.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHo")
-        await here.until(lambda: bool(here.server.reading), "the server has begun to read")
+        await until(lambda: bool(here.server.reading), "the server has begun to read")
         now = asyncio.get_running_loop().time()
         here.server.sweep(now + 9)
         assert len(here.server.connections) == 2
@@ -102,10 +103,10 @@ async def test_a_client_that_does_not_finish_its_headers_is_cut_off() -> None:
 
 
 async def test_time_that_the_server_was_late_is_not_held_against_a_client() -> None:
-    async with site() as here:
+    async with http_port() as here:
         slow = await here.connect()
         slow.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHo")
-        await here.until(lambda: bool(here.server.reading), "the server has begun to read")
+        await until(lambda: bool(here.server.reading), "the server has begun to read")
         now = asyncio.get_running_loop().time() + 100
         here.server.tick(now)
         await asyncio.sleep(0)
@@ -117,10 +118,10 @@ async def test_time_that_the_server_was_late_is_not_held_against_a_client() -> N
 
 
 async def test_a_client_that_does_not_finish_its_body_is_cut_off() -> None:
-    async with site() as here:
+    async with http_port() as here:
         slow = await here.connect()
         slow.writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n1")
-        await here.until(lambda: bool(here.server.reading), "the server has begun to read")
+        await until(lambda: bool(here.server.reading), "the server has begun to read")
         now = asyncio.get_running_loop().time()
         here.server.sweep(now + 20)
         assert here.server.connections
@@ -129,29 +130,29 @@ async def test_a_client_that_does_not_finish_its_body_is_cut_off() -> None:
 
 
 async def test_a_request_behind_a_waiting_read_does_not_count_as_slow() -> None:
-    async with site() as here:
+    async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"a", b"1"))
         index = here.backend.consensus.machine.applied_index
         peer = await here.connect()
         behind = b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"
         peer.writer.write(b"GET /v1/kv/a?raw&index=%d HTTP/1.1\r\nHost: x\r\n\r\n" % index + behind + behind[:20])
-        await here.until(lambda: len(here.backend.consensus.store.watches) == 1, "the read waits")
+        await until(lambda: len(here.backend.consensus.store.watches) == 1, "the read waits")
         now = asyncio.get_running_loop().time()
         here.server.sweep(now + 1000)
         here.backend.consensus.apply(KVSet(b"a", b"2"))
         assert [(await peer.answer())[2] for _ in range(2)] == [b"2", b"2"]
-        await here.until(lambda: bool(here.server.reading), "the rest of the third is awaited")
+        await until(lambda: bool(here.server.reading), "the rest of the third is awaited")
         here.server.sweep(now + 9)
         assert (await peer.ask(behind[20:]))[2] == b"2"
 
 
 async def test_a_client_that_reads_nothing_stops_its_own_answers_and_is_cut_off() -> None:
-    async with site() as here:
+    async with http_port() as here:
         here.backend.consensus.apply(KVSet(b"big", b"x" * 500_000))
         peer = await here.connect()
         peer.writer.transport.pause_reading()  # type: ignore[attr-defined]
         peer.writer.write(b"GET /v1/kv/big?raw HTTP/1.1\r\nHost: x\r\n\r\n" * 200)
-        await here.until(lambda: bool(here.server.stuck), "the server's buffer is full")
+        await until(lambda: bool(here.server.stuck), "the server's buffer is full")
         [connection] = here.server.connections
         assert connection.unsent_bytes < 20_000_000
         now = asyncio.get_running_loop().time()
@@ -159,18 +160,18 @@ async def test_a_client_that_reads_nothing_stops_its_own_answers_and_is_cut_off(
         here.server.sweep(now + 30)
         assert here.server.connections
         here.server.sweep(now + 70)
-        await here.until(lambda: not here.server.connections, "the connection is gone")
+        await until(lambda: not here.server.connections, "the connection is gone")
 
 
 async def test_answers_that_a_socket_takes_in_parts_arrive_whole_and_in_order() -> None:
-    async with site() as here:
+    async with http_port() as here:
         values = [bytes([65 + number]) * 500_000 for number in range(40)]  # more than the kernel keeps for a connection
         for number, value in enumerate(values):
             await here.backend.consensus.write(KVSet(b"k%d" % number, value))
         peer = await here.connect()
         peer.writer.write(b"".join(b"GET /v1/kv/k%d?raw HTTP/1.1\r\nHost: x\r\n\r\n" % n for n in range(40)))
         peer.writer.transport.pause_reading()  # type: ignore[attr-defined]
-        await here.until(lambda: bool(here.server.stuck), "the server waits for the client")
+        await until(lambda: bool(here.server.stuck), "the server waits for the client")
         peer.writer.transport.resume_reading()  # type: ignore[attr-defined]
         assert [(await peer.answer())[2] for _ in values] == values
 

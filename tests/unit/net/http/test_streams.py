@@ -11,14 +11,14 @@ import gc
 import gzip
 import json
 import logging
-import re
+import socket
 import ssl
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from typing import Any
 
 import pytest
 
-from pyconsul.api.app import App
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.keys.kv_lists import NAME_LISTS_PER_CHUNK, UNSTREAMED_ENTRIES_MAX
@@ -38,19 +38,20 @@ from pyconsul.rpc.forwarding.client_side import ClientRpc, HttpExchange
 from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp, ForwardedRequest
+from pyconsul.rpc.forwarding.server_side import ForwardedRequest
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.sorted_map import BLOCK_MAX
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, local_server
 from pyconsul_cli.certificates import create_ca, create_certificate
+from tests.kit.memory import DEFAULT_CONFIG, MemoryAgent, index_of
+from tests.kit.virtual_time import until
 
 DEADLINE_S = 20
 PIECE = bytes(range(256)) * 256
-PIECES = 200
+PIECES = 64
+"""More than all buffers between the two ends hold, given ``limit_buffers``."""
 LARGE = b"[%b]" % b",".join(b"%d" % number for number in range(100_000))
 
 
@@ -87,6 +88,12 @@ class Streams:
         return json_bytes(LARGE)
 
 
+def limit_buffers(of: Any) -> None:
+    """Otherwise the kernel takes many megabytes before a writer has to wait."""
+    for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
+        of.setsockopt(socket.SOL_SOCKET, option, 2 * len(PIECE))
+
+
 def routes_of(streams: Streams) -> list[Route]:
     return [
         Route("/up", PUT=Endpoint(streams.upload, "", "", body=STREAM)),
@@ -97,12 +104,13 @@ def routes_of(streams: Streams) -> list[Route]:
 
 
 @contextlib.asynccontextmanager
-async def site(routes: list[Route], context: ssl.SSLContext | None) -> AsyncIterator[tuple[HttpServer, int]]:
+async def http_port(routes: list[Route], context: ssl.SSLContext | None) -> AsyncIterator[tuple[HttpServer, int]]:
     """A server with these endpoints; its port speaks TLS where a context is given."""
     backend = LocalBackend()
-    server = await local_server(backend=backend, serve=lambda api: App(api, routes))
+    server = HttpServer(MemoryAgent(backend=backend, routes=routes).app)
     loop = asyncio.get_running_loop()
     listener = await loop.create_server(lambda: HttpProtocol(server), "127.0.0.1", 0, ssl=context)
+    limit_buffers(listener.sockets[0])
     try:
         yield server, listener.sockets[0].getsockname()[1]
     finally:
@@ -115,9 +123,7 @@ async def site(routes: list[Route], context: ssl.SSLContext | None) -> AsyncIter
 async def asking(routes: Iterable[Route]) -> AsyncIterator[ClientRpc]:
     """A client agent's connection to a server that has these endpoints."""
     backend, clock, random = LocalBackend(), SystemClock(), system_random()
-    service = HttpService(
-        ForwardedHttp(backend, agent_config(), clock, random, Metrics(), routes).serve, TimeSlices(clock)
-    )
+    service = HttpService(MemoryAgent(backend=backend, routes=routes).forwarded.serve, TimeSlices(clock))
     answering, listener = RpcServer(), Listener(logging.getLogger("test"))
     service.register(answering)
     listener.protocols[RPC_PROTOCOL] = answering.accept
@@ -160,9 +166,10 @@ async def client(
         routes = routes_of(streams)
         if request.param == "client agent":
             routes = client_routes(routes, await stack.enter_async_context(asking(routes)), "client")
-        server, port = await stack.enter_async_context(site(routes, of_server))
+        server, port = await stack.enter_async_context(http_port(routes, of_server))
         name = "localhost" if of_client else None
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=of_client, server_hostname=name)
+        limit_buffers(writer.get_extra_info("socket"))
         yield streams, server, reader, writer
         writer.close()
         with contextlib.suppress(OSError):
@@ -183,18 +190,19 @@ async def body_behind(head: bytes, reader: asyncio.StreamReader) -> bytes:
     if b"Transfer-Encoding: chunked" not in head:
         length = next(int(line.split(b":")[1]) for line in head.split(b"\r\n") if line.startswith(b"Content-Length"))
         return await reader.readexactly(length)
-    body = b""
+    chunks = []
     while size := int(await reader.readline(), 16):
-        body += (await reader.readexactly(size + 2))[:-2]
+        chunks.append((await reader.readexactly(size + 2))[:-2])
     await reader.readline()
-    return body
+    return b"".join(chunks)
 
 
 async def until_it_rests(value: object, name: str) -> int:
-    """What a count is when it has stopped to grow."""
+    """What a count is when it has begun to grow, and then stood still for many iterations of the event loop."""
+    await until(lambda: getattr(value, name), "the first piece")
     last, rests = -1, 0
-    while rests < 20:
-        await asyncio.sleep(0.005)
+    while rests < 200:
+        await asyncio.sleep(0)
         now = getattr(value, name)
         last, rests = now, rests + 1 if now == last else 0
     return last
@@ -253,7 +261,7 @@ async def test_large_answers_are_compressed_beside_the_event_loop(client: Client
 @pytest.mark.parametrize("value", [b"", b"x" * 2000])
 async def test_a_long_list_of_entries_is_the_same_in_parts(value: bytes) -> None:
     backend = LocalBackend()
-    server = await local_server(None, backend)
+    server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
     entries = [
         backend.consensus.store.kv.set(2, b"k/%05d" % number, value, 0) for number in range(UNSTREAMED_ENTRIES_MAX + 1)
@@ -272,7 +280,7 @@ async def test_a_long_list_of_entries_is_the_same_in_parts(value: bytes) -> None
 
 async def test_a_long_list_of_names_is_the_same_in_parts() -> None:
     backend = LocalBackend()
-    server = await local_server(None, backend)
+    server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
     names = [b"k/%06d" % number for number in range(NAME_LISTS_PER_CHUNK * BLOCK_MAX + 1)]
     for name in names:
@@ -287,7 +295,7 @@ async def test_a_long_list_of_names_is_the_same_in_parts() -> None:
 
 async def test_a_long_answer_of_a_transaction_is_sent_in_parts() -> None:
     backend = LocalBackend()
-    server = await local_server(None, backend)
+    server = await local_server(DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"])
     names = [f"k/{number:05d}" for number in range(2 * PART_ROWS + 1)]
     for name in names:
@@ -320,14 +328,14 @@ async def test_others_are_answered_while_a_large_answer_is_compressed(client: Cl
     assert gzip.decompress(await body_behind(head, reader)) == LARGE
 
 
-async def test_forwarded_reads_that_are_given_up_need_no_collector() -> None:
+async def test_cancelled_forwarded_reads_leave_no_reference_cycles() -> None:
     """It is told to pass over old objects, so that it does not block the event loop."""
 
     def left() -> int:
-        return sum(isinstance(each, (HttpExchange, ForwardedRequest)) for each in gc.get_objects())
+        return sum(isinstance(each, (HttpExchange, ForwardedRequest)) for each in gc.get_objects(generation=0))
 
     async with asyncio.timeout(DEADLINE_S), asking(ROUTES) as rpc:
-        gc.collect()  # of other tests
+        gc.collect(0)  # from here on, the youngest generation has only the objects of this test
         before = left()
         gc.disable()
         try:
@@ -353,9 +361,9 @@ async def test_a_client_that_ends_in_the_middle_leaves_nothing_behind(client: Cl
     assert not server.reading and not server.stuck
 
 
-async def test_a_server_that_works_on_an_upload_for_long_does_not_blame_the_client() -> None:
+async def test_a_slow_upload_handler_does_not_time_out_its_client() -> None:
     streams = Streams()
-    async with site(routes_of(streams), None) as (server, port):
+    async with http_port(routes_of(streams), None) as (server, port):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(b"PUT /up HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n")
         while not server.reading:
@@ -377,7 +385,7 @@ async def test_reads_of_a_client_agent_that_wake_together_are_answered_as_fast_a
     async with asyncio.timeout(DEADLINE_S), asking(ROUTES) as rpc:
         await rpc.request("n", b"PUT", b"/v1/kv/x", bytes(size))
         before = await rpc.request("n", b"GET", b"/v1/kv/x")
-        index = re.findall(rb"X-Consul-Index: (\d+)", before.head)[0]
+        index = b"%d" % index_of(before)
         reads = [
             asyncio.ensure_future(rpc.request("n", b"GET", b"/v1/kv/x?raw&index=" + index)) for _ in range(readers)
         ]

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.net.http.server import HttpServer
 from pyconsul.testing.local_backend import LocalBackend, local_server
+from tests.kit.memory import DEFAULT_CONFIG
 
 DEADLINE_S = 10
 
@@ -42,7 +43,7 @@ class Peer:
             await self.writer.wait_closed()
 
 
-class Site:
+class HttpPort:
     """A server and its clients."""
 
     def __init__(self, server: HttpServer, backend: LocalBackend, port: int) -> None:
@@ -56,20 +57,13 @@ class Site:
         self.peers.append(peer)
         return peer
 
-    async def until(self, condition: Callable[[], bool], what: str) -> None:
-        """Lets the loop run until the condition holds."""
-        deadline = asyncio.get_running_loop().time() + DEADLINE_S
-        while not condition():
-            assert asyncio.get_running_loop().time() < deadline, f"never: {what}"
-            await asyncio.sleep(0.001)
-
 
 @contextlib.asynccontextmanager
-async def site(settings: RuntimeConfig | None = None) -> AsyncIterator[Site]:
+async def http_port(settings: RuntimeConfig | None = None) -> AsyncIterator[HttpPort]:
     backend = LocalBackend()
-    server = await local_server(settings, backend)
+    server = await local_server(settings or DEFAULT_CONFIG, backend)
     [(_, port)] = await server.start(["127.0.0.1"], 0)
-    here = Site(server, backend, port)
+    here = HttpPort(server, backend, port)
     try:
         yield here
     finally:

@@ -7,42 +7,32 @@ import gc
 from collections.abc import AsyncIterator
 from typing import Any
 
-import msgpack
 import pytest
 
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.consul.dispatch import CallHandler, RpcDispatcher
 from pyconsul.rpc.consul.endpoints import RpcEndpoints
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.rpc.wire.calls import RpcCall
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MANAGEMENT, MemoryAgent, call_rpc
 from tests.support.consul_client import request_for
-
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 
 
 @pytest.fixture
 async def endpoints() -> AsyncIterator[RpcEndpoints]:
-    backend, clock = LocalBackend(), SystemClock()
-    resolver = await tokens_of(backend, MANAGEMENT)
-    http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    yield RpcEndpoints(http, backend.datacenter)
-    backend.consensus.close()
+    agent = await MemoryAgent().with_acls()
+    yield agent.rpc_endpoints
+    agent.close()
 
 
 async def ask(answers: CallHandler, method: str, secret: str = MANAGEMENT, **argument: Any) -> Any:
     """The result, or the error as a text."""
-    came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-    answers.begin(RpcCall(method, 1, {"Token": secret, **argument}), TimeSlices(SystemClock()), came.set_result)
-    unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
-    unpacker.feed(await came)
-    head, result = unpacker
-    return head["Error"] or result
+    error, result = await call_rpc(answers, method, {"Token": secret, **argument})
+    return error or result
 
 
 async def test_an_agent_learns_what_a_secret_may_do(endpoints: RpcEndpoints) -> None:
@@ -59,7 +49,9 @@ async def test_an_agent_learns_what_a_secret_may_do(endpoints: RpcEndpoints) -> 
 
 
 @pytest.mark.parametrize(("kind", "field"), [("Policy", "Policies"), ("Role", "Roles")])
-async def test_only_what_is_deleted_is_left_out(endpoints: RpcEndpoints, kind: str, field: str) -> None:
+async def test_resolving_policies_and_roles_omits_only_deleted_ones(
+    endpoints: RpcEndpoints, kind: str, field: str
+) -> None:
     """Agents cache what is left out as deleted, for all tokens."""
     answers = RpcDispatcher(endpoints)
     kept, deleted, taken = [(await ask(answers, f"ACL.{kind}Set", **{kind: {"Name": name}}))["ID"] for name in "abc"]
@@ -73,7 +65,7 @@ async def test_only_what_is_deleted_is_left_out(endpoints: RpcEndpoints, kind: s
     assert await resolved(kept, taken) == "Permission denied"
 
 
-async def test_the_policies_of_its_roles_are_a_tokens_too(endpoints: RpcEndpoints) -> None:
+async def test_a_token_has_the_policies_of_its_roles(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     policy = await ask(answers, "ACL.PolicySet", Policy={"Name": "p"})
     await ask(answers, "ACL.RoleSet", Role={"Name": "r", "Policies": [{"Name": "p"}]})
@@ -118,7 +110,7 @@ async def test_tokens_are_cloned_and_asked_about(endpoints: RpcEndpoints) -> Non
     assert await ask(answers, "ACL.Authorize", clone["SecretID"], Requests=[question]) == [{**question, "Allow": False}]
 
 
-async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: RpcEndpoints) -> None:
+async def test_there_are_no_legacy_intentions(endpoints: RpcEndpoints) -> None:
     """A new secondary datacenter of Consul uses no intentions as long as its primary has such."""
     answers = RpcDispatcher(endpoints)
     await ask(
@@ -130,7 +122,7 @@ async def test_no_intentions_are_of_the_kind_before_config_entries(endpoints: Rp
     assert former["Index"] == now["Index"], "it waits until it has the config entries up to there"
 
 
-async def test_rights_are_those_of_the_endpoints(endpoints: RpcEndpoints) -> None:
+async def test_rpc_methods_need_the_permissions_of_their_endpoints(endpoints: RpcEndpoints) -> None:
     answers = RpcDispatcher(endpoints)
     assert "lacks permission 'key:write'" in await ask(answers, "KVS.Apply", "", Op="set", DirEnt={"Key": "a"})
     assert "lacks permission 'event:write'" in await ask(answers, "Internal.EventFire", "", Name="deploy")
@@ -139,14 +131,16 @@ async def test_rights_are_those_of_the_endpoints(endpoints: RpcEndpoints) -> Non
     assert (await ask(answers, "ConnectCA.Sign", CSR=request))["Service"] == "web"
 
 
-async def test_keys_are_shown_by_a_datacenter_that_has_to_ask_what_a_token_may_do() -> None:
+async def test_the_keyring_is_listed_with_a_token_that_is_resolved_remotely() -> None:
     async def told(secret: str) -> TokenRules:
         return TokenRules("known", None if secret == MANAGEMENT else [])
 
     backend, clock = LocalBackend(), SystemClock()
     resolver = RemoteResolver(told, clock, 30.0, "extend-cache", default=False, metrics=Metrics())
-    http = ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    answers, wanted = RpcDispatcher(RpcEndpoints(http, "dc1")), {"Operation": "list", "Forwarded": True}
+    answers, wanted = (
+        MemoryAgent(backend=backend, resolver=resolver).dispatcher,
+        {"Operation": "list", "Forwarded": True},
+    )
     assert "keyring:read" in await ask(answers, "Internal.KeyringOperation", "other", **wanted)
     found = await ask(answers, "Internal.KeyringOperation", **wanted)
     assert [each["Datacenter"] for each in found["Responses"]] == ["dc1"]

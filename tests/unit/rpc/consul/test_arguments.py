@@ -53,7 +53,7 @@ async def test_a_service_with_many_checks_is_registered_in_one_call(client: Cons
         ("Internal.ServiceDump", "Nodes"),
     ],
 )
-async def test_what_is_here_is_not_a_peers(client: ConsulClient, method: str, field: str) -> None:
+async def test_a_read_for_a_peer_returns_no_local_data(client: ConsulClient, method: str, field: str) -> None:
     await register(client, Service={"Service": "web"}, Check={"Name": "up", "ServiceID": "web"})
     asked = {"Node": "n1", "ServiceName": "web", "State": "any"}
     assert (await client.call(method, asked))[field]
@@ -61,7 +61,7 @@ async def test_what_is_here_is_not_a_peers(client: ConsulClient, method: str, fi
     assert not found[field] and found["Index"] >= 1
 
 
-async def test_what_is_meant_for_a_peer_changes_nothing_here(client: ConsulClient) -> None:
+async def test_a_write_for_a_peer_changes_no_local_data(client: ConsulClient) -> None:
     await register(client)
     for more in ({"PeerName": "other"}, {"Service": {"Service": "web", "PeerName": "other"}}):
         with pytest.raises(CallError, match="cannot register requests with PeerName in them"):

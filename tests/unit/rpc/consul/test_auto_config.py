@@ -19,16 +19,11 @@ from pyconsul.config.auto_config import check_auto_config
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, AutoEncrypt, InsecureHandlers
-from pyconsul.rpc.consul.endpoints import RpcEndpoints
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
-from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from tests.kit.memory import MemoryAgent
 from tests.support.consul_client import request_for
-from tests.unit.rpc.consul.test_access import MANAGEMENT
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 PUBLIC = KEY.public_key().public_bytes(
@@ -67,10 +62,8 @@ Ask = Any
 @pytest.fixture
 async def ask() -> AsyncIterator[Ask]:
     """``await ask(node, token, uri)``: the fields of the answer, or the error."""
-    backend, clock = LocalBackend(), SystemClock()
-    resolver = await tokens_of(backend, MANAGEMENT)
-    http = ForwardedHttp(backend, config_of(), clock, seeded_random(1), Metrics(), resolver=resolver)
-    answers = InsecureHandlers(RpcEndpoints(http, "dc1"), AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
+    agent = await MemoryAgent(config_of()).with_acls()
+    answers = InsecureHandlers(agent.rpc_endpoints, AutoEncrypt(roots=["a root"], gossip_key=lambda: "a key"))
 
     async def asked(node: str, token: str, certified: str = "") -> Any:
         request = (
@@ -80,18 +73,18 @@ async def ask() -> AsyncIterator[Ask]:
         )
         message = (text(2, node) + text(5, token) + text(7, request)).decode("utf-8", "surrogateescape")
         came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-        answers.begin(RpcCall(CONFIGURE, 1, message), TimeSlices(clock), came.set_result)
+        answers.begin(RpcCall(CONFIGURE, 1, message), TimeSlices(agent.api.clock), came.set_result)
         unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
         unpacker.feed(await came)
         head, result = unpacker
         return head["Error"] or read(result.encode("utf-8", "surrogateescape"))
 
-    asked.tokens = backend.consensus.store.acl.tokens
+    asked.tokens = agent.backend.consensus.store.acl.tokens
     yield asked
-    backend.consensus.close()
+    agent.close()
 
 
-async def test_it_gets_all_that_it_needs(ask: Ask) -> None:
+async def test_auto_config_returns_settings_a_token_and_a_certificate(ask: Ask) -> None:
     found = await ask("host1", introduction("host1"), "host1")
     config, certificate = read(found[1]), read(found[3])
     assert (config[1], config[3]) == (b"dc1", b"host1")
@@ -105,12 +98,12 @@ async def test_it_gets_all_that_it_needs(ask: Ask) -> None:
     assert read(read(found[2])[3])[8].startswith(b"-----BEGIN")
 
 
-def test_what_is_only_passed_on_has_no_effect_without_it() -> None:
+def test_settings_that_only_auto_config_passes_on_have_no_effect_without_it() -> None:
     assert config_of().without_effect == agent_config().without_effect == ()
     assert agent_config(acl={"policy_ttl": "5s"}).without_effect == ("acl.policy_ttl",)
 
 
-async def test_others_get_nothing(ask: Ask) -> None:
+async def test_an_invalid_intro_token_is_refused_and_creates_no_token(ask: Ask) -> None:
     before = len(ask.tokens)
     assert "Failed JWT claim assertion" in await ask("host2", introduction("host1"))
     assert "invalid issuer" in await ask("host1", introduction("host1", iss="x"))
@@ -129,12 +122,12 @@ async def test_others_get_nothing(ask: Ask) -> None:
         ({"jwks_url": "https://a"}, "exactly one of"),
     ],
 )
-def test_what_cannot_work_is_no_configuration(given: dict[str, Any], why: str) -> None:
+def test_invalid_auto_config_settings_are_refused(given: dict[str, Any], why: str) -> None:
     with pytest.raises(ConfigError, match=why):
         check_auto_config(config_of(**given))
 
 
-def test_a_client_agent_ignores_it_and_says_so() -> None:
+def test_a_client_agent_ignores_auto_config_with_a_warning() -> None:
     config = agent_config(auto_config={"authorization": {"enabled": True}})
     assert not config.certifies_agents
     assert "auto_config.authorization.enabled has no effect on a client agent" in config.warnings

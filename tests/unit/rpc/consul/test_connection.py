@@ -11,6 +11,7 @@ import pytest
 from pyconsul.net.buffer_budget import SECONDS_MAX, BufferBudget
 from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.yamux import ACK, DATA, PING, RST, SYN, WINDOW, header
+from tests.kit.virtual_time import until
 from tests.support.consul_client import CallError, ConsulClient
 
 
@@ -42,7 +43,7 @@ async def test_a_stream_is_used_for_one_call_after_the_other(client: ConsulClien
     assert (await client.call("KVS.Get", {"Key": "a"}))["Entries"][0]["Value"] == "2"
 
 
-async def test_who_ends_a_stream_no_longer_waits(client: ConsulClient, port: Any) -> None:
+async def test_closing_a_stream_cancels_its_blocking_query(client: ConsulClient, port: Any) -> None:
     watches = port.backend.consensus.store.watches
     index = (await client.call("KVS.Get", {"Key": "a"}))["Index"]
     before = len(watches)
@@ -56,7 +57,7 @@ async def test_who_ends_a_stream_no_longer_waits(client: ConsulClient, port: Any
     assert len(watches) == before
 
 
-async def test_what_cannot_be_done_is_told(client: ConsulClient) -> None:
+async def test_an_invalid_call_gets_an_error_reply(client: ConsulClient) -> None:
     with pytest.raises(CallError, match="can't find method"):
         await client.call("No.Such", {})
     with pytest.raises(CallError, match="field Key: int instead of str"):
@@ -65,7 +66,7 @@ async def test_what_cannot_be_done_is_told(client: ConsulClient) -> None:
         await client.call("KVS.Get", {"Key": "a", "Datacenter": "elsewhere"})
 
 
-async def test_without_multiplexing(port: Any) -> None:
+async def test_calls_are_served_without_yamux(port: Any) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
     writer.write(b"\x00" + pack({"ServiceMethod": "Status.Leader", "Seq": 3}) + pack({}))
     unpacker = msgpack.Unpacker()
@@ -143,7 +144,7 @@ async def test_half_a_call_is_given_up_after_its_time(port: Any, client: ConsulC
     assert port.listener.refusals.count == 1
 
 
-async def test_half_calls_are_bounded(port: Any) -> None:
+async def test_the_memory_of_partial_calls_is_bounded(port: Any) -> None:
     port.listener.partial_frames = BufferBudget("half frames", port.listener.partial_frames.drop, 1_000_000)
     reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
     writer.write(b"\x04")
@@ -155,6 +156,7 @@ async def test_half_calls_are_bounded(port: Any) -> None:
     assert port.listener.partial_frames.bytes <= 1_000_000
 
 
+@pytest.mark.virtual_time
 async def test_windows_that_never_open_are_bounded(port: Any, client: ConsulClient) -> None:
     """Who takes nothing of its answers gets no more of them, and is closed in the end."""
     port.listener.unread = BufferBudget("answers", port.listener.unread.drop, 3_000_000)
@@ -165,11 +167,12 @@ async def test_windows_that_never_open_are_bounded(port: Any, client: ConsulClie
     writer.write(b"\x04")
     for stream in range(1, 201, 2):
         writer.write(header(WINDOW, SYN, stream, 0) + header(DATA, 0, stream, len(question)) + question)
-    while not port.listener.unread.bytes:
-        await asyncio.sleep(0.001)
-    for _ in range(100):
-        await asyncio.sleep(0.001)
+
+    def is_closed() -> bool:
         assert port.listener.unread.bytes <= 3_000_000
+        return bool(port.listener.refusals.count)
+
+    await until(is_closed, "the end of the connection")
     assert (await client.call("Status.Ping", {})) == {}
     del reader
     writer.close()
@@ -230,7 +233,7 @@ async def test_a_refused_archive_can_be_sent_to_its_end(port: Any) -> None:
     assert msgpack.unpackb(told)["Error"]
 
 
-async def test_large_answers_that_are_no_lists(client: ConsulClient) -> None:
+async def test_large_replies_that_are_not_lists_arrive_whole(client: ConsulClient) -> None:
     services = [{"Service": f"web-{number}", "ID": f"{number}", "Meta": {"a": "x" * 200}} for number in range(300)]
     for service in services:
         await client.call("Catalog.Register", {"Node": "n", "Address": "10.0.0.1", "Service": service})

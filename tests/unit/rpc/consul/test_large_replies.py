@@ -29,7 +29,7 @@ async def port(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Port]:
         yield port
 
 
-async def test_one_that_is_too_large_fails_alone(client: ConsulClient) -> None:
+async def test_an_oversized_reply_fails_only_its_own_call(client: ConsulClient) -> None:
     waiting = asyncio.create_task(client.call("KVS.Get", {"Key": "a", "MinQueryIndex": 2**32}))
     with pytest.raises(CallError, match="more than 6 MiB: ask for less at a time"):
         await client.call("KVS.List", {"Key": "large/"})
@@ -39,7 +39,9 @@ async def test_one_that_is_too_large_fails_alone(client: ConsulClient) -> None:
 
 
 @pytest.mark.parametrize(("agents", "calls"), [(1, 12), (12, 1)])
-async def test_many_at_once_all_come(port: Port, agents: int, calls: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_large_replies_all_arrive(
+    port: Port, agents: int, calls: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(large_replies, "WAIT_SECONDS", 60.0)
     async with AsyncExitStack() as stack:
         clients = [await ConsulClient.connect("127.0.0.1", port.number) for _ in range(agents)]
@@ -49,7 +51,10 @@ async def test_many_at_once_all_come(port: Port, agents: int, calls: int, monkey
     assert [[len(entry["Value"]) for entry in each["Entries"]] for each in found] == [[VALUE] * KEYS] * 12
 
 
-async def test_who_does_not_read_gives_way(port: Port, client: ConsulClient, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.virtual_time
+async def test_a_stalled_reader_is_closed_to_make_room(
+    port: Port, client: ConsulClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(large_replies, "WAIT_SECONDS", 0.1)
     call = pack({"ServiceMethod": "KVS.List", "Seq": 1}) + pack(LIST)
     async with AsyncExitStack() as stack, asyncio.timeout(60):
@@ -63,7 +68,7 @@ async def test_who_does_not_read_gives_way(port: Port, client: ConsulClient, mon
         assert len(port.listener.accepted) == 3, "one of the three is closed"
 
 
-async def test_one_that_is_given_up_holds_up_no_other(client: ConsulClient) -> None:
+async def test_a_cancelled_large_reply_delays_no_other(client: ConsulClient) -> None:
     for _ in range(5):
         stream = client.begin()
         client.send(stream, "KVS.List", LIST)

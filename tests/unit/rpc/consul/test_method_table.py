@@ -21,7 +21,7 @@ def test_a_declared_parameter_that_no_row_carries_is_refused(endpoint: str, monk
     assert endpoint in str(refusal.value)
 
 
-def test_each_row_of_an_endpoint_has_to_carry_it() -> None:
+def test_each_row_of_an_endpoint_has_to_map_each_parameter() -> None:
     carrying = RpcBinding("A.With", "GET /v1/coordinate/nodes", no_effect("segment"), respond=read())
     MethodTable([carrying])
     with pytest.raises(ValueError, match=r"\?segment.* its row of A\.Without"):

@@ -9,18 +9,18 @@ from typing import Any
 import pytest
 from cryptography import x509
 
-from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.consul_client import CallError, ConsulClient, request_for
-from tests.support.consul_port import served_port
+from tests.support.consul_port import port_of
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 WEB = "ns/default/dc/dc1/svc/web"
 
 
 @pytest.fixture
 async def client() -> AsyncIterator[ConsulClient]:
     backend = LocalBackend()
-    async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
+    async with port_of(await MemoryAgent(backend=backend).with_acls()) as port:
         client = await ConsulClient.connect("127.0.0.1", port.number)
         yield client
         await client.close()

@@ -7,70 +7,18 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 import pytest
-from h2.config import H2Configuration
-from h2.connection import H2Connection
-from h2.events import DataReceived, StreamEnded, TrailersReceived
-from h2.settings import SettingCodes
 
-from pyconsul.codec.protobuf import integer, read, sized, text
+from pyconsul.codec.protobuf import integer, sized, text
 from pyconsul.rpc.consul.grpc_unary import TRANSFER_LEADER
 from pyconsul.rpc.consul.subscription_messages import EVENT_BYTES_MAX
 from pyconsul.rpc.wire.grpc_status import ABORTED
-from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.consul_client import ConsulClient
-from tests.support.consul_port import served_port
+from tests.support.consul_port import port_of
+from tests.unit.rpc.consul.grpc_follower import PATH, Follower, asked, changes
 
 PEERINGS = "/hashicorp.consul.internal.peering.PeeringService"
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
-PATH = "/subscribe.StateChangeSubscription/Subscribe"
-
-
-class Follower:
-    """One stream."""
-
-    def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes, path: str, **headers: str
-    ) -> None:
-        self._reader, self._writer = reader, writer
-        self._h2 = H2Connection(H2Configuration(header_encoding="utf-8"))
-        self._h2.initiate_connection()
-        self._data = b""
-        self.trailers: dict[Any, Any] = {}
-        self.ended = False
-        self.makes_room = True
-        head = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "x")]
-        head += [(name.replace("_", "-"), value) for name, value in headers.items()]
-        self._h2.send_headers(1, [*head, ("content-type", "application/grpc"), ("te", "trailers")])
-        self._h2.send_data(1, b"\0" + len(request).to_bytes(4, "big") + request, end_stream=True)
-        writer.write(b"\x08" + self._h2.data_to_send())
-
-    def use_settings_for_room(self) -> None:
-        """The stream's window grows by SETTINGS alone, once it is used up."""
-        self.makes_room = False
-        self._h2.increment_flow_control_window(2**24)
-        self._writer.write(self._h2.data_to_send())
-
-    async def event(self) -> dict[int, Any] | None:
-        """The next one; None: the stream has ended."""
-        while True:
-            size = int.from_bytes(self._data[1:5], "big")
-            if len(self._data) >= 5 + size:
-                message, self._data = self._data[5 : 5 + size], self._data[5 + size :]
-                return read(message)
-            if self.ended:
-                return None
-            for found in self._h2.receive_data(await asyncio.wait_for(self._reader.read(65_536), 30)):
-                if isinstance(found, DataReceived):
-                    self._data += found.data
-                    if self.makes_room:
-                        self._h2.acknowledge_received_data(found.flow_controlled_length, 1)
-                    elif not self._h2.remote_flow_control_window(1):
-                        self._h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 2**24})
-                elif isinstance(found, TrailersReceived):
-                    self.trailers = dict(found.headers)
-                elif isinstance(found, StreamEnded):
-                    self.ended = True
-            self._writer.write(self._h2.data_to_send())
 
 
 Follow = Callable[..., Awaitable[Follower]]
@@ -88,28 +36,6 @@ async def follow(port: Any) -> AsyncIterator[Follow]:
     yield begin
     for writer in writers:
         writer.close()
-
-
-def asked(service: str, index: int = 0) -> bytes:
-    return integer(1, 1) + integer(4, index) + sized(10, text(1, service))
-
-
-def fields(message: Any) -> dict[int, Any]:
-    return read(message)
-
-
-def changes(event: dict[int, Any] | None) -> list[tuple[int, str, str]]:
-    """Operation, node and service of each change in a batch of one or two."""
-    assert event is not None
-    found, batch = [], event[4]
-    while batch:
-        size = batch[1] if batch[1] < 128 else batch[1] & 127 | batch[2] << 7
-        begin = 2 if batch[1] < 128 else 3
-        change = fields(fields(batch[begin : begin + size])[10])
-        instance = fields(change[2])
-        found.append((change.get(1, 0), fields(instance[1])[2].decode(), fields(instance[2])[2].decode()))
-        batch = batch[begin + size :]
-    return found
 
 
 async def register(client: ConsulClient, node: str, **more: Any) -> None:
@@ -137,7 +63,7 @@ async def test_all_instances_come_first_and_then_each_change(client: ConsulClien
 async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(change: str) -> None:
     """It answers from what it was told, however long the service stays the same."""
     backend = LocalBackend()
-    async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
+    async with port_of(await MemoryAgent(backend=backend).with_acls()) as port:
         client = await ConsulClient.connect("127.0.0.1", port.number)
 
         async def manage(method: str, **argument: Any) -> Any:
@@ -179,7 +105,7 @@ async def large_service(client: ConsulClient, instances: int) -> None:
         await register(client, "n1", ID=f"web{number}")
 
 
-async def test_the_first_state_comes_in_events_that_agents_take(client: ConsulClient, follow: Follow) -> None:
+async def test_snapshot_events_stay_below_the_message_limit_of_agents(client: ConsulClient, follow: Follow) -> None:
     await large_service(client, 120)
     events, batches = await follow(asked("web")), []
     while 4 in (event := await events.event()):
@@ -215,7 +141,7 @@ async def test_reads_of_peerings_block(port: Any, follow: Follow, method: str) -
 
 async def test_the_token_of_a_call_is_in_its_headers() -> None:
     backend = LocalBackend()
-    async with served_port(backend, await tokens_of(backend, MANAGEMENT)) as port:
+    async with port_of(await MemoryAgent(backend=backend).with_acls()) as port:
         for secret in ("", MANAGEMENT):
             reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
             answers = Follower(reader, writer, b"", TRANSFER_LEADER.decode(), x_consul_token=secret)
@@ -225,7 +151,7 @@ async def test_the_token_of_a_call_is_in_its_headers() -> None:
             assert ("Permission denied" in answers.trailers["grpc-message"]) == (not secret)
 
 
-async def test_who_comes_back_with_an_unknown_index_gets_all_again(client: ConsulClient, follow: Follow) -> None:
+async def test_resuming_at_an_unknown_index_gives_a_new_snapshot(client: ConsulClient, follow: Follow) -> None:
     await register(client, "n1")
     events = await follow(asked("web", index=3000))
     assert await events.event() == {3: 1}
@@ -249,7 +175,9 @@ async def test_a_service_without_instances_has_an_empty_snapshot(follow: Follow)
         (b"\xff", PATH, "3"),
     ],
 )
-async def test_what_is_not_served_ends_with_its_code(follow: Follow, request_: bytes, path: str, code: str) -> None:
+async def test_an_unsupported_request_ends_with_its_grpc_status(
+    follow: Follow, request_: bytes, path: str, code: str
+) -> None:
     events = await follow(request_, path)
     assert await events.event() is None
     assert events.trailers["grpc-status"] == code

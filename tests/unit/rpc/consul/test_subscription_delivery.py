@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -20,6 +18,7 @@ from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.state.topics import ServiceHealth
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
 from tests.support.feed_subscribers import Agent, FeedServer, set_policy, through_primary
+from tests.unit.api.stream.reader import until
 
 READ_WEB = 'node_prefix "" { policy = "read" } service "web" { policy = "read" }'
 
@@ -43,12 +42,6 @@ async def following(server: FeedServer, secret: str = "t") -> Agent:
     agent = Agent("web", secret).subscribe(server)
     await server.settle()
     return agent
-
-
-async def until(holds: Callable[[], object]) -> None:
-    async with asyncio.timeout(30):
-        while not holds():
-            await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize(
@@ -105,7 +98,7 @@ async def test_large_snapshots_and_events_are_encoded_in_steps(monkeypatch: pyte
     assert all([agent.view == await server.plain_read(agent) for agent in agents])
 
 
-async def test_who_is_behind_gets_one_write_and_who_is_too_slow_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_lagging_subscriber_gets_one_write_and_a_stalled_one_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 8 * feed.ITEM_BYTES)
     server = FeedServer(None)
     quick, behind, stuck = [await following(server) for _ in range(3)]

@@ -17,12 +17,12 @@ from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Deferred, StreamedResponse
 from pyconsul.rpc.consul import responses
-from pyconsul.rpc.consul.endpoints import ENDPOINTS, query_meta
+from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MANAGEMENT, index_of
 from tests.support.permissions_table import ACCESSOR, IDS, SITE, TABLE
-from tests.unit.rpc.federation.servers import SECRET, Server, body_for, comparable, forwarding_to, server_of
+from tests.unit.rpc.federation.servers import FederatedAgent, body_for, comparable, forwarding_to, server_of_dc2
 
 _NOT_ALIKE = ("GET /v1/snapshot", "PUT /v1/snapshot")
 """Snapshots have times in them."""
@@ -35,22 +35,22 @@ _OF_NO_DATACENTER = {
 
 
 @pytest.fixture
-async def servers() -> AsyncIterator[tuple[Server, Server]]:
+async def servers() -> AsyncIterator[tuple[FederatedAgent, FederatedAgent]]:
     """A server of dc2, and one of dc1 that forwards to another dc2 with the same content."""
-    direct, remote = (LocalBackend(datacenter="dc2", management_secret=SECRET) for _ in range(2))
-    remote.consensus.store.timeline.set(direct.consensus.store.timeline.id)
+    direct, remote = await server_of_dc2(), await server_of_dc2()
+    remote.store.timeline.set(direct.store.timeline.id)
     async with forwarding_to(remote) as forwarding:
-        yield await server_of(direct), forwarding
-    direct.consensus.close()
+        yield direct, forwarding
+    direct.close()
 
 
-async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Server, Server]) -> None:
+async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     for method, target, body in SITE:
         if target.startswith("/v1/agent/"):
             continue
         data = body_for(target, body)
         for server in servers:
-            answer = await server.ask(method, target, data)
+            answer = await server.fetch(method, target, data)
             assert answer.status == 200, (server.dc, target, answer.body)
             if target in IDS:
                 server.ids[target] = json.loads(answer.body)["ID"]
@@ -59,7 +59,7 @@ async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Ser
         if name in _OF_NO_DATACENTER or name in _NOT_ALIKE or asked.endless:
             continue
         itself, other = [
-            comparable(await server.ask(name.split()[0], asked.target, body_for(asked.target, asked.body)))
+            comparable(await server.fetch(name.split()[0], asked.target, body_for(asked.target, asked.body)))
             for server in servers
         ]
         if itself != other:
@@ -67,7 +67,9 @@ async def test_each_endpoint_answers_as_in_its_own_datacenter(servers: tuple[Ser
     assert not wrong, "\n".join(f"{name}\n   {itself}\n   {other}" for name, (itself, other) in wrong.items())
 
 
-async def test_requests_with_other_parts_than_those_of_the_table(servers: tuple[Server, Server]) -> None:
+async def test_less_common_request_bodies_give_the_same_response_when_forwarded(
+    servers: tuple[FederatedAgent, FederatedAgent],
+) -> None:
     node = {"Node": "n", "Address": "10.0.0.1", "Datacenter": "dc2", "Meta": {"a": "b"}}
     gateway = {"Kind": "terminating-gateway", "Name": "gate", "Services": [{"Name": "without-instances"}]}
     questions = [{"Resource": "key", "Segment": "a", "Access": "write"}, {"Resource": "acl", "Access": "read"}]
@@ -80,36 +82,36 @@ async def test_requests_with_other_parts_than_those_of_the_table(servers: tuple[
         ("PUT", "/v1/acl/token/", {"AccessorID": ACCESSOR}),
         ("GET", f"/v1/acl/token/{ACCESSOR}", None),
     ):
-        itself, other = [comparable(await server.ask(method, target, body_for(target, body))) for server in servers]
+        itself, other = [comparable(await server.fetch(method, target, body_for(target, body))) for server in servers]
         assert itself[0] == 200
         assert other == itself
 
 
-async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[Server, Server]) -> None:
+async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
-    await near.ask("PUT", "/v1/kv/a", b"old")
-    archive = await near.ask("GET", "/v1/snapshot")
+    await near.fetch("PUT", "/v1/kv/a", b"old")
+    archive = await near.fetch("GET", "/v1/snapshot")
     assert archive.body.startswith(b"\x1f\x8b")
-    assert query_meta(archive.head)["Index"] > 0
-    await near.ask("PUT", "/v1/kv/a", b"new")
-    assert (await near.ask("PUT", "/v1/snapshot", archive.body)).status == 200
-    assert (await near.ask("GET", "/v1/kv/a?raw")).body == b"old"
-    refused = await near.ask("PUT", "/v1/snapshot", b"no archive")
+    assert index_of(archive) > 0
+    await near.fetch("PUT", "/v1/kv/a", b"new")
+    assert (await near.fetch("PUT", "/v1/snapshot", archive.body)).status == 200
+    assert (await near.fetch("GET", "/v1/kv/a?raw")).body == b"old"
+    refused = await near.fetch("PUT", "/v1/snapshot", b"no archive")
     assert refused.status == 500
 
 
 @pytest.mark.parametrize("path", ["kv/a?", "kv/?recurse", "health/service/web?", "catalog/services?", "session/list?"])
 async def test_a_blocking_query_returns_when_an_older_state_is_restored_there(path: str) -> None:
-    remote = LocalBackend(datacenter="dc2", management_secret=SECRET)
+    remote = await server_of_dc2()
     async with forwarding_to(remote) as near, asyncio.timeout(30):
-        older = list(remote.consensus.machine.snapshot())
-        await near.ask("PUT", "/v1/kv/a", b"new")
-        index, before = remote.consensus.store.applied_index, len(remote.consensus.store.watches)
-        blocked = asyncio.ensure_future(near.ask("GET", f"/v1/{path}&index={index}"))
-        while len(remote.consensus.store.watches) == before:
+        older = list(remote.backend.consensus.machine.snapshot())
+        await near.fetch("PUT", "/v1/kv/a", b"new")
+        index, before = remote.store.applied_index, len(remote.store.watches)
+        blocked = asyncio.ensure_future(near.fetch("GET", f"/v1/{path}&index={index}"))
+        while len(remote.store.watches) == before:
             await asyncio.sleep(0.001)
-        remote.consensus.machine.restore(older)
-        assert 0 < query_meta((await blocked).head)["Index"] < index
+        remote.backend.consensus.machine.restore(older)
+        assert 0 < index_of(await blocked) < index
 
 
 def test_an_agent_of_consul_can_ask_for_the_usage_of_all_datacenters() -> None:
@@ -118,32 +120,34 @@ def test_an_agent_of_consul_can_ask_for_the_usage_of_all_datacenters() -> None:
     assert queries == [(("global", "true"),), ()]
 
 
-async def test_addresses_of_nodes_are_those_of_the_wan_if_they_are_translated(servers: tuple[Server, Server]) -> None:
+async def test_addresses_of_nodes_are_those_of_the_wan_if_they_are_translated(
+    servers: tuple[FederatedAgent, FederatedAgent],
+) -> None:
     _, near = servers
     node = {"Node": "n", "Address": "10.0.0.1", "TaggedAddresses": {"wan": "192.0.2.1"}, "Datacenter": "dc2"}
     service = {"Service": "s", "Port": 80, "TaggedAddresses": {"wan": {"Address": "192.0.2.2", "Port": 81}}}
-    await near.ask("PUT", "/v1/catalog/register", json.dumps({**node, "Service": service}).encode())
+    await near.fetch("PUT", "/v1/catalog/register", json.dumps({**node, "Service": service}).encode())
     api = near.app.api
     for translates, own, port, address in ((False, "", 80, "10.0.0.1"), (True, "192.0.2.2", 81, "192.0.2.1")):
         near.app.configure(msgspec.structs.replace(api.config, translate_wan_addrs=translates))
-        (found,) = json.loads((await near.ask("GET", "/v1/health/service/s")).body)
+        (found,) = json.loads((await near.fetch("GET", "/v1/health/service/s")).body)
         assert (found["Service"]["Address"], found["Service"]["Port"]) == (own, port)
         assert found["Node"]["Address"] == address
 
 
-async def test_long_lists_are_shown_in_steps(servers: tuple[Server, Server]) -> None:
+async def test_long_lists_are_shown_in_steps(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     itself, near = servers
     for server in servers:
         for begin in range(0, 640, 64):
             operations = [{"KV": {"Verb": "set", "Key": f"k{number}"}} for number in range(begin, begin + 64)]
-            assert (await server.ask("PUT", "/v1/txn", json.dumps(operations).encode())).status == 200
+            assert (await server.fetch("PUT", "/v1/txn", json.dumps(operations).encode())).status == 200
     for target in ("/v1/kv/?recurse", "/v1/kv/?keys"):
-        expected, found = [json.loads((await server.ask("GET", target)).body) for server in (itself, near)]
+        expected, found = [json.loads((await server.fetch("GET", target)).body) for server in (itself, near)]
         assert len(found) == 640
         assert found == expected
 
 
-async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[Server, Server]) -> None:
+async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
     call = Call(near.app.api, ENDPOINTS["GET /v1/acl/tokens"])
     for name, field in (("tokens", "Tokens"), ("policies", "Policies"), ("roles", "Roles")):
@@ -158,19 +162,19 @@ async def test_a_long_answer_is_translated_in_steps() -> None:
     assert await steps == {"Nodes": [{"Node": "n"}] * 1000, "Index": 5}
 
 
-async def test_a_waiting_read_is_answered_when_the_agent_stops(servers: tuple[Server, Server]) -> None:
+async def test_a_waiting_read_is_answered_when_the_agent_stops(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
-    await near.ask("PUT", "/v1/kv/a", b"1")
-    index = (await near.ask("GET", "/v1/kv/a")).head.decode().partition("Index: ")[2].split()[0]
+    await near.fetch("PUT", "/v1/kv/a", b"1")
+    index = index_of(await near.fetch("GET", "/v1/kv/a"))
     target = f"/v1/kv/a?raw&index={index}&wait=50s&dc=dc2".encode()
-    waiting = near.app.handle(Request(b"GET", target, {b"x-consul-token": SECRET.encode()}))
+    waiting = near.app.handle(Request(b"GET", target, {b"x-consul-token": MANAGEMENT.encode()}))
     assert isinstance(waiting, Deferred)
     assert waiting.waits_for_news
     waiting.hurry()
     assert (await response_of(waiting)).body == b"1"
 
 
-async def test_what_is_wrong_is_said_in_the_same_words(servers: tuple[Server, Server]) -> None:
+async def test_errors_have_the_same_text_when_forwarded(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     for method, target in (
         ("GET", "/v1/health/service/web?passing=perhaps"),
         ("GET", "/v1/kv/a?index=x"),
@@ -179,6 +183,6 @@ async def test_what_is_wrong_is_said_in_the_same_words(servers: tuple[Server, Se
         ("PUT", "/v1/session/destroy/"),
         ("GET", "/v1/connect/intentions/exact?source=a"),
     ):
-        itself, other = [comparable(await server.ask(method, target)) for server in servers]
+        itself, other = [comparable(await server.fetch(method, target)) for server in servers]
         assert other[0] == itself[0], target
         assert other[1].partition("&dc=")[0] == itself[1], target

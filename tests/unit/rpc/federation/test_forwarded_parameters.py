@@ -24,9 +24,8 @@ from pyconsul.api.routes import ROUTES
 from pyconsul.api.stream.handler import StreamRead
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.state.fsm.commands import CoordinateBatch
-from pyconsul.testing.local_backend import LocalBackend
 from tests.support.permissions_table import ACCESSOR, IDS, SITE, TABLE
-from tests.unit.rpc.federation.servers import SECRET, Server, body_for, comparable, forwarding_to, server_of
+from tests.unit.rpc.federation.servers import FederatedAgent, body_for, comparable, forwarding_to, server_of_dc2
 
 DECLARED = {
     f"{method.decode()} {route.template}": endpoint.parameters
@@ -210,30 +209,36 @@ IGNORED = {("GET /v1/query/{name}/explain", "connect")}
 """Declared, as in Consul, and not read by the handler."""
 
 
-@asynccontextmanager
-async def datacenters() -> AsyncIterator[tuple[Server, Server]]:
-    """A server of dc2 with ``DATA``, and one of dc1 that forwards to it."""
-    remote = LocalBackend(datacenter="dc2", management_secret=SECRET)
+async def filled_server() -> FederatedAgent:
+    """A server of dc2 with ``DATA``."""
+    direct = await server_of_dc2()
+    remote = direct.backend
     remote.consensus.store.timeline.load([])  # so that the cursor in EXAMPLES is valid
-    direct = await server_of(remote)
     for method, target, body in DATA:
-        response = await direct.ask(method, target, body_for(target, body))
+        response = await direct.fetch(method, target, body_for(target, body))
         assert response.status == 200, (target, response.body)
         remote.agent.write_coordinates_now()  # or a timer would, and the indexes would depend on the time
         if target in IDS:
             direct.ids[target] = json.loads(response.body)["ID"]
     remote.consensus.apply(CoordinateBatch([(f"n{at}", [float(at * at)] * 8, 1.5, 0.0, 1e-5) for at in (1, 2, 3)]))
-    async with forwarding_to(remote) as forwarding:
+    return direct
+
+
+@asynccontextmanager
+async def datacenters() -> AsyncIterator[tuple[FederatedAgent, FederatedAgent]]:
+    """A server of dc2 with ``DATA``, and one of dc1 that forwards to it."""
+    direct = await filled_server()
+    async with forwarding_to(direct) as forwarding:
         forwarding.ids = direct.ids
         yield direct, forwarding
 
 
-async def send(server: Server, endpoint: str, query: str) -> Any:
+async def send(server: FederatedAgent, endpoint: str, query: str) -> Any:
     """The response, without what differs from run to run."""
     request = REQUESTS[endpoint]
     path, _, more = request.path.partition("?")
     target = f"{path}?{'&'.join(filter(None, (query, more)))}"
-    response = await server.ask(endpoint.split()[0], target, body_for(path, request.body))
+    response = await server.fetch(endpoint.split()[0], target, body_for(path, request.body))
     if endpoint == "GET /v1/snapshot":  # an archive has the time in it
         return response.status
     status, body, head = comparable(response)
@@ -242,18 +247,22 @@ async def send(server: Server, endpoint: str, query: str) -> Any:
     return status, re.sub(r"&dc=dc2|dc=dc2&", "", str(body))
 
 
-async def outcomes(endpoint: str, queries: set[str]) -> dict[str, list[Any]]:
+async def outcomes(endpoint: str, queries: list[str]) -> dict[str, list[Any]]:
     """For each query the direct and the forwarded response. A write gets a new datacenter, and is read back there."""
     if endpoint.startswith("GET "):
         async with datacenters() as servers:
             return {query: [await send(server, endpoint, query) for server in servers] for query in queries}
 
-    async def written(query: str, side: int) -> tuple[Any, Any]:
-        async with datacenters() as servers:
-            response, read_back = await send(servers[side], endpoint, query), REQUESTS[endpoint].read_back
-            return response, read_back and comparable(await servers[0].ask("GET", read_back))
+    async def written(query: str, reader: FederatedAgent, writer: FederatedAgent) -> tuple[Any, Any]:
+        response, read_back = await send(writer, endpoint, query), REQUESTS[endpoint].read_back
+        return response, read_back and comparable(await reader.fetch("GET", read_back))
 
-    return {query: [await written(query, side) for side in range(2)] for query in queries}
+    found = {}
+    for query in queries:
+        direct = await filled_server()
+        async with datacenters() as servers:
+            found[query] = [await written(query, direct, direct), await written(query, *servers)]
+    return found
 
 
 def examples(endpoint: str, parameter: str) -> tuple[str, ...]:
@@ -262,22 +271,26 @@ def examples(endpoint: str, parameter: str) -> tuple[str, ...]:
     return found
 
 
-OWN_PARAMETERS = [
-    (endpoint, parameter)
+OWN_PARAMETERS = {
+    endpoint: [each for each in parameters if each not in ("dc", *READ_OPTIONS)]
     for endpoint, parameters in DECLARED.items()
-    for parameter in parameters
-    if parameter not in ("dc", *READ_OPTIONS)
-]
+}
 
 
-@pytest.mark.parametrize(("endpoint", "parameter"), OWN_PARAMETERS)
-async def test_a_parameter_has_the_same_effect_when_forwarded(endpoint: str, parameter: str) -> None:
-    queries = examples(endpoint, parameter)
-    without = "&".join(pair for pair in queries[0].split("&") if pair.partition("=")[0] != parameter)
-    found = await outcomes(endpoint, {*queries, without})
+def without(parameter: str, query: str) -> str:
+    return "&".join(pair for pair in query.split("&") if pair.partition("=")[0] != parameter)
+
+
+@pytest.mark.parametrize("endpoint", [endpoint for endpoint, parameters in OWN_PARAMETERS.items() if parameters])
+async def test_a_parameter_has_the_same_effect_when_forwarded(endpoint: str) -> None:
+    of_each = {parameter: examples(endpoint, parameter) for parameter in OWN_PARAMETERS[endpoint]}
+    queries = {query for parameter, given in of_each.items() for query in (*given, without(parameter, given[0]))}
+    found = await outcomes(endpoint, sorted(queries))
     assert {query: (direct, forwarded) for query, (direct, forwarded) in found.items() if direct != forwarded} == {}
-    has_effect = found[queries[0]] != found[without]
-    assert has_effect != ((endpoint, parameter) in {*INVISIBLE, *IGNORED}), "the first example must change the response"
+    for parameter, (first, *_) in of_each.items():
+        has_effect = found[first] != found[without(parameter, first)]
+        is_exempt = (endpoint, parameter) in {*INVISIBLE, *IGNORED}
+        assert has_effect != is_exempt, f"the first example of {parameter} must change the response"
 
 
 @pytest.fixture

@@ -41,9 +41,10 @@ from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
+from tests.kit.memory import DEFAULT_CONFIG, MANAGEMENT
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
-from tests.unit.rpc.consul.test_subscription import MANAGEMENT, PATH, Follower, asked, changes
+from tests.unit.rpc.consul.grpc_follower import PATH, Follower, asked, changes
 
 LOCAL, GLOBAL = "local-secret", "global-secret"
 READS = 'node_prefix "" { policy = "read" } service "%s" { policy = "read" }'
@@ -136,7 +137,7 @@ async def status_of(events: Follower) -> int:
 
 async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: Federation) -> None:
     """The anonymous token of the other one counts."""
-    server = await local_server(backend=LocalBackend())
+    server = await local_server(DEFAULT_CONFIG, LocalBackend())
     server.app.api.forward_dc = DatacenterForwarder(federation.wan_router)
 
     async def over_http(method: bytes, target: bytes) -> int:
@@ -171,7 +172,9 @@ async def test_a_local_token_stays_in_its_datacenter_by_every_route(federation: 
 
 
 @pytest.mark.parametrize("change", ["policy", "token", "restore"])
-async def test_a_subscription_ends_with_what_it_was_told_by(federation: Federation, change: str) -> None:
+async def test_a_remote_subscription_is_aborted_by_an_acl_change_or_a_restore(
+    federation: Federation, change: str
+) -> None:
     consensus = federation.far.backend.consensus
     older = list(consensus.machine.snapshot())
     events = await federation.following("web", GLOBAL)
@@ -187,7 +190,7 @@ async def test_a_subscription_ends_with_what_it_was_told_by(federation: Federati
     assert await status_of(events) == ABORTED
 
 
-async def test_a_refusal_is_passed_on_in_its_words(federation: Federation) -> None:
+async def test_a_remote_refusal_keeps_its_text(federation: Federation) -> None:
     for datacenter, words in (("dc2", "ACL not found"), ("dc3", "No path to datacenter")):
         events = await federation.follow("web", "unknown", datacenter)
         assert await status_of(events) == UNKNOWN

@@ -18,8 +18,8 @@ from pyconsul.server.secondary.token_lookup import look_up
 from pyconsul.state.fsm.commands import ConfigEntrySet
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalConsensus
-from tests.unit.rpc.federation.test_replication import LOGGER
-from tests.unit.rpc.federation.two_datacenters import MANAGEMENT, PrimaryInMemory
+from tests.kit.memory import MANAGEMENT
+from tests.unit.rpc.federation.two_datacenters import LOGGER, PrimaryInMemory
 
 LEGACY = {"AccessorID": "a", "SecretID": "s", "Type": "client", "Rules": 'key "x" { policy = "deny" }', "Hash": ""}
 

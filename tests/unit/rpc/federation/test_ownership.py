@@ -3,50 +3,35 @@ tokens."""
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
-import msgpack
 import pytest
 
-from pyconsul.api.app import App
-from pyconsul.api.blocking import response_of
 from pyconsul.gossip.member import ALIVE
 from pyconsul.model.acl import Token
 from pyconsul.net.dial import Dialer
-from pyconsul.net.http.request import Request
-from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import RpcEndpoints
-from pyconsul.rpc.federation.forward import DatacenterForwarder
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.rpc.wire.calls import RpcCall
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.store import Store
-from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
+from pyconsul.system.clock import seeded_random
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend, local_server, tokens_of
-from tests.support.consul_port import served_port
-
-SECRET = "11111111-2222-3333-4444-555555555555"
+from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
+from tests.support.consul_port import port_of
 
 
 class Datacenters(NamedTuple):
     """``here``: the secondary one, whose API is asked."""
 
-    app: Any
+    agent: MemoryAgent
     here: Store
     there: Store
     wan_router: WanRouter
 
     async def ask(self, method: str, target: str, data: Any = None) -> tuple[int, Any]:
-        body = b"" if data is None else json.dumps(data).encode()
-        request = Request(method.encode(), target.encode(), {b"x-consul-token": SECRET.encode()}, body, len(body))
-        response = await response_of(self.app.handle(request))
+        response = await self.agent.respond(method, target, data)
         text = response.body.decode()
         return response.status, json.loads(text) if response.is_json else text
 
@@ -60,21 +45,19 @@ async def datacenters(request: pytest.FixtureRequest) -> AsyncIterator[Datacente
         primary_datacenter_confirmed=True,
         acl={"enabled": True, "enable_token_replication": request.param},
     )
-    there = LocalBackend(management_secret=SECRET)
-    here = LocalBackend(datacenter="dc2", management_secret=SECRET)
-    async with served_port(there, await tokens_of(there, SECRET)) as port:
+    there = LocalBackend()
+    here = LocalBackend(datacenter="dc2")
+    async with port_of(await MemoryAgent(backend=there).with_acls()) as port:
         wan_router = WanRouter("dc2", "server.{}.consul".format, Dialer(), seeded_random(1))
         server = ServerInfo("s.dc1", "", "dc1", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)
         wan_router.update([server])
-        app = (await local_server(config, backend=here)).app
-        assert isinstance(app, App)
-        app.api.forward_dc = DatacenterForwarder(wan_router)
-        yield Datacenters(app, here.consensus.store, there.consensus.store, wan_router)
+        agent = await MemoryAgent(config, backend=here, wan_router=wan_router).with_acls(default_allow=True)
+        yield Datacenters(agent, here.consensus.store, there.consensus.store, wan_router)
         await wan_router.stop()
         here.consensus.close()
 
 
-async def test_the_primary_carries_out_what_belongs_to_it(datacenters: Datacenters) -> None:
+async def test_writes_of_global_data_go_to_the_primary(datacenters: Datacenters) -> None:
     ask, here, there = datacenters.ask, datacenters.here, datacenters.there
     _, policy = await ask("PUT", "/v1/acl/policy", {"Name": "p"})
     _, role = await ask("PUT", "/v1/acl/role", {"Name": "r"})
@@ -121,15 +104,12 @@ async def test_without_their_replication_all_tokens_are_the_primarys(datacenters
 
 
 @pytest.mark.parametrize("datacenters", [False], indirect=True)
-async def test_agents_of_consul_learn_there_what_a_token_may_do(
+async def test_token_reads_of_consuls_agents_go_to_the_primary(
     datacenters: Datacenters, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    api, wan_router = datacenters.app.api, datacenters.wan_router
-    http = ForwardedHttp(api.backend, api.config, api.clock, api.random, Metrics(), resolver=api.resolver)
-    answers = RpcDispatcher(RpcEndpoints(http, "dc2", wan_router))
+    wan_router = datacenters.wan_router
     _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Description": "t"})
     argument = {"TokenID": token["SecretID"], "TokenIDType": "secret", "Datacenter": "dc2", "Token": token["SecretID"]}
-    came: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
     begin, named = wan_router.begin, list[str]()
 
     def noted(datacenter: str, method: str, argument: Any, *more: Any) -> Any:
@@ -137,10 +117,7 @@ async def test_agents_of_consul_learn_there_what_a_token_may_do(
         return begin(datacenter, method, argument, *more)
 
     monkeypatch.setattr(wan_router, "begin", noted)
-    answers.begin(RpcCall("ACL.TokenRead", 1, argument), TimeSlices(SystemClock()), came.set_result)
-    unpacker = msgpack.Unpacker(unicode_errors="surrogateescape")
-    unpacker.feed(await came)
-    _, result = unpacker
+    _, result = await datacenters.agent.call("ACL.TokenRead", **argument)
     assert (result["Token"]["Description"], result["SourceDatacenter"]) == ("t", "dc1")
     assert named == ["dc1", "dc1"], "else it would come back"
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
@@ -37,10 +36,9 @@ from pyconsul.system.clock import SystemClock, random_uuid, seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul.testing.memory_server import MovableClock
+from tests.kit.memory import MANAGEMENT
 from tests.support.paths import ROOT
-from tests.unit.rpc.federation.two_datacenters import MANAGEMENT, PrimaryInMemory
-
-LOGGER = logging.getLogger("test")
+from tests.unit.rpc.federation.two_datacenters import LOGGER, PrimaryInMemory
 
 
 @pytest.fixture
@@ -68,7 +66,7 @@ def said(records: list[Any]) -> list[Any]:
     return [type(record)(*(getattr(record, name) for name in record.__struct_fields__[:-2])) for record in records]
 
 
-async def test_policies_roles_and_global_tokens_are_the_same(there: PrimaryInMemory) -> None:
+async def test_policies_roles_and_global_tokens_are_replicated(there: PrimaryInMemory) -> None:
     here, acl = Secondary(there), there.backend.consensus.store.acl
     policy = await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "ä" { policy = "read" }'})
     links = [{"ID": policy["ID"]}]
@@ -105,7 +103,7 @@ async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
     ]
 
 
-async def test_what_a_restore_takes_back_is_taken_back(there: PrimaryInMemory) -> None:
+async def test_a_restore_in_the_primary_is_replicated(there: PrimaryInMemory) -> None:
     here, store = Secondary(there), there.backend.consensus.store
     entries = ConfigEntryRound(here.primary, here.consensus, LOGGER)
 
@@ -158,7 +156,9 @@ async def test_links_to_what_is_deleted_cause_no_writes(there: PrimaryInMemory) 
         (AclSet(Token("own", "secret")), False),
     ],
 )
-async def test_a_copy_has_nothing_of_its_own(there: PrimaryInMemory, own: Any, is_copy: bool) -> None:
+async def test_a_secondary_is_a_copy_only_without_data_of_its_own(
+    there: PrimaryInMemory, own: Any, is_copy: bool
+) -> None:
     here = Secondary(there)
     work = SecondaryReplication(here.primary, here.consensus, SystemClock(), LOGGER, acls=True, tokens=True)
     assert not await work.is_copy(), "nothing was copied"
@@ -171,7 +171,7 @@ async def test_a_copy_has_nothing_of_its_own(there: PrimaryInMemory, own: Any, i
     assert await work.is_copy() == is_copy
 
 
-async def test_names_may_go_round(there: PrimaryInMemory) -> None:
+async def test_roles_that_swap_their_names_are_replicated(there: PrimaryInMemory) -> None:
     here = Secondary(there)
     ids = {name: (await there.do("ACL.RoleSet", Role={"Name": name, "Description": "x"}))["ID"] for name in "abc"}
     await here.follow(ROLE)
@@ -194,7 +194,7 @@ async def test_a_token_that_may_not_see_secrets_replicates_none(there: PrimaryIn
         await Secondary(there, "").follow(POLICY)
 
 
-async def test_config_entries_are_the_same(there: PrimaryInMemory) -> None:
+async def test_config_entries_are_replicated(there: PrimaryInMemory) -> None:
     here, reached = Secondary(there), 0
     entries = here.consensus.store.config_entries
     follow = ConfigEntryRound(here.primary, here.consensus, LOGGER)
@@ -305,7 +305,7 @@ async def test_a_datacenter_signs_only_for_its_own_trust_domain_and_with_the_rig
         await there.do("ConnectCA.SignIntermediate", CSR=stranger, Token="")
 
 
-async def test_tokens_that_are_not_here_are_judged_as_the_primary_says(there: PrimaryInMemory) -> None:
+async def test_unreplicated_tokens_are_resolved_by_the_primary(there: PrimaryInMemory) -> None:
     rules = 'key "a" { policy = "read" }'
     await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": rules})
     await there.do("ACL.PolicySet", Policy={"Name": "q", "Rules": 'operator = "read"', "Datacenters": ["dc1"]})
@@ -366,7 +366,7 @@ async def test_the_rights_of_the_reference_page_are_enough(there: PrimaryInMemor
 
 
 @pytest.mark.parametrize("seed", range(8))
-async def test_after_any_changes_and_interruptions_both_have_the_same(there: PrimaryInMemory, seed: int) -> None:
+async def test_replication_converges_after_random_changes_and_interruptions(there: PrimaryInMemory, seed: int) -> None:
     random, here = seeded_random(seed), Secondary(there)
     ids = [random_uuid() for _ in range(6)]
     tables = there.backend.consensus.store.acl
@@ -409,7 +409,7 @@ def shown(acl: AclTables) -> list[Any]:
     return [{name: value for name, value in row.items() if name not in volatile} for row in rows]
 
 
-async def test_it_goes_on_as_soon_as_the_primary_is_back(
+async def test_replication_resumes_as_soon_as_the_primary_is_back(
     there: PrimaryInMemory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyconsul.server.secondary.primary.asyncio.timeout", lambda seconds: nullcontext())

@@ -69,7 +69,7 @@ async def test_the_first_with_instances_counts_and_those_that_do_not_answer_are_
 
 
 @pytest.mark.parametrize("nonsense", [[], "text", {"Nodes": [1]}, {"Nodes": [{"Node": 5}]}])
-async def test_an_answer_that_is_none_is_an_error_and_no_crash(nonsense: Any) -> None:
+async def test_a_malformed_reply_is_an_error_and_no_crash(nonsense: Any) -> None:
     far, _ = searching(lambda datacenter, method: nonsense)
     with pytest.raises(DecodeError):
         await far.service("dc2", "web", "", False, "")

@@ -13,7 +13,7 @@ from pyconsul.rpc.wire.calls import pack
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.clock import seeded_random
-from tests.unit.rpc.wire.test_router import server
+from tests.unit.rpc.wire.wan_members import server
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,7 @@ from tests.unit.rpc.wire.test_router import server
     [(pack({"Error": "No cluster leader"}), True), (b"", True), (pack({"Error": "Permission denied"}), False)],
     ids=["no leader", "no reply", "denied"],
 )
-async def test_who_is_asked_after_an_error(reply: bytes, moves_on: bool) -> None:
+async def test_the_kind_of_a_snapshot_error_decides_on_failover(reply: bytes, moves_on: bool) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
         writer.write(reply)

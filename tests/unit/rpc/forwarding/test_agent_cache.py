@@ -15,21 +15,19 @@ import pytest
 from pyconsul.agent import cached_lookups
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.api import agent_cache
-from pyconsul.api.app import App
 from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.dns import wire
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsRequest, LocalDnsBackend
 from pyconsul.dns.names import SERVICE, ParsedName
 from pyconsul.dns.settings import DnsSettings
-from pyconsul.dns.zone import Reply
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.net.http.response import Deferred
 from pyconsul.server.backend import ReadMeta, ReadMode, result_of
-from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import TimeSlices
+from pyconsul.system.clock import seeded_random
+from tests.kit.memory import MANAGEMENT, Reply
+from tests.kit.virtual_time import until
 from tests.support.settable_health import SettableHealth
-from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT, Got, Pair, connected
-from tests.unit.server.small_cluster import until
+from tests.unit.rpc.forwarding.client_and_server import Pair, connected
 
 HEALTH = "/v1/health/service/web?cached"
 REFRESHED = [HEALTH, f"{HEALTH}&filter=Service.Port==0", "/v1/catalog/service/web?cached"]
@@ -51,20 +49,20 @@ async def pair() -> AsyncIterator[Pair]:
         yield made
 
 
-async def eventually(pair: Pair, target: str, holds: Callable[[Got], object], **more: str) -> Got:
+async def eventually(pair: Pair, target: str, holds: Callable[[Reply], object], **more: str) -> Reply:
     async with asyncio.timeout(60):
         while not holds(got := await pair.ask(target, **more)):
             await asyncio.sleep(0.001)
     return got
 
 
-def has(node: str) -> Callable[[Got], bool]:
+def has(node: str) -> Callable[[Reply], bool]:
     return lambda got: f'"{node}"'.encode() in got.body
 
 
 @pytest.mark.parametrize("is_old", [False, True], ids=["server", "older server"])
 @pytest.mark.parametrize("target", REFRESHED)
-async def test_it_follows_changes_and_outlasts_an_outage(pair: Pair, target: str, is_old: bool) -> None:
+async def test_a_cache_entry_follows_changes_and_outlasts_an_outage(pair: Pair, target: str, is_old: bool) -> None:
     pair.is_old = is_old
     first = await pair.ask(target)
     assert (first.headers["X-Cache"], "Age" in first.headers) == ("MISS", False)
@@ -77,7 +75,7 @@ async def test_it_follows_changes_and_outlasts_an_outage(pair: Pair, target: str
     pair.disconnect()
     assert (await pair.ask("/v1/catalog/nodes")).status == 500
 
-    def is_aged(got: Got) -> bool:
+    def is_aged(got: Reply) -> bool:
         pair.clock.now += 30
         return int(got.headers["Age"]) >= 30
 
@@ -104,7 +102,7 @@ async def test_the_stream_of_an_entry_leaves_its_server_with_the_agent(pair: Pai
 
 
 async def test_a_result_ages_from_the_end_of_its_stream_at_a_sick_server(pair: Pair, monkeypatch, caplog) -> None:
-    health = pair.backend.consensus.health = pair.server.publisher.api.consensus.health = SettableHealth()
+    health = pair.backend.consensus.health = pair.server.forwarded.publisher.api.consensus.health = SettableHealth()
     await pair.ask(HEALTH)
     held = []
     monkeypatch.setattr(pair.service, "_serve", lambda *call: held.append(call))
@@ -128,9 +126,8 @@ async def test_even_the_first_read_needs_no_leader(
     monkeypatch.setattr(pair.backend.consensus, "read_then", lambda mode, done: done(NoLeaderError()))
     monkeypatch.setattr(pair.backend.consensus, "leader_address", str)
     if at_server:
-        api = pair.server.api(TimeSlices(SystemClock()))
-        api.config = pair.app.api.config
-        monkeypatch.setattr(pair.app, "handle", App(api).handle)
+        pair.server.app.configure(pair.app.api.config)
+        monkeypatch.setattr(pair.app, "handle", pair.server.app.handle)
     assert (await pair.ask(target.replace("cached", "x"))).status == 500
     first, second = await pair.ask(target), await pair.ask(f"{target}&stale")
     assert (first.status, first.headers["X-Cache"], second.headers["X-Cache"]) == (200, "MISS", "HIT")
@@ -169,7 +166,7 @@ async def test_in_an_outage_a_query_has_the_result_that_another_address_got(pair
 
 async def test_dns_gives_up_on_a_silent_datacenter(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cached_lookups, "SEARCH_SECONDS", 0.001)
-    pair.server.forwarder = lambda call, datacenter: Deferred()
+    pair.server.forwarded.forwarder = lambda call, datacenter: Deferred()
     request = DnsRequest("web.service.dc2.consul", wire.A, "consul", DnsSettings(use_cache=True))
     with pytest.raises(PyconsulError, match="dc2"):
         async with asyncio.timeout(60):
@@ -190,7 +187,7 @@ async def test_the_stream_gives_what_a_plain_read_gives(pair: Pair, seed: int) -
         for target in targets:
             plain = await pair.ask(target.replace("cached", "x"))
             await eventually(pair, target, lambda got: got.body == plain.body)  # noqa: B023
-    assert len(pair.server.publisher) == 3
+    assert len(pair.server.forwarded.publisher) == 3
     assert sum(b"Subscribe" in call.headers for call in pair.calls) == 3
 
 
@@ -232,7 +229,7 @@ async def test_what_cannot_be_refreshed_follows_cache_control(pair: Pair, target
         ("/v1/query/none/execute?cached", 404), ("/v1/health/service/?cached", 400),
     ],
 )  # fmt: skip
-async def test_errors_are_not_kept(pair: Pair, target: str, status: int) -> None:
+async def test_errors_are_not_cached(pair: Pair, target: str, status: int) -> None:
     assert (await pair.ask(target)).status == status
     assert not len(pair.app.cache)
 
@@ -254,7 +251,7 @@ async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -
         assert not has("n1")(await pair.ask(target, token=""))
         assert (await pair.ask(target, token="unknown")).status == 403
 
-        def later(holds: Callable[[Got], bool], got: Got) -> bool:
+        def later(holds: Callable[[Reply], bool], got: Reply) -> bool:
             pair.clock.now += 0 if target == HEALTH else 31  # the token TTL, which a stream does not need
             return holds(got)
 
@@ -311,7 +308,7 @@ async def test_names_that_do_not_exist_evict_no_others(
     for number in range(20):
         assert (await pair.ask(f"/v1/health/service/none{number}?cached")).json() == []
     assert len(pair.app.cache) == 4
-    await until(lambda: pair.service.in_progress == len(pair.server.publisher) == 4, "evicted streams end")
+    await until(lambda: pair.service.in_progress == len(pair.server.forwarded.publisher) == 4, "evicted streams end")
     assert (await pair.ask(HEALTH)).headers["X-Cache"] == "HIT"
 
 
@@ -374,7 +371,7 @@ async def test_dns_has_the_same_answers_from_the_cache_also_during_an_outage(pai
         for name in [*names.split(), "a//b.node", "\x01.service", "web.service.dc1"]:
             for kind in (wire.A, wire.SRV, wire.TXT):
                 request = DnsRequest(f"{name}.consul", kind, "consul", DnsSettings(**settings))
-                reply: Reply = await result_of(partial(client.ask, request))
+                reply = await result_of(partial(client.ask, request))
                 found.append((name, reply.code, sorted(map(repr, reply.items))))
         return found
 

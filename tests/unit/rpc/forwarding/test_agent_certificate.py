@@ -25,7 +25,7 @@ async def sign(node: str, request: str) -> Certificate:
     ("allowed", "may_write", "refusal"),
     [(True, True, ""), (True, False, "lacks permission 'node:write' on \"docker1\""), (False, True, NOT_ALLOWED)],
 )
-async def test_who_gets_a_certificate(allowed: bool, may_write: bool, refusal: str) -> None:
+async def test_only_an_authorized_agent_gets_a_certificate(allowed: bool, may_write: bool, refusal: str) -> None:
     store = LocalBackend().consensus.store
     resolver = TokenResolver(lambda: store, SystemClock(), "dc1", default=may_write)
     certificates = AutoEncryptHandlers(sign, resolver)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import msgspec
@@ -11,88 +11,15 @@ import pytest
 
 from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.errors import CallerError, PyconsulError, RpcError
-from pyconsul.net.frames import RPC_PROTOCOL
-from pyconsul.net.listener import Listener
-from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc
-from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer, HttpCall
-from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
+from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer
+from pyconsul.rpc.forwarding.http_service import Chunks
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.server.tags import ServerInfo
-from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.system.time_slices import TimeSlices
+from pyconsul.system.clock import seeded_random
+from tests.kit.virtual_time import until
 from tests.support.cycles import freed_without_collector
-
-
-def info(name: str, port: int) -> ServerInfo:
-    return ServerInfo(name, name, "dc1", "127.0.0.1", port, 0, False, False, "3", "1.16.1", 1)
-
-
-class Answering:
-    def __init__(self) -> None:
-        self.cancelled = False
-        self.hurried = False
-
-    def cancel(self) -> None:
-        self.cancelled = True
-
-    def hurry(self) -> None:
-        self.hurried = True
-
-
-class FakeServer:
-    """Answers ``/now…`` at once with ``status`` and ``body``, ``/pieces`` with all of ``pieces``, ``/sum`` with the
-    size of what was sent, everything else never; remembers what it was asked."""
-
-    def __init__(self, name: str, logger: Any) -> None:
-        self.name = name
-        self.status, self.body = 200, name.encode()
-        self.pieces: list[bytes] = []
-        self.taken = 0
-        """So many pieces were fetched, or taken of what was sent."""
-        self.closed = False
-        self.tasks: list[asyncio.Task[None]] = []
-        self.calls: list[HttpCall] = []
-        self.waiting: list[tuple[Answering, OnHttpAnswer]] = []
-        self.rpc = RpcServer()
-        self.service = HttpService(self.serve, TimeSlices(SystemClock()))
-        self.service.register(self.rpc)
-        self.listener = Listener(logger)
-        self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
-        self.port = 0
-
-    def serve(
-        self, call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer
-    ) -> Answering:
-        self.calls.append(call)
-        answering = Answering()
-        if call.target.startswith(b"/now"):
-            done(HttpAnswer(self.status, b"", False, self.body), None)
-        elif call.target == b"/pieces":
-            done(HttpAnswer(200, b"", False, b"", True), self.body_in_pieces())
-        elif body is not None:
-            self.tasks.append(asyncio.get_running_loop().create_task(self.add_up(body, done)))
-        else:
-            self.waiting.append((answering, done))
-        return answering
-
-    async def body_in_pieces(self) -> Chunks:
-        try:
-            for piece in self.pieces:
-                self.taken += 1
-                yield piece
-        finally:
-            self.closed = True
-
-    async def add_up(self, body: AsyncIterator[bytes], done: OnHttpAnswer) -> None:
-        size = 0
-        async for piece in body:
-            assert len(piece) <= CHUNK_BYTES
-            self.taken += 1
-            size += len(piece)
-        done(HttpAnswer(200, b"", False, b"%d" % size), None)
-
+from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, info
 
 Start = Callable[[str], Awaitable[FakeServer]]
 
@@ -114,20 +41,6 @@ async def start() -> Any:
         await server.listener.stop()
 
 
-def client_of(*servers: ServerInfo, hold_seconds: float = 5.0) -> ClientRpc:
-    known = ServerList(seeded_random(1))
-    for server in servers:
-        known.update([*known._servers, server])
-    return ClientRpc(known, SystemClock(), seeded_random(2), hold_seconds)
-
-
-async def until(condition: Callable[[], object], what: str) -> None:
-    async with asyncio.timeout(10):
-        while not condition():
-            await asyncio.sleep(0.005)
-    assert condition(), what
-
-
 async def test_a_request_arrives_as_it_is(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
@@ -140,6 +53,7 @@ async def test_a_request_arrives_as_it_is(start: Start) -> None:
     client.pool.close()
 
 
+@pytest.mark.virtual_time
 async def test_a_request_times_out_unless_it_is_meant_to_wait(start: Start) -> None:
     slow, other = await start("slow"), await start("other")
     client = client_of(info("slow", slow.port), info("other", other.port))
@@ -270,7 +184,7 @@ async def test_a_read_is_asked_again_elsewhere(start: Start) -> None:
     client.pool.close()
 
 
-async def test_who_goes_is_forgotten_and_who_hurries_is_told(start: Start) -> None:
+async def test_cancellation_and_shutdown_reach_the_request_at_the_server(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
     answers: list[HttpAnswer | PyconsulError] = []
@@ -313,7 +227,7 @@ async def test_reads_that_nobody_waits_for_any_more_leave_nothing_behind(start: 
     client.pool.close()
 
 
-async def test_without_servers_and_after_the_hold_time(start: Start) -> None:
+async def test_a_request_fails_without_servers_and_after_the_hold_time(start: Start) -> None:
     with pytest.raises(CallerError, match=NO_SERVERS):
         await client_of().request("n", b"GET", b"/now")
     gone = await start("gone")
@@ -323,7 +237,7 @@ async def test_without_servers_and_after_the_hold_time(start: Start) -> None:
         await client.request("n", b"GET", b"/now")
 
 
-def test_servers_keep_their_places() -> None:
+def test_an_update_of_the_server_list_keeps_its_order() -> None:
     servers = ServerList(seeded_random(3))
     servers.update([info("a", 1)])
     servers.update([info("b", 2), info("a", 1)])

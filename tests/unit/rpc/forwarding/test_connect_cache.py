@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from pyconsul.api import agent_cache
-from pyconsul.api.app import App
 from pyconsul.api.mesh import vital_reads
 from pyconsul.api.mesh.authorize import AUTHORIZE, DECISIONS
 from pyconsul.api.mesh.connect_ca import AGENT_ROOTS
@@ -21,10 +20,9 @@ from pyconsul.errors import NoLeaderError
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenHandlers, TokenRules
 from pyconsul.server.backend import ReadMeta, ReadMode
-from pyconsul.system.clock import SystemClock
-from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
-from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT, Got, Pair, connected
+from tests.kit.memory import MANAGEMENT, Reply
+from tests.unit.rpc.forwarding.client_and_server import Pair, connected
 
 WRITES_DB = 'service "db" { policy = "write" }'
 
@@ -49,7 +47,9 @@ async def intend(pair: Pair, source: str, action: str, destination: str = "db") 
     await pair.put(f"/v1/connect/intentions/exact?source={source}&destination={destination}", {"Action": action})
 
 
-async def authorize(pair: Pair, source: str = "web", target: str = "db", token: str = MANAGEMENT, how: str = "") -> Got:
+async def authorize(
+    pair: Pair, source: str = "web", target: str = "db", token: str = MANAGEMENT, how: str = ""
+) -> Reply:
     authority = pair.backend.consensus.store.ca.current
     assert authority is not None
     uri = f"spiffe://{authority.trust_domain}/ns/default/dc/dc1/svc/{source}"
@@ -131,7 +131,7 @@ async def test_a_new_root_ends_a_blocking_query(pair: Pair) -> None:
 
 
 async def test_the_cached_decisions_are_those_of_single_checks(pair: Pair) -> None:
-    api = pair.server.api(TimeSlices(SystemClock()))
+    api = pair.server.api
     for number, (source, destination) in enumerate(itertools.product(("api", "*"), ("*", "DB"))):
         await intend(pair, source, ("allow", "deny", "deny", "allow")[number], destination)
         for target, name in itertools.product(("db", "other", "*"), ("web", "Web", "api", "other")):
@@ -170,7 +170,7 @@ async def test_the_down_policy_applies(pair: Pair, down_policy: str, status: int
 
 
 def token_handlers(pair: Pair) -> TokenHandlers:
-    return TokenHandlers(RpcServer(), pair.backend.consensus, pair.server.app.api.resolver)
+    return TokenHandlers(RpcServer(), pair.backend.consensus, pair.server.api.resolver)
 
 
 async def test_without_a_quorum_a_server_resolves_the_tokens_that_it_knows(
@@ -190,7 +190,7 @@ async def test_the_first_request_needs_no_quorum(
 ) -> None:
     lose_quorum(pair, monkeypatch, leader)
     if at_server:
-        monkeypatch.setattr(pair.app, "handle", App(pair.server.api(TimeSlices(SystemClock()))).handle)
+        monkeypatch.setattr(pair.app, "handle", pair.server.app.handle)
     assert [await is_allowed(pair, source) for source in ("web", "api")] == [True, False]
     assert (await pair.ask(AGENT_ROOTS)).json()["Roots"]
     assert (await pair.ask(f"{AGENT_ROOTS}?consistent")).status == 500
@@ -216,7 +216,7 @@ async def test_a_lower_index_counts_only_with_a_leader(
 
 
 async def test_an_older_server_decides_each_request(pair: Pair) -> None:
-    pair.server.app._router = Router(route for route in ROUTES if route.template != DECISIONS)
+    pair.server.forwarded.app._router = Router(route for route in ROUTES if route.template != DECISIONS)
     assert [await is_allowed(pair, source) for source in ("web", "api")] == [True, False]
 
 

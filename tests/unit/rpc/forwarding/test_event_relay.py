@@ -6,6 +6,7 @@ from pyconsul.errors import RpcError
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import StreamedResponse, text_response
 from pyconsul.rpc.forwarding.event_relay import EventRelay
+from tests.kit.memory import headers_of
 
 LOST = b'event: end\nretry: 250\ndata: {"Status":500,"Error":"rpc error making call: EOF"}\n\n'
 
@@ -37,7 +38,7 @@ async def test_a_server_that_is_lost_within_an_event_breaks_the_response(last):
 def test_a_temporary_failure_is_a_200_that_keeps_the_last_id():
     response = relay({b"last-event-id": b"7"}).relayed(text_response(500, "rpc error making call: EOF"))
     assert (response.status, response.body) == (200, b"id: 7\n" + LOST.replace(b"250", b"1000"))
-    assert response.head.startswith(b"Content-Type: text/event-stream\r\n")
+    assert headers_of(response)["Content-Type"] == "text/event-stream"
 
 
 @pytest.mark.parametrize(("status", "agent"), [(400, b"curl"), (403, b"curl"), (404, b"curl"), (500, b"pyconsul")])

@@ -61,7 +61,7 @@ def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | 
         done(HttpAnswer(200, b"", True, call.body or b""), None)
 
 
-async def test_its_client_agents_fetch_large_answers_in_parts(listener: Listener) -> None:
+async def test_first_release_client_agents_fetch_large_responses_in_parts(listener: Listener) -> None:
     rpc, backend = RpcServer(), LocalBackend()
     http = HttpService(serve, TimeSlices(SystemClock()))
     http.register(rpc)
@@ -129,7 +129,7 @@ async def client(listener: Listener, server: FirstRelease) -> AsyncIterator[Clie
     client.pool.close()
 
 
-async def test_its_servers_get_requests_as_they_know_them(server: FirstRelease, client: ClientRpc) -> None:
+async def test_first_release_servers_get_requests_in_their_format(server: FirstRelease, client: ClientRpc) -> None:
     assert await client.request("n", b"PUT", b"/small", b"body") == HttpAnswer(200, b"", True, b"body")
     assert (await client.request("n", b"GET", b"/large")).body == LARGE
     assert await await_server_call(client, CLIENT_APPLY, ("secret", b"command")) == b"command"
@@ -141,7 +141,7 @@ async def test_its_servers_get_requests_as_they_know_them(server: FirstRelease, 
 
 
 @pytest.mark.parametrize("limit", [first_release.REQUEST_BYTES_MAX, 100_000])
-async def test_its_servers_get_uploads_as_a_whole(
+async def test_first_release_servers_get_uploads_as_a_whole(
     server: FirstRelease, client: ClientRpc, limit: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(first_release, "REQUEST_BYTES_MAX", limit)
@@ -160,7 +160,7 @@ async def test_its_servers_get_uploads_as_a_whole(
         assert [call.body for call in server.calls] == [LARGE]
 
 
-async def test_its_servers_hear_that_nobody_waits(server: FirstRelease, client: ClientRpc) -> None:
+async def test_first_release_servers_learn_of_a_cancellation(server: FirstRelease, client: ClientRpc) -> None:
     exchange = client.http("n", b"GET", b"/never", {}, b"", 0, lambda answer, body: None)
     async with asyncio.timeout(10):
         while not server.calls:

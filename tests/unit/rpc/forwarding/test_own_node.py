@@ -15,15 +15,13 @@ from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG, A
 from pyconsul.rpc.forwarding.first_release import FirstReleaseHandlers
 from pyconsul.rpc.forwarding.http_messages import encode
 from pyconsul.rpc.forwarding.http_service import HttpService
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import AnyCommand, KVSet, Register
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
 
 A = TypeVar("A")
 
@@ -97,9 +95,7 @@ async def test_agents_of_all_releases_tell_of_their_nodes(
     register: list[Any], read: list[Any], update: list[Any], answer: list[Any]
 ) -> None:
     server, backend, clock = RpcServer(), LocalBackend(), SystemClock()
-    http = HttpService(
-        ForwardedHttp(backend, agent_config(), clock, seeded_random(1), Metrics()).serve, TimeSlices(clock)
-    )
+    http = HttpService(MemoryAgent(backend=backend).forwarded.serve, TimeSlices(clock))
     http.register(server)
     FirstReleaseHandlers(server, http, AntiEntropyHandlers(server, backend.consensus, None))
     connection: Any = Connection()

@@ -13,7 +13,7 @@ import pytest
 import pyconsul.api
 import pyconsul.rpc.federation
 from pyconsul.model.catalog import Health, Node, Service
-from pyconsul.rpc.consul.endpoints import EndpointRequest, RpcEndpoints
+from pyconsul.rpc.consul.endpoints import EndpointRequest
 from pyconsul.rpc.forwarding.dns import CLIENT_DNS, register_dns_handler
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.server.remote_datacenters import LookupResult
@@ -32,7 +32,7 @@ class Remote:
 
 
 async def is_translated(pair: Pair) -> bool:
-    pair.server.remote_datacenters = Remote()
+    pair.server.forwarded.remote_datacenters = Remote()
     await pair.ask("/v1/query", "POST", {"Name": "q", "Service": {"Service": "db"}})
     return (await pair.ask("/v1/query/q/execute")).json()["Nodes"][0]["Node"]["Address"] == "192.0.2.1"
 
@@ -84,7 +84,7 @@ def configuration(key: str, value: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("key", OF_THE_ASKED_AGENT)
-async def test_the_client_agent_decides(key: str) -> None:
+async def test_a_forwarded_request_has_the_settings_of_the_client_agent(key: str) -> None:
     value, applies = OF_THE_ASKED_AGENT[key]
     async with connected(client=configuration(key, value)) as pair:
         assert await applies(pair)
@@ -112,7 +112,7 @@ def test_dns_of_an_older_client_agent_is_translated_as_the_server_says(of_client
 async def test_an_agent_of_consul_has_applied_its_own_limits() -> None:
     async with connected() as pair:
         request = EndpointRequest("PUT /v1/kv/{key}", b"a", body=LARGE)
-        answer = RpcEndpoints(pair.server, "dc1").request(TimeSlices(SystemClock()), request, b"", b"")
+        answer = pair.server.rpc_endpoints.request(TimeSlices(SystemClock()), request, b"", b"")
         assert (await response_of(answer)).body == b"true"
 
 

@@ -6,7 +6,6 @@ from typing import Any, cast
 
 import pytest
 
-from pyconsul.api.app import App
 from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request
@@ -15,7 +14,7 @@ from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import CLIENT_RPC
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent, headers_of
 
 
 class Passed:
@@ -40,28 +39,28 @@ async def test_results_of_queries_may_depend_on_the_client(
     path: bytes, given: dict[bytes, bytes], passed: bytes | None
 ) -> None:
     rpc = Passed()
-    app = App(LocalApi().api, client_routes(ROUTES, cast(ClientRpc, rpc), "c1"))
+    app = MemoryAgent(servers=cast(ClientRpc, rpc)).app
     app.handle(Request(b"GET", path, given, peer="10.0.0.7"))
     assert rpc.headers.get(b"x-forwarded-for") == passed
 
 
-async def test_servers_learn_who_writes() -> None:
+async def test_a_forwarded_write_carries_the_address_of_its_client() -> None:
     rpc = Passed()
-    app = App(LocalApi().api, client_routes(ROUTES, cast(ClientRpc, rpc), "c1"))
+    app = MemoryAgent(servers=cast(ClientRpc, rpc)).app
     app.handle(Request(b"PUT", b"/v1/kv/a", {CLIENT_HEADER: b"somebody else"}, peer="10.0.0.7"))
     assert rpc.headers[CLIENT_HEADER] == b"10.0.0.7"
 
 
-async def test_the_words_about_wrong_methods_are_those_of_a_server() -> None:
-    site = LocalApi()
-    client = App(site.api, client_routes(ROUTES, cast(ClientRpc, Passed()), "c1"))
+async def test_a_client_agent_refuses_wrong_methods_as_a_server_does() -> None:
+    agent = MemoryAgent()
+    client = MemoryAgent(servers=cast(ClientRpc, Passed())).app
     for method, path in ((b"OPTIONS", b"/v1/query/x"), (b"POST", b"/v1/query/x/explain"), (b"PUT", b"/v1/query")):
-        answers = [cast(Any, app.handle(Request(method, path))) for app in (site.app, client)]
-        assert answers[0].head == answers[1].head
+        answers = [cast(Any, app.handle(Request(method, path))) for app in (agent.app, client)]
+        assert headers_of(answers[0]) == headers_of(answers[1])
         assert (answers[0].status, answers[0].body) == (answers[1].status, answers[1].body)
 
 
-def test_what_is_passed_on_is_not_counted_twice() -> None:
+def test_a_forwarded_request_is_not_counted_twice() -> None:
     """The connection to the servers counts it."""
     metrics = Metrics()
     times = RequestMetrics(metrics)

@@ -21,7 +21,10 @@ from pyconsul.server.rpc_methods import SERVER_HEALTH
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.clocks import SetClock
-from tests.unit.rpc.forwarding.test_client_side import FakeServer, client_of, info, until
+from tests.kit.virtual_time import until
+from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, info
+
+pytestmark = pytest.mark.virtual_time
 
 REPORTS = {
     "behind": HealthReport(reads=Problem(BEHIND, "behind", 0)),
@@ -31,7 +34,7 @@ REPORTS = {
 }
 
 
-class Server(FakeServer):
+class PolledServer(FakeServer):
     """``report``: None for no reply."""
 
     def __init__(self, name):
@@ -55,7 +58,7 @@ async def agent(monkeypatch):
     monkeypatch.setattr(server_monitor, "POLL_SECONDS", 0.005)
     monkeypatch.setattr(server_monitor, "PATIENCE_SECONDS_MIN", 0.2)
     monkeypatch.setattr(server_monitor, "WRITE_SECONDS", server_monitor.CONFIRM_SECONDS)
-    servers = Server("first"), Server("second")
+    servers = PolledServer("first"), PolledServer("second")
     for server in servers:
         server.port = await server.listener.start("127.0.0.1", 0)
     rpc = client_of(*(msgspec.structs.replace(info(each.name, each.port), format=FORMAT_5) for each in servers))

@@ -11,36 +11,25 @@ import msgspec
 
 from pyconsul.model.history import Author
 from pyconsul.net.rpc import RpcFailure
-from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_messages import HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import MemoryAgent
 
 
-async def test_the_rate_of_an_agent_is_for_its_own_requests() -> None:
-    backend, settings = LocalBackend(), agent_config(limits={"rpc_rate": 0.0, "rpc_max_burst": 0})
-    http = ForwardedHttp(backend, settings, SystemClock(), seeded_random(1), Metrics())
-    answers: list[HttpAnswer] = []
-    call = HttpCall(1, "n", b"GET", b"/v1/catalog/nodes", {}, b"", None, False)
-    http.serve(call, TimeSlices(SystemClock()), None, lambda answer, pieces: answers.append(answer))
-    assert [answer.status for answer in answers] == [200]
-    backend.consensus.close()
+async def test_the_rate_limit_of_a_server_spares_forwarded_requests() -> None:
+    agent = MemoryAgent(agent_config(limits={"rpc_rate": 0.0, "rpc_max_burst": 0}))
+    assert (await agent.fetch("GET", "/v1/catalog/nodes")).status == 429
+    assert (await agent.forward("GET", "/v1/catalog/nodes")).status == 200
 
 
-async def test_the_history_tells_whose_write_was_passed_on() -> None:
-    backend = LocalBackend()
-    http = ForwardedHttp(backend, agent_config(), SystemClock(), seeded_random(1), Metrics())
-    answered: asyncio.Future[HttpAnswer] = asyncio.get_running_loop().create_future()
-    call = HttpCall(1, "n", b"PUT", b"/v1/kv/a", {CLIENT_HEADER: b"10.0.0.7"}, b"1", 1, False)
-    http.serve(call, TimeSlices(SystemClock()), None, lambda answer, pieces: answered.set_result(answer))
-    assert (await answered).body == b"true"
-    [change] = backend.consensus.store.history.open.values()
+async def test_the_history_records_the_client_address_of_a_forwarded_write() -> None:
+    agent = MemoryAgent()
+    assert (await agent.forward("PUT", "/v1/kv/a", b"1", peer="10.0.0.7")).body == b"true"
+    [change] = agent.store.history.open.values()
     assert msgspec.msgpack.decode(change.by, type=Author).address == "10.0.0.7"
-    backend.consensus.close()
 
 
 class Connection:

@@ -19,30 +19,25 @@ from pyconsul.formats import FORMAT, FORMAT_3
 from pyconsul.model.server_health import BEHIND, NO_LEADER, STARVED, Problem
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import RPC_PROTOCOL
-from pyconsul.net.http.request import Request
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.consul.auto_encrypt import AutoEncrypt
 from pyconsul.rpc.consul.dispatch import RpcDispatcher
-from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.consul.to_leader import SickServerRouter
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.dns import register_dns_handler
 from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
 from pyconsul.server.backend import ReadMode, result_of
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.system.clock import SystemClock, seeded_random
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from tests.kit.memory import MANAGEMENT, MemoryAgent
+from tests.kit.virtual_time import until
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.settable_health import SettableHealth
-from tests.unit.rpc.forwarding.client_and_server import MANAGEMENT
-from tests.unit.rpc.forwarding.test_client_side import info, until
+from tests.unit.rpc.forwarding.fake_server import info
 
 FRESH = ReadMode.DEFAULT, ReadMode.CONSISTENT
 
@@ -54,20 +49,19 @@ class Health(SettableHealth):
         return NoLeaderError("No cluster leader: the cause")
 
 
-class Server:
+class ServerPort:
     """A server port with a state of its own, in which the key ``a`` has the server's name as its value."""
 
-    async def start(self, name, stack):
-        self.backend, self.listener = LocalBackend(), Listener(logging.getLogger("test"))
-        resolver = await tokens_of(self.backend, MANAGEMENT)
+    async def start(self, name, stack, health=None):
+        self.agent = await MemoryAgent().with_acls()
+        self.backend, self.listener = self.agent.backend, Listener(logging.getLogger("test"))
+        if health is not None:
+            self.backend.consensus.health = health
         self.put(name)
-        self.http = ForwardedHttp(
-            self.backend, agent_config(), SystemClock(), seeded_random(1), Metrics(), resolver=resolver
-        )
-        self.rpc, self.service = RpcServer(), HttpService(self.http.serve, self.listener.time_slices)
+        self.rpc, self.service = RpcServer(), HttpService(self.agent.forwarded.serve, self.listener.time_slices)
         self.service.register(self.rpc)
         self.listener.protocols[RPC_PROTOCOL] = self.rpc.accept
-        self.endpoints = RpcEndpoints(self.http, "dc1")
+        self.endpoints = self.agent.rpc_endpoints
         self.serve_calls(RpcDispatcher(self.endpoints))
         self.port = await self.listener.start("127.0.0.1", 0)
         stack.callback(self.backend.consensus.close)
@@ -86,12 +80,13 @@ class Server:
 
 class Pair:
     async def start(self, stack):
-        self.leader, self.follower = await Server().start(b"leader", stack), await Server().start(b"follower", stack)
+        self.leader = await ServerPort().start(b"leader", stack)
+        self.follower = await ServerPort().start(b"follower", stack, Health())
         self.known = msgspec.structs.replace(info("leader", self.leader.port), format=FORMAT)
-        self.health = self.follower.http.app.api.consensus.health = Health()
+        self.health = self.follower.backend.consensus.health
         rpc = ClientRpc(ServerList(seeded_random(1)), SystemClock(), seeded_random(1), 5.0)
         self.forwarder = LeaderForwarder(self.health, lambda: self.known, "follower", rpc)
-        self.follower.http.app.serve = self.forwarder.serve
+        self.follower.agent.app.serve = self.forwarder.serve
         router = SickServerRouter(RpcDispatcher(self.follower.endpoints), self.forwarder, Dialer(), "dc1")
         self.follower.serve_calls(router)
         self.consul = await ConsulClient.connect("127.0.0.1", self.follower.port)
@@ -123,8 +118,7 @@ class Pair:
         return lambda: [done(meta) for done in held]
 
     def begin(self, target, method="GET", token=MANAGEMENT):
-        request = Request(method.encode(), target.encode(), {b"x-consul-token": token.encode()}, b"written", 7)
-        return self.follower.http.app.handle(request)
+        return self.follower.agent.begin(method, target, b"written", token)
 
     async def ask(self, *request, **more):
         return await body_of(self.begin(*request, **more))

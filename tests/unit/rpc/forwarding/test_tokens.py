@@ -17,7 +17,7 @@ from pyconsul.testing.clocks import SetClock
 READS = TokenRules("some", [Rule("key", "a", False, "read")])
 
 
-class Server:
+class TokenSource:
     """Answers with ``says``, or raises it."""
 
     def __init__(self) -> None:
@@ -51,7 +51,7 @@ async def resolved(tokens: RemoteResolver, secret: str = "secret") -> ResolvedTo
 
 @pytest.mark.parametrize("down_policy", ["allow", "extend-cache", "async-cache"])
 async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(down_policy: str) -> None:
-    server = Server()
+    server = TokenSource()
     tokens = server.tokens(down_policy)
     await resolved(tokens)
     for says in (LocalTokenError("dc1"), NoLeaderError()):
@@ -68,8 +68,8 @@ async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(dow
         assert server.asked == asked + 1
 
 
-async def test_a_server_is_asked_once_in_a_while() -> None:
-    server = Server()
+async def test_a_resolved_token_is_cached_for_its_ttl() -> None:
+    server = TokenSource()
     tokens = server.tokens()
     first, second = await asyncio.gather(resolved(tokens), resolved(tokens))
     assert first is second and first.accessor_id == "some"
@@ -90,7 +90,7 @@ async def test_a_server_is_asked_once_in_a_while() -> None:
     [("extend-cache", True, False), ("async-cache", True, False), ("deny", False, False), ("allow", True, True)],
 )
 async def test_without_servers_the_down_policy_decides(policy: str, known: bool, unknown: bool) -> None:
-    server = Server()
+    server = TokenSource()
     tokens = server.tokens(policy)
     await resolved(tokens)
     server.clock.now += 31
@@ -103,7 +103,7 @@ async def test_without_servers_the_down_policy_decides(policy: str, known: bool,
 
 
 async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
-    server = Server()
+    server = TokenSource()
     tokens = server.tokens()
     await resolved(tokens)
     server.says = NoLeaderError()
@@ -122,9 +122,9 @@ async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
     await tokens.stop()
 
 
-async def test_what_is_known_is_not_crowded_out_by_secrets_that_are_no_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unknown_secrets_do_not_evict_cached_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.rpc.forwarding.tokens.CACHE_ENTRIES_MAX", 8)
-    server = Server()
+    server = TokenSource()
     tokens = server.tokens()
     for number in range(9):
         await resolved(tokens, f"token {number}")
@@ -138,7 +138,7 @@ async def test_what_is_known_is_not_crowded_out_by_secrets_that_are_no_tokens(mo
 
 
 async def test_old_rights_do_not_hold_for_requests_that_come_much_later() -> None:
-    server = Server()
+    server = TokenSource()
     tokens = server.tokens()
     await resolved(tokens)
     server.says = NoLeaderError()
@@ -152,7 +152,7 @@ async def test_old_rights_do_not_hold_for_requests_that_come_much_later() -> Non
 
 @pytest.mark.parametrize("policy", ["extend-cache", "async-cache"])
 async def test_a_token_expires_although_no_server_answers(policy: str) -> None:
-    server = Server()
+    server = TokenSource()
     server.says = TokenRules("some", READS.rules, expires=150.0)
     tokens = server.tokens(policy)
     await resolved(tokens)
@@ -166,20 +166,20 @@ async def test_a_token_expires_although_no_server_answers(policy: str) -> None:
 
 
 async def test_a_secret_that_nobody_can_have_is_not_remembered() -> None:
-    server = Server()
+    server = TokenSource()
     with pytest.raises(UnknownTokenError):
         await resolved(server.tokens(), "x" * 1_000_000)
     assert not server.asked
 
 
-async def test_who_may_do_everything_may_do_so_here() -> None:
-    server = Server()
+async def test_a_management_token_keeps_all_permissions_at_a_client_agent() -> None:
+    server = TokenSource()
     server.says = TokenRules("manager", None)
     assert (await resolved(server.tokens())).allows("acl:write")
 
 
 async def test_a_refusal_is_passed_on() -> None:
-    server = Server()
+    server = TokenSource()
     server.says = CallerError("Cannot resolve root ACL", 500)
     with pytest.raises(CallerError, match="root"):
         await resolved(server.tokens(), "allow")

@@ -55,7 +55,7 @@ def test_bytes_that_are_no_text_are_not_lost() -> None:
         b"\x91" * (VALUES_MAX + 2),
     ],
 )
-def test_what_claims_too_much_is_refused_at_once(claim: bytes) -> None:
+def test_an_oversized_length_is_refused_at_once(claim: bytes) -> None:
     reader = CallReader(1_000_000)
     reader.feed(claim)
     with pytest.raises(DecodeError):
@@ -65,7 +65,7 @@ def test_what_claims_too_much_is_refused_at_once(claim: bytes) -> None:
 @pytest.mark.parametrize(
     "data", [b"\x01\x01", b"\x80\x80", b"\xc1\xc0", b"\x81\x80\x01\xc0", b"\x91" * 5000 + b"\x01\x01"]
 )
-def test_what_is_no_call_is_refused(data: bytes) -> None:
+def test_a_malformed_call_is_refused(data: bytes) -> None:
     reader = CallReader(1_000_000)
     reader.feed(data)
     assert reader.is_complete()

@@ -93,7 +93,7 @@ def reset(number: int, code: int) -> bytes:
 
 
 @pytest.mark.parametrize("piece", [1, 7, 2**20])
-def test_a_request_and_its_reply(piece: int) -> None:
+def test_a_request_gets_its_reply(piece: int) -> None:
     pair = Pair(piece)
     pair.client.update_settings({SettingCodes.HEADER_TABLE_SIZE: 100, SettingCodes.MAX_FRAME_SIZE: 2**20})
     for _ in range(2):  # the second takes its headers from the dynamic table
@@ -327,7 +327,9 @@ def test_a_connection_begins_with_the_preface_and_settings(data: bytes) -> None:
     ],
     ids=["no method", "too large", "too many bytes"],
 )  # fmt: skip
-def test_a_request_is_refused_alone(data: bytes, number: int, code: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_refused_request_leaves_the_connection_open(
+    data: bytes, number: int, code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(grpc_server, "WAITING_BYTES_MAX", 80_000)
     session = opened(data)
     assert session.to_send().endswith(reset(number, code))

@@ -14,7 +14,7 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RpcError
-from pyconsul.gossip.member import ALIVE, FAILED
+from pyconsul.gossip.member import FAILED
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.forwarding import server_list
 from pyconsul.rpc.wire import client as caller
@@ -29,12 +29,7 @@ from pyconsul.system.clock import seeded_random
 from pyconsul.testing.local_backend import LocalBackend
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
-
-
-def server(number: int, datacenter: str = "dc1", status: int = ALIVE) -> ServerInfo:
-    return ServerInfo(
-        f"s{number}.{datacenter}", "", datacenter, "127.0.0.1", number, 0, False, False, "3", "1.16.1", status
-    )
+from tests.unit.rpc.wire.wan_members import server
 
 
 @pytest.fixture
@@ -97,7 +92,7 @@ async def test_a_call_does_not_wait_for_blocking_queries_that_fill_a_connection(
     assert [each.result()["Entries"][0]["Value"] for each in waiting] == ["1"] * 8
 
 
-async def test_an_answer_larger_than_a_window(wan_router: WanRouter) -> None:
+async def test_a_reply_larger_than_the_window_arrives_whole(wan_router: WanRouter) -> None:
     for number in range(4):
         await wan_router.call("dc1", "KVS.Apply", entry(f"a{number}", "x" * 400_000))
     found = await wan_router.call("dc1", "KVS.List", {"Key": "a"})
@@ -122,7 +117,7 @@ async def test_a_waiting_read_returns_with_the_change_or_ends_there_with_its_cal
     assert (await reads[1])["Entries"][0]["Value"] == "1"
 
 
-async def test_who_does_not_answer_in_time_is_named(wan_router: WanRouter) -> None:
+async def test_a_timeout_names_the_method_and_the_datacenter(wan_router: WanRouter) -> None:
     index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     with pytest.raises(RpcError, match=r"KVS\.Get in datacenter dc1: no answer in 0\.01 s"):
         await wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}, 0.01)
@@ -180,7 +175,7 @@ async def test_calls_that_wait_at_a_server_that_goes_are_asked_elsewhere(wan_rou
         assert (await read)["Entries"][0]["Value"] == "1"
 
 
-async def test_who_asked_a_server_that_fails_is_told(wan_router: WanRouter, port: Port) -> None:
+async def test_a_pending_call_fails_when_its_server_fails(wan_router: WanRouter, port: Port) -> None:
     index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     watches = port.backend.consensus.store.watches
     before = len(watches)
@@ -302,6 +297,7 @@ async def test_a_refused_blocking_query_waits_only_for_the_rest_of_its_time(wan_
     assert remote.results == [{"Index": 8}]
 
 
+@pytest.mark.virtual_time
 async def test_reads_leave_a_silent_server_and_writes_stay(wan_router: WanRouter, port: Port, monkeypatch) -> None:
     monkeypatch.setattr(caller, "KEEPALIVE_SECONDS", 0.001)
     monkeypatch.setattr(caller, "SILENT_INTERVALS_MAX", math.inf)
@@ -349,7 +345,7 @@ async def test_after_an_error_the_next_server_gets_the_calls(wan_router: WanRout
         assert await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False) is True
 
 
-async def test_a_token_that_may_not_moves_nobody_to_another_server(wan_router: WanRouter, port: Port) -> None:
+async def test_a_permission_error_causes_no_failover(wan_router: WanRouter, port: Port) -> None:
     async with first_server(wan_router, port, "Permission denied"):
         for _ in range(2):
             with pytest.raises(CallerError, match="Permission denied"):
@@ -363,6 +359,7 @@ async def test_after_a_timeout_the_next_server_gets_the_calls(wan_router: WanRou
         assert await wan_router.call("dc1", "KVS.Apply", entry("a")) is True
 
 
+@pytest.mark.virtual_time
 async def test_the_configured_timeout_is_for_calls_that_do_not_block(wan_router: WanRouter, port: Port) -> None:
     wan_router.timeout_seconds = 0.01
     results: asyncio.Queue[Any] = asyncio.Queue()

@@ -60,7 +60,7 @@ def cut(data: bytes, places: list[int]) -> list[bytes]:
 
 
 @given(st.lists(st.tuples(st.sampled_from([1, 3, 5]), st.binary(max_size=40)), max_size=20), st.lists(st.integers(0)))
-def test_each_stream_gets_what_was_said_on_it_however_it_is_cut(
+def test_each_stream_gets_its_data_however_the_bytes_are_split(
     said: list[tuple[int, bytes]], places: list[int]
 ) -> None:
     session = begun(1, 3, 5)
@@ -95,7 +95,7 @@ def test_no_more_is_sent_than_the_window_takes(seed: bytes, steps: list[int]) ->
     assert session.moves == turn
 
 
-def test_what_is_taken_makes_room() -> None:
+def test_consumed_data_reopens_the_window() -> None:
     session, frames = begun(1), Frames()
     half = bytes(WINDOW_BYTES // 2)
     for _ in range(10):
@@ -105,7 +105,7 @@ def test_what_is_taken_makes_room() -> None:
     assert frames.others == [(WINDOW, 0, 1, len(half))] * 10
 
 
-def test_who_sends_more_than_there_is_room_for_is_refused() -> None:
+def test_data_beyond_the_window_is_refused() -> None:
     session = begun(1)
     with pytest.raises(DecodeError, match="has room for"):
         session.feed(header(DATA, 0, 1, WINDOW_BYTES + 1))
@@ -122,7 +122,7 @@ def test_streams_begin_and_end_on_both_sides() -> None:
     assert (session.to_send(), session.unsent_bytes, len(session)) == (b"", 0, 0)
 
 
-def test_a_reset_stream_frees_what_it_was_to_say() -> None:
+def test_a_reset_stream_frees_its_unsent_data() -> None:
     session = begun(1)
     session.send(1, bytes(2 * WINDOW_BYTES))
     assert session.unsent_bytes == WINDOW_BYTES
@@ -137,7 +137,7 @@ def test_a_ping_is_answered_with_its_number() -> None:
     assert session.to_send() == header(PING, ACK, 0, 77)
 
 
-def test_there_is_an_end_to_streams() -> None:
+def test_the_number_of_streams_is_limited() -> None:
     session = begun(*range(1, 2 * STREAMS_MAX, 2))
     session.feed(header(WINDOW, SYN, 2 * STREAMS_MAX + 1, 0))
     assert session.to_send() == header(WINDOW, RST, 2 * STREAMS_MAX + 1, 0)

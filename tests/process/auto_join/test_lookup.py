@@ -42,7 +42,7 @@ def test_a_plain_word_counts_if_it_resolves(hosts):
 
 
 @pytest.mark.parametrize("line", ["'echo ::1'", '"echo ::1"', "\"sh -c 'echo ::1'\"", "'./my servers'"])
-def test_a_whole_command_in_quotes(line, tmp_path, monkeypatch):
+def test_a_command_may_be_quoted_as_a_whole(line, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("my servers").write_text("#!/bin/sh\necho ::1")
     Path("my servers").chmod(0o700)
@@ -71,7 +71,7 @@ def test_a_command_prints_addresses(hosts):
         ("exec=yes ::1", "yes printed more than 262144 bytes"),
     ],
 )
-def test_errors_of_a_command(hosts, entry, error):
+def test_command_errors_name_the_cause_and_no_secret(hosts, entry, error):
     with pytest.raises(DiscoveryError) as caught:
         command.addresses(entry.removeprefix("exec="))
     assert str(caught.value) == error
@@ -86,7 +86,7 @@ def test_errors_of_a_command(hosts, entry, error):
         ("provider=aws region", "discover: region: missing '='"),
     ],
 )
-async def test_entries_that_start_nothing(entry, error):
+async def test_an_invalid_entry_is_refused_before_any_lookup(entry, error):
     with pytest.raises(DiscoveryError, match=error):
         await look_up(entry, 60)
 
@@ -108,13 +108,13 @@ async def test_a_command_gets_the_environment_and_no_secret_is_in_arguments(tmp_
 
 
 @pytest.mark.slow
-async def test_an_error_comes_back():
+async def test_the_error_of_a_provider_reaches_the_agent():
     with pytest.raises(DiscoveryError, match=r"^discover-gce: the entry has no project_name, .* status 404$"):
         await look_up("provider=gce", 60)
 
 
 @pytest.mark.slow
-async def test_the_time_limit():
+async def test_a_lookup_times_out():
     with pytest.raises(DiscoveryError, match="discover-exec: no result within 10ms"):
         await look_up("exec=sleep 600", 0.01)
 
@@ -143,7 +143,7 @@ async def test_lookups_share_a_process_until_it_dies(tmp_path, fault, error, pro
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cancelled", [True, False])
-async def test_no_process_is_left(tmp_path: Path, cancelled: bool):
+async def test_a_lookup_leaves_no_process_behind(tmp_path: Path, cancelled: bool):
     os.mkfifo(fifo := tmp_path / "held")
     task = asyncio.ensure_future(look_up(f"exec=sh -c 'exec 3>{fifo}; sleep 600 >&3 {'' if cancelled else '&'}'", 60))
     with await asyncio.to_thread(fifo.open) as held:
@@ -155,7 +155,7 @@ async def test_no_process_is_left(tmp_path: Path, cancelled: bool):
 
 
 @pytest.mark.parametrize("entry", ["provider=aws token=s3cr3t", "exec=find s3cr3t"])
-def test_an_entry_without_its_quotes(entry):
+def test_an_unquoted_entry_is_refused_without_showing_its_secrets(entry):
     with pytest.raises(ConfigError) as caught:
         load(["-dev", "-retry-join", *entry.split()])
     assert str(caught.value) == "Unexpected extra arguments: [hidden]. Put the whole value of -retry-join in quotes"

@@ -13,8 +13,8 @@ from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.net.outbound.tls import SYSTEM_CONTEXTS
 from pyconsul.system.pem import use_pem
 from pyconsul_cli.certificates import create_ca, create_certificate
+from tests.process.auto_join.kubeconfigs import kubeconfig, plugin
 from tests.support.clouds import serving
-from tests.unit.agent.auto_join.test_k8s import kubeconfig, plugin
 
 FOUND = ["10.0.0.1"]
 ROLES = "/latest/meta-data/iam/security-credentials/"
@@ -91,7 +91,7 @@ def fail_first(mock, path, *responses):
 
 @providers
 @pytest.mark.parametrize(("variable", "path"), [("SSL_CERT_FILE", "cas/ca.pem"), ("SSL_CERT_DIR", "cas")])
-def test_the_cas_of_the_host(find, secure, pauses, tmp_path, monkeypatch, provider, variable, path):
+def test_providers_trust_the_cas_of_the_host(find, secure, pauses, tmp_path, monkeypatch, provider, variable, path):
     with pytest.raises(DiscoveryError, match="certificate verify failed"):
         find(provider, secure.url)
     assert not pauses
@@ -110,7 +110,7 @@ def test_a_configured_ca_replaces_those_of_the_host(find, secure, tmp_path, monk
         find(provider, secure.url, **{"certificate-authority": "other.pem"})
 
 
-def test_the_tls_settings_of_a_kubeconfig(find, secure):
+def test_the_tls_settings_of_a_kubeconfig_apply(find, secure):
     ca = {"certificate-authority": "cas/ca.pem"}
     assert find("k8s", secure.url, **ca, **{"tls-server-name": "api"}) == FOUND
     assert find("k8s", secure.url, **{"insecure-skip-tls-verify": True}) == FOUND

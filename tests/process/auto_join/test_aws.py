@@ -17,14 +17,14 @@ def find(more):
 
 
 @pytest.mark.parametrize("token", ["t", None])
-def test_the_region_of_an_instance(cloud, token):
+def test_the_region_comes_from_the_instance_metadata(cloud, token):
     cloud.routes[DOCUMENT] = {"region": "eu-west-1"}
     cloud.routes["/latest/api/token"] = lambda request: (200, token) if token and request.method == "PUT" else (405, "")
     assert own_region() == "eu-west-1"
     assert cloud.requests[-1].headers["X-aws-ec2-metadata-token"] == token
 
 
-def test_the_region_of_a_task(cloud, monkeypatch):
+def test_the_region_comes_from_the_ecs_task_metadata(cloud, monkeypatch):
     monkeypatch.setenv("ECS_CONTAINER_METADATA_URI_V4", f"{cloud.url}/v4/1")
     cloud.routes["/v4/1/task"] = {"TaskARN": "arn:aws:ecs:eu-north-1:1:task/a/b"}
     assert own_region() == "eu-north-1"
@@ -45,21 +45,21 @@ def test_the_region_of_the_environment_comes_last(cloud, monkeypatch, variable):
     assert own_region() == "eu-west-1"
 
 
-def test_the_default_addresses(monkeypatch):
+def test_the_metadata_url_defaults_to_that_of_ec2(monkeypatch):
     monkeypatch.delenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
     assert instance_metadata_url() == "http://169.254.169.254"
     monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "IPv6")
     assert instance_metadata_url() == "http://[fd00:ec2::254]"
 
 
-def test_without_boto3(monkeypatch):
+def test_missing_boto3_names_the_extra_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "boto3", None)
     with pytest.raises(DiscoveryError, match='boto3 is missing: install pyconsul with its extra "aws"'):
         find("")
 
 
 @pytest.mark.slow
-def test_instances(aws, cloud):
+def test_ec2_instances_are_found_with_the_requested_address_type(aws, cloud):
     ec2 = aws("ec2")
     first, _, _, stopped = (
         run_instance(ec2, f"10.0.0.{number}", tag)
@@ -89,7 +89,7 @@ def test_pages_ipv6_and_the_role_of_the_machine(cloud):
 
 
 @pytest.mark.slow
-def test_tasks(aws):
+def test_ecs_tasks_are_found_by_cluster_and_family(aws):
     ec2, ecs = aws("ec2"), aws("ecs")
     vpc = ec2.create_vpc(CidrBlock="10.1.0.0/16")["Vpc"]["VpcId"]
     ec2.modify_vpc_attribute(VpcId=vpc, EnableDnsHostnames={"Value": True})

@@ -1,32 +1,21 @@
 """``provider=k8s`` where no real API server is needed; compat/kubernetes has one."""
 
-import json
 import sys
 
 import pytest
 
 from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.agent.auto_join.k8s import PORT_ANNOTATION, addresses, pod_address
+from tests.process.auto_join.kubeconfigs import kubeconfig, plugin
 
 SERVER = {"server": "https://127.0.0.1:1"}
-
-
-def kubeconfig(cluster, user):
-    return json.dumps({
-        "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
-        "clusters": [{"name": "c", "cluster": cluster}], "users": [{"name": "u", "user": user}],
-    })  # fmt: skip
-
-
-def plugin(script):
-    return {"exec": {"apiVersion": "v1", "command": "sh", "args": ["-c", script]}}
 
 
 @pytest.mark.parametrize(
     ("port", "address"),
     [("", "fd00::1"), ("9301", "[fd00::1]:9301"), ("0x10", "[fd00::1]:16"), ("010", "[fd00::1]:8"), ("a", None)],
 )
-def test_ports(port, address):
+def test_the_port_annotation_becomes_part_of_the_pod_address(port, address):
     pod = {"metadata": {"annotations": {PORT_ANNOTATION: port}}, "status": {"phase": "Running", "podIP": "fd00::1"}}
     assert pod_address(pod, on_host=False) == address
 
@@ -54,7 +43,7 @@ def test_the_default_file_and_no_token_without_tls(cloud, tmp_path):
         (kubeconfig(SERVER, plugin("echo s3cr3t")), "the output of sh: invalid format"),
     ],
 )
-def test_errors(tmp_path, content, error):
+def test_kubeconfig_errors_name_the_cause_and_no_secret(tmp_path, content, error):
     if content and not content.startswith("{"):
         pytest.importorskip("yaml")
     if content:
@@ -64,12 +53,12 @@ def test_errors(tmp_path, content, error):
     assert "s3cr3t" not in str(caught.value)
 
 
-def test_content_in_place_of_the_path():
+def test_kubeconfig_content_in_place_of_its_path_is_refused():
     with pytest.raises(DiscoveryError, match=r"^kubeconfig must be the path of a file, not its content$"):
         addresses({"kubeconfig": kubeconfig(SERVER, {"token": "s3cr3t"})})
 
 
-def test_without_pyyaml(tmp_path, monkeypatch):
+def test_missing_pyyaml_names_the_extra_to_install(tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "yaml", None)
     (tmp_path / "config").write_text("kind: Config")
     with pytest.raises(DiscoveryError, match='PyYAML is missing: install pyconsul with its extra "k8s"'):

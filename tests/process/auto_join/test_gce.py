@@ -50,7 +50,7 @@ def write(path, cloud, credentials):
     return str(path)
 
 
-def test_on_an_instance(cloud):
+def test_an_instance_gets_project_and_token_from_the_metadata_service(cloud):
     cloud.routes["/computeMetadata/v1/project/project-id"] = "p"
     cloud.routes["/computeMetadata/v1/instance/service-accounts/default/token"] = {"access_token": "s3cr3t"}
     assert find(project_name="", zone_pattern="us-(a|b).*") == ["10.0.0.1", "10.0.0.2"]
@@ -59,7 +59,7 @@ def test_on_an_instance(cloud):
 
 
 @pytest.mark.slow
-def test_a_service_account(cloud, tmp_path):
+def test_a_service_account_authenticates_with_a_signed_jwt(cloud, tmp_path):
     key = rsa.generate_private_key(65537, 2048)
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     account = {"type": "service_account", "client_email": "a@p", "private_key": pem.decode(), "private_key_id": "k"}
@@ -71,7 +71,7 @@ def test_a_service_account(cloud, tmp_path):
 
 
 @pytest.mark.parametrize("path", [".config/gcloud/application_default_credentials.json", "named.json"])
-def test_a_user(cloud, tmp_path, monkeypatch, path):
+def test_a_user_authenticates_with_a_refresh_token(cloud, tmp_path, monkeypatch, path):
     file = write(tmp_path / path, cloud, USER)
     if path == "named.json":
         monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", file)
@@ -92,14 +92,14 @@ def test_a_user(cloud, tmp_path, monkeypatch, path):
         ({"type": "service_account", "client_email": "a", "private_key": "s3cr3t"}, None, "not an RSA key"),
     ],
 )
-def test_errors(cloud, tmp_path, credentials, response, error):
+def test_gce_errors_name_the_cause_and_no_secret(cloud, tmp_path, credentials, response, error):
     cloud.routes["/token"] = lambda request: response
     with pytest.raises(DiscoveryError, match=error) as caught:
         find(credentials_file=write(tmp_path / "key.json", cloud, credentials))
     assert "s3cr3t" not in str(caught.value)
 
 
-def test_the_default_addresses(monkeypatch):
+def test_the_urls_default_to_those_of_google(monkeypatch):
     monkeypatch.delenv("GCE_METADATA_HOST")
     monkeypatch.delenv("CLOUDSDK_API_ENDPOINT_OVERRIDES_COMPUTE")
     assert gce.metadata_url() == "http://metadata.google.internal/computeMetadata/v1"

@@ -1,0 +1,35 @@
+"""Transports for tests: one for Raft that queues what happens to it, and one that stops hearing."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import logging
+import os
+import socket
+import struct
+
+from pyconsul.net.raft_transport import RaftTransport
+
+LOGGER = logging.getLogger("test")
+
+
+def transport() -> tuple[RaftTransport, asyncio.Queue[list[bytes]], asyncio.Queue[str]]:
+    """One, what it receives, and what it loses."""
+    received: asyncio.Queue[list[bytes]] = asyncio.Queue()
+    lost: asyncio.Queue[str] = asyncio.Queue()
+    made = RaftTransport(LOGGER, received.put_nowait)
+    made.on_lost = lost.put_nowait
+    return made, received, lost
+
+
+SO_ATTACH_FILTER = 26
+BPF_RETURN = 0x06
+
+
+def deafen(transport: asyncio.Transport) -> None:
+    """The system drops all that arrives for this socket, as a firewall would."""
+    drop_all = ctypes.create_string_buffer(struct.pack("HBBI", BPF_RETURN, 0, 0, 0))
+    program = struct.pack("HP", 1, ctypes.addressof(drop_all))
+    with socket.socket(fileno=os.dup(transport.get_extra_info("socket").fileno())) as same:
+        same.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
