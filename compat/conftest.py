@@ -5,9 +5,10 @@ from collections.abc import Iterator
 import pytest
 
 from pyconsul.testing.fixtures import three_servers
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes_forking import forked_agents
 
-__all__ = ["three_servers"]
+__all__ = ["forked_agents", "three_servers"]
 
 AS_RECORDED = ["-hcl", "connect { enabled = false }"]
 

@@ -21,7 +21,7 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
-from pyconsul.testing.processes import AgentProcess
+from tests.kit.processes import AgentProcess
 
 FOLDER = Path(__file__).parent / "recordings" / "dns"
 ENTRIES: list[dict[str, Any]] = json.loads((FOLDER / "dns.json").read_text())

@@ -19,6 +19,25 @@ KV = HERE / "recordings" / "kv"
 AGENT = HERE / "recordings" / "agent"
 CATALOG = HERE / "recordings" / "catalog"
 
+OWN_SERVICES = [
+    "agent-anti-entropy",
+    "agent-check-newer",
+    "agent-check-register",
+    "agent-join-leave",
+    "agent-maintenance",
+    "agent-members",
+    "agent-members-filter",
+    "agent-metrics-host",
+    "agent-self",
+    "agent-service-health",
+    "agent-service-maintenance",
+    "agent-service-read",
+    "agent-service-register",
+    "agent-version",
+]
+AGENT_FILES = [*OWN_SERVICES, "agent-check-alias", "agent-check-ttl", "agent-check-kinds-slow"]
+"""The recordings in AGENT that are played against one real server."""
+
 Results = dict[tuple[str, str], str]
 """What differs, by file and scenario; "" when it holds."""
 

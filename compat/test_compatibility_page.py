@@ -1,7 +1,6 @@
 """The page about compatibility says what the replay found."""
 
-from compat.replaying import AGENT, files
-from compat.test_recordings_cluster import AGENT_FILES
+from compat.replaying import AGENT, AGENT_FILES, files
 from compat.write_compatibility import NOT_PLAYED, PAGE, page
 
 

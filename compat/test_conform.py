@@ -36,7 +36,7 @@ def matcher(**scenario: Any) -> Matcher:
         ([{"$index": "i2"}, {"$index": "i1"}, {"$index": "i2"}], [90, 7, 90], {}),
     ],
 )
-def test_what_passes(want: Any, got: Any, scenario: dict[str, Any]) -> None:
+def test_the_matcher_accepts_matching_values(want: Any, got: Any, scenario: dict[str, Any]) -> None:
     matcher(**scenario).match(want, got, "body")
 
 
@@ -60,7 +60,7 @@ def test_what_passes(want: Any, got: Any, scenario: dict[str, Any]) -> None:
         ({"$index": "i1"}, "x", {}, "body: want an index, got x"),
     ],
 )
-def test_what_differs(want: Any, got: Any, scenario: dict[str, Any], why: str) -> None:
+def test_the_matcher_reports_differing_values(want: Any, got: Any, scenario: dict[str, Any], why: str) -> None:
     with pytest.raises(Mismatch) as caught:
         matcher(**scenario).match(want, got, "body")
     assert str(caught.value) == why
@@ -73,7 +73,7 @@ def test_an_order_that_indexes_rule_out_is_taken_back() -> None:
     assert judge.indexes == {"i1": 8, "i2": 9}
 
 
-def test_variables_go_in_and_come_out() -> None:
+def test_variables_are_substituted_and_captured() -> None:
     judge = matcher(about="${uuid1} ${http0}", blur=["k[0-9]+"])
     judge.vars["sid"] = ID
     judge.answered["first"] = "12"
@@ -84,7 +84,7 @@ def test_variables_go_in_and_come_out() -> None:
     judge.match("${sid} and ${b64:sid}", f"{ID} and MGYxZTJkM2MtNGI1YS02OTc4LTg3OTYtYTViNGMzZDJlMWYw", "body")
 
 
-def test_views() -> None:
+def test_paths_select_filter_and_count_parts_of_a_body() -> None:
     body = {"Servers": [{"ID": "a", "Leader": True}, {"ID": "b", "Leader": False}]}
     assert look_up(body, ["Servers", {"Leader": False}, 0, "ID"]) == "b"
     assert look_up(body, ["Servers", "*", "ID"]) == ["a", "b"]
@@ -101,7 +101,7 @@ def test_a_recording_keeps_the_order_of_indexes_only() -> None:
     assert scenario["steps"][0] == {"expect": {"headers": {"I": {"$index": "i2"}}, "body": [{"$index": "i1"}]}}
 
 
-def test_softened_texts() -> None:
+def test_variable_parts_of_texts_are_masked() -> None:
     assert soften({"a": ["took 12 ms", "took"]}, re.compile(r"took (\d+) ms")) == {"a": ["took <any> ms", "took"]}
 
 
@@ -127,7 +127,7 @@ def answer(**changed: Any) -> Response:
         ({"seconds": [2, 3]}, answer(), "took 1.00 s, want 2 to 3"),
     ],
 )
-def test_answers(expect: dict[str, Any], got: Response, why: str) -> None:
+def test_responses_are_checked_against_expectations(expect: dict[str, Any], got: Response, why: str) -> None:
     with closing(Run({"name": "x", "steps": []}, ["http://127.0.0.1:1"])) as run:
         if not why:
             run.check({"expect": {"status": 200, **expect}}, got)
@@ -145,7 +145,7 @@ def test_only_late_answers_are_played_again(took: list[float], holds: bool, monk
     assert (play(["http://127.0.0.1:1"], {"name": "x", "steps": [step]}) == "") is holds
 
 
-def test_captured_values() -> None:
+def test_values_are_captured_from_body_and_headers() -> None:
     with closing(Run({"name": "x", "steps": []}, ["http://127.0.0.1:1"])) as run:
         got = answer(headers={"X-A": "h"}, body=json.dumps([{"ID": "00000000-0000-0001-0000-000000000003"}]).encode())
         run.capture({"capture": {"index": "body.0.ID|uuid_index", "up": "header.X-A|upper", "id": [0, "ID"]}}, got)

@@ -15,7 +15,7 @@ from pyconsul.rpc.consul.auto_encrypt import WITHOUT_CERTIFICATE
 from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.wire.argument import Argument
-from pyconsul.testing.processes import CLOCK, POLL_EVERY_S, PYCONSUL
+from tests.kit.processes import CLOCK, POLL_EVERY_S, PYCONSUL
 from tests.support.consul_client import ConsulClient
 from tests.support.consul_port import served_port
 

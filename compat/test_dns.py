@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from compat.dns_player import AGENTS, ENTRIES, Player, outside_server
-from pyconsul.testing.processes import AgentProcess, sees, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, sees, wait_for, whole_cluster
 
 BETTER = ("reverse: unknown",)
 """Answers that differ on purpose: docs/compatibility.md."""
@@ -24,7 +24,7 @@ def play_all(name: str, agent: AgentProcess, server: AgentProcess) -> None:
 
 
 @pytest.mark.parametrize("name", ["acl", "options", "recursor"])
-def test_configured_servers(name: str, tmp_path: Path) -> None:
+def test_dns_recordings_match_on_specially_configured_servers(name: str, tmp_path: Path) -> None:
     config = {key: value for key, value in AGENTS[name].items() if key != "node_name"}
     with outside_server() if name == "recursor" else nullcontext() as recursor:
         if recursor is not None:
@@ -35,7 +35,7 @@ def test_configured_servers(name: str, tmp_path: Path) -> None:
             play_all(name, cluster.agents[0], cluster.agents[0])
 
 
-def test_a_server_and_a_client_agent(tmp_path: Path) -> None:
+def test_dns_recordings_match_on_a_server_and_a_client_agent(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
         server = cluster.agents[0]
         play_all("default", server, server)

@@ -121,7 +121,7 @@ def plain() -> Iterator[Results]:
 
 
 @pytest.mark.parametrize("file", PLAIN)
-def test_one_server(plain: Results, file: str) -> None:
+def test_recordings_match_on_a_server_in_memory(plain: Results, file: str) -> None:
     judge(plain, file)
 
 
@@ -166,7 +166,7 @@ def https_server(folder: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("names", [OVER_TLS, pytest.param(MORE_OVER_TLS, marks=pytest.mark.slow)], ids=["some", "more"])
-def test_over_tls(tmp_path: Path, names: list[str]) -> None:
+def test_recordings_match_over_tls(tmp_path: Path, names: list[str]) -> None:
     with https_server(tmp_path) as url:
         judge(play_all(names, [url], {"plain"}))
 
@@ -188,22 +188,22 @@ def test_checks_that_the_agent_runs() -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("file", sorted(SLOW))
-def test_waiting(file: str) -> None:
+def test_recordings_of_ttls_and_lock_delays_match(file: str) -> None:
     judge(play_here([file], agent_config(), set()), file)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_coordinates_that_take_their_time() -> None:
+def test_recordings_of_delayed_coordinate_updates_match() -> None:
     judge(play_here(["coordinate-slow"], agent_config(ui_config={"enabled": True}), set()), "coordinate-slow")
 
 
 @pytest.mark.slow
-def test_no_leader() -> None:
+def test_recordings_match_without_a_leader() -> None:
     judge(play_here(["no-leader"], agent_config(), {"no-leader"}, leader=False), "no-leader")
 
 
-def test_a_wrong_answer_is_told() -> None:
+def test_the_player_reports_a_wrong_response() -> None:
     """The judge itself: an answer that differs must not pass."""
     wrong = {"name": "wrong", "steps": [{"method": "GET", "path": "/v1/kv/x", "expect": {"status": 200}}]}
     with running_local_server() as address:

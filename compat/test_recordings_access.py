@@ -12,10 +12,9 @@ from typing import Any
 import pytest
 
 from compat.replaying import HERE, Results, judge, play, summary
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, wait_for
 
 RECORDINGS = HERE / "recordings" / "acl"
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 AT_ONCE = 8
 A_MINUTE = "expiry: an expired token is as if it did not exist"
 
@@ -63,14 +62,14 @@ def wait_for_tokens(agent: AgentProcess) -> None:
 
 
 @pytest.mark.parametrize("setup", ["allow", "keylist"])
-def test_with_a_management_token(tmp_path: Path, setup: str) -> None:
+def test_recordings_match_with_a_management_token(tmp_path: Path, setup: str) -> None:
     with recorded_agent(tmp_path, setup) as agent:
         wait_for_tokens(agent)
         replay(agent, setup)
 
 
 @pytest.mark.parametrize("setup", ["bootstrap", "bootstrap-secret", "disabled"])
-def test_without_one(tmp_path: Path, setup: str) -> None:
+def test_recordings_match_without_a_management_token(tmp_path: Path, setup: str) -> None:
     with recorded_agent(tmp_path, setup) as agent:
         replay(agent, setup)
 

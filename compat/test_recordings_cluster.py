@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from compat.replaying import AGENT, KV, files, judge, play_all, scenarios_of, summary
+from compat.replaying import AGENT, AGENT_FILES, KV, OWN_SERVICES, files, judge, play_all, scenarios_of, summary
 from pyconsul.system.clock import SystemClock
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import AgentProcess, Cluster, wait_for
 
 SPECIAL = {"dev-mode", "http-config", "lost-quorum", "no-leader"}
 WHOLE = [name for name in files(KV) if name not in SPECIAL]
@@ -27,23 +27,6 @@ FAST = [
     "status",
 ]
 OF_THREE = ["cluster", "kv-basic", "kv-cas", "txn-kv"]
-OWN_SERVICES = [
-    "agent-anti-entropy",
-    "agent-check-newer",
-    "agent-check-register",
-    "agent-join-leave",
-    "agent-maintenance",
-    "agent-members",
-    "agent-members-filter",
-    "agent-metrics-host",
-    "agent-self",
-    "agent-service-health",
-    "agent-service-maintenance",
-    "agent-service-read",
-    "agent-service-register",
-    "agent-version",
-]
-AGENT_FILES = [*OWN_SERVICES, "agent-check-alias", "agent-check-ttl", "agent-check-kinds-slow"]
 PARALLEL = 16
 
 LOST_QUORUM_AFTER_S = 15.0
@@ -74,23 +57,23 @@ def check(names: list[str], nodes: list[str], tags: set[str]) -> None:
     judge(results)
 
 
-def test_one_server(shared_server: Cluster) -> None:
+def test_fast_recordings_match_on_one_server(shared_server: Cluster) -> None:
     check([*FAST, *OWN_SERVICES], urls(shared_server), {"plain"})
 
 
-def test_three_servers(shared_servers: Cluster) -> None:
+def test_fast_recordings_match_on_three_servers(shared_servers: Cluster) -> None:
     check(OF_THREE, urls(shared_servers), {"plain"})
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_everything_on_one_server(shared_server: Cluster) -> None:
+def test_all_recordings_match_on_one_server(shared_server: Cluster) -> None:
     check([*WHOLE, *AGENT_FILES], urls(shared_server), {"plain"})
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_everything_on_three_servers(shared_servers: Cluster) -> None:
+def test_all_recordings_match_on_three_servers(shared_servers: Cluster) -> None:
     check([*WHOLE, *AGENT_FILES, "agent-cluster", "catalog-cluster"], urls(shared_servers), {"plain"})
 
 

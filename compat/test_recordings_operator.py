@@ -11,7 +11,7 @@ import pytest
 
 from compat.replaying import HERE, Results, judge, play, summary
 from pyconsul.testing.local_thread import running_in_thread
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import AgentProcess, Cluster, wait_for
 
 RECORDINGS = HERE / "recordings" / "operator"
 HEALTH = "/v1/operator/autopilot/health"
@@ -52,7 +52,7 @@ def named(cluster: Cluster, names: Sequence[str]) -> None:
         agent.arguments[agent.arguments.index("-node") + 1] = agent.name = name
 
 
-def test_one_server(tmp_path: Path) -> None:
+def test_operator_recordings_match_on_one_server(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         named(cluster, ["op-single"])
         cluster.start()
@@ -72,7 +72,7 @@ def test_one_server(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_snapshots() -> None:
+def test_snapshot_recordings_match() -> None:
     """Over a store in memory: a leader registers its own servers at once after a restore, which raises indexes that are
     compared here."""
     with running_in_thread() as site:
@@ -97,7 +97,7 @@ def test_one_server_with_encryption(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_three_servers(tmp_path: Path) -> None:
+def test_operator_recordings_match_on_three_servers(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3) as cluster:
         named(cluster, ["op-1", "op-2", "op-3"])
         cluster.start()

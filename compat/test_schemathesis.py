@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.api.errors import INTERNAL
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster
 
 pytestmark = [
     pytest.mark.timeout(900),
@@ -52,7 +52,9 @@ def before_call(context, case, kwargs):
 @pytest.mark.parametrize(
     "examples", [pytest.param(5, marks=pytest.mark.slow), pytest.param(30, marks=pytest.mark.soak)]
 )
-def test_no_answer_but_those_described(examples: int, shared_server: Cluster, tmp_path: Path) -> None:
+def test_all_responses_conform_to_the_openapi_description(
+    examples: int, shared_server: Cluster, tmp_path: Path
+) -> None:
     """``examples``: random ones for each endpoint, besides those at the bounds of its description."""
     server = shared_server.agents[0]
     (tmp_path / "hooks.py").write_text(HOOKS)

@@ -14,7 +14,10 @@ from hypothesis import HealthCheck, settings
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.system import limits
 from pyconsul.testing.processes import blocked_ms
+from tests.kit.processes_forking import forked_agents
 from tests.support.seed_of_commit import seed
+
+__all__ = ["forked_agents"]
 
 ORDER = (
     "compat/real_consul/test_permissions.py",

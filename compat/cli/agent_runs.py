@@ -11,15 +11,15 @@ import json
 import re
 import signal
 import subprocess
-import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
 
 from compat.cli.agents import Stage
 from compat.cli.recordings import RECORDED_VERSION, TIMESTAMP, UUID, Recording
-from pyconsul.testing.processes import HTTP_PORT, WaitedTooLong, request, wait_for
 from pyconsul.version import CONSUL_API_VERSION
+from tests.kit.processes import HTTP_PORT, PYCONSUL, WaitedTooLong, request, wait_for
+from tests.kit.processes_forking import popen
 
 LOG_FOLLOWS = "==> Log data will now stream in as it occurs:\n\n"
 COMPARED = re.compile(
@@ -76,8 +76,8 @@ class Run:
         self.argv = [stage.here(word.replace("DATA_DIR", str(data_dir))) for word in recording.argv]
         self._out, self._err = stage.folder / "stdout", stage.folder / "stderr"
         with self._out.open("wb") as out, self._err.open("wb") as err:
-            command = [sys.executable, "-m", "pyconsul_cli", *self.argv]
-            self.process = subprocess.Popen(command, cwd=stage.folder, stdin=subprocess.DEVNULL, stdout=out, stderr=err)
+            command = [*PYCONSUL, *self.argv]
+            self.process = popen(command, cwd=stage.folder, stdin=subprocess.DEVNULL, stdout=out, stderr=err)
 
     @property
     def stdout(self) -> str:

@@ -19,7 +19,7 @@ from compat.cli.exceptions import lacking
 from compat.cli.recordings import Recording, difference
 from compat.cli.runner import run_line
 from pyconsul.system.clock import system_random
-from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import AddressBlock, AgentProcess, agent_at, wait_for
 
 RECORDED = re.compile(r"127\.0\.0\.(\d\d)\b")
 NOBODY = "59"
@@ -56,9 +56,7 @@ class Stage:
 
     def agent(self, name: str, number: int, *arguments: str, server: bool = True) -> AgentProcess:
         """Not started yet."""
-        agent = AgentProcess(name, self.block.address(number), self.folder, [])
-        agent.arguments = ["-data-dir", str(agent.data_dir), "-node", name, "-bind", agent.address]
-        agent.arguments += ["-client", agent.address, *(["-server"] if server else []), *arguments]
+        agent = agent_at(name, self.block.address(number), self.folder, *(["-server"] if server else []), *arguments)
         self.agents[name] = agent
         return agent
 

@@ -16,7 +16,7 @@ import pytest
 from compat.cli.agent_runs import Run
 from compat.cli.agents import Stage
 from compat.cli.recordings import Recording, load
-from pyconsul.testing.processes import PYCONSUL
+from tests.kit.processes import PYCONSUL
 
 INTERFACES = "needs its own network interfaces; unit tests cover the banner"
 NAME = "agent: {}".format
@@ -194,13 +194,13 @@ def shares(recordings: Iterable[Recording]) -> list[list[Recording]]:
     return found
 
 
-def test_agents_that_end_at_the_start(tmp_path: Path) -> None:
+def test_agents_that_fail_to_start_print_what_consul_prints(tmp_path: Path) -> None:
     play(tmp_path, played(quick=True))
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)  # half a minute when nothing else runs
-def test_agents_that_run(tmp_path: Path) -> None:
+def test_running_agents_print_what_consul_prints(tmp_path: Path) -> None:
     folders = [tmp_path / str(number) for number in range(AT_ONCE)]
     for folder in folders:
         folder.mkdir()

@@ -12,7 +12,7 @@ import pytest
 
 from compat.cli.agents import Stage
 from compat.cli.recordings import load
-from pyconsul.testing.processes import sees, wait_for
+from tests.kit.processes import sees, wait_for
 
 SETUP = "server enc1 (127.0.0.47) and client enc2 (127.0.0.48) with gossip encryption"
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="

@@ -16,7 +16,7 @@ from compat.cli.agents import Stage, signal_after, sorted_lines
 from compat.cli.files import write_files
 from compat.cli.recordings import TIMESTAMP, Recording, load
 from pyconsul.testing.connections import connected_to
-from pyconsul.testing.processes import HTTP_PORT, wait_for
+from tests.kit.processes import HTTP_PORT, wait_for
 
 S1 = "one server s1 of dc1 on 127.0.0.41, no ACLs"
 GROUPS = ("services", "catalog", "maint", "exec", "reload", "monitor")
@@ -47,7 +47,7 @@ def masked(recording: Recording, text: str) -> str:
     return text
 
 
-class Server(Stage):
+class OneServerStage(Stage):
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
         self.config = folder / "s1conf.d"
@@ -115,10 +115,10 @@ class Server(Stage):
 
 
 @pytest.fixture
-def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
+def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[OneServerStage]:
     monkeypatch.chdir(tmp_path)
     write_files(tmp_path)
-    server = Server(tmp_path)
+    server = OneServerStage(tmp_path)
     server.s1.start()
     server.s1.wait_for_leader()
     wait_for("s1 is in the catalog", lambda: server.s1.catalog() >= {"s1"})
@@ -127,7 +127,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
 
 
 @pytest.mark.slow
-def test_recordings_of_a_real_server(server: Server) -> None:
+def test_recordings_of_a_real_server(server: OneServerStage) -> None:
     for recording in load():
         if not recording.setup.startswith(S1) or recording.group not in GROUPS:
             continue

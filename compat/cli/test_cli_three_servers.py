@@ -12,9 +12,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from compat.cli.agents import Stage, sorted_lines
+from compat.cli.agents import Stage
+from compat.cli.masks import masked
 from compat.cli.recordings import Recording, load
-from pyconsul.testing.processes import AgentProcess, sees, wait_for
+from tests.kit.processes import AgentProcess, sees, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -43,46 +44,8 @@ EXCEPTIONS = {
     "operator autopilot: state right after a change of leader": "a new leader has a state at once",
 }
 
-NODE_ID = re.compile(r"\b[0-9a-f]{8}\b(?!-)")
-INFO_VALUE = re.compile(r"^(\t(?!acl|bootstrap|known|leader |server|version = 1|protocol|prerelease).*? =).*$", re.M)
-RTT = re.compile(r"rtt: [0-9.]+ ms")
-PORTS = re.compile(r"read tcp 127.0.0.\d+:\d+->127.0.0.\d+:\d+: read: .*")
-STATE = re.compile(
-    r"((?:Last Contact|Last Term|Last Index|Failure Tolerance|Leader|Status):\s+|"
-    r'"(?:LastContact|StableSince|Status)": |'
-    r'"(?:LastTerm|LastIndex|FailureTolerance|OptimisticFailureTolerance)": |"Leader": )[^\n,]*'
-)
-VOTER_LINE = re.compile(r'^ {8}"[0-9a-f-]{36}",?\n', re.M)
-"""Whether the third server has its vote yet is a matter of time."""
-LATER_TAGS = re.compile(r",ap=default|(?<=,build=1.16.1:)pyconsul|,format=\d+|,pyconsul=[\d.]+")
-OWN_LINES = re.compile(
-    r'^ *(?:"DataFormat"|"PyconsulVersion"|Data Format|Pyconsul|Stored Format|Way Back):.*\n|,\s*"StoredData": {[^}]*}',
-    re.M,
-)
-PARTITION = re.compile(r"  (?:Partition|default  )(?=  (?:Segment|<))")
-PEER_COLUMNS = re.compile(r"^(Node .*  RaftProtocol|.*  (?:true|false)   3)  .*$", re.M)
-"""What 1.16, whose form we print, shows beyond the recorded 1.10."""
-SECONDS = re.compile(r"Completed in [0-9.]+ seconds")
-"""What the notes of the recordings say to vary."""
 
-
-def masked(recording: Recording, text: str) -> str:
-    text = RTT.sub("rtt: TIME", NODE_ID.sub("NODEID", PORTS.sub("REASON", SECONDS.sub("SECONDS", text))))
-    if recording.group == "members":
-        text = LATER_TAGS.sub("", PARTITION.sub("", text))
-    if "list-peers" in recording.argv:
-        text = PEER_COLUMNS.sub(r"\1", text)
-    if recording.group == "info":
-        text = INFO_VALUE.sub(r"\1 VALUE", text)
-    if recording.argv[:3] == ["operator", "autopilot", "state"]:
-        text = VOTER_LINE.sub("", OWN_LINES.sub("", text))
-        text = "".join(sorted(set(STATE.sub(r"\1VALUE", text).splitlines(keepends=True))))
-    if "list-peers" in recording.argv or "-near=_agent" in recording.argv:
-        text = sorted_lines(re.sub(r"leader  |follower", "ROLE    ", text))
-    return text
-
-
-class Cluster(Stage):
+class ThreeServerStage(Stage):
     """What happens between the recordings. Each change is made once, when the first setup names it."""
 
     def __init__(self, folder: Path) -> None:
@@ -205,13 +168,13 @@ def played() -> list[Recording]:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    cluster = Cluster(tmp_path)
+def cluster(tmp_path: Path) -> Iterator[ThreeServerStage]:
+    cluster = ThreeServerStage(tmp_path)
     yield cluster
     cluster.close()
 
 
-def test_recordings_of_three_servers(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_recordings_of_three_servers(cluster: ThreeServerStage, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(cluster.folder)
     for agent in cluster.agents.values():
         agent.start(wait=False)

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from compat.cli.agents import Stage
+from compat.cli.masks import masked
 from compat.cli.recordings import Recording, load
-from compat.cli.test_cli_three_servers import masked
 from pyconsul.gossip.member import FAILED, LEFT
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

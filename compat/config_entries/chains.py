@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import random
 
-from compat.config_entries.consul_server import Entry, Server, differences, record, site_with, some
+from compat.config_entries.consul_server import ConfigEntryClient, Entry, differences, record, site_with, some
 
 PROTOCOLS = ("http", "http", "http", "http", "http2", "tcp", "HTTP", "")
 OVERRIDES: list[Entry] = [
@@ -131,7 +131,7 @@ class Configuration:
         return {"Kind": "service-router", "Name": service, "Routes": routes}
 
 
-def told(server: Server, number: int) -> Entry:
+def told(server: ConfigEntryClient, number: int) -> Entry:
     """What the server says to a configuration, of which nothing is left there. ``writes``: each entry, and why it is
     refused. ``chains``: each question, and the chain."""
     configuration = Configuration(number)

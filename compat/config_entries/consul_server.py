@@ -24,8 +24,8 @@ def some(chance: random.Random, **fields: Any) -> Entry:
     return {name: value for name, value in fields.items() if chance.random() < 0.4}
 
 
-class Server:
-    """Of Consul."""
+class ConfigEntryClient:
+    """Asks a server of Consul."""
 
     def __init__(self, url: str, token: str = "") -> None:
         self._url = url
@@ -90,8 +90,8 @@ def differences(theirs: Any, ours: Any, place: str = "") -> Iterator[str]:
         yield f"{place}: {theirs!r} in Consul, here {ours!r}"
 
 
-def record(told: Callable[[Server, int], Entry]) -> None:
+def record(told: Callable[[ConfigEntryClient, int], Entry]) -> None:
     """Prints what the server of the command line says to so many configurations."""
     url, count = sys.argv[1:]
     for number in range(int(count)):
-        print(json.dumps(told(Server(url), number), separators=(",", ":")))
+        print(json.dumps(told(ConfigEntryClient(url), number), separators=(",", ":")))

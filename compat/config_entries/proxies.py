@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 
-from compat.config_entries.consul_server import Entry, Server, differences, record, site_with, some
+from compat.config_entries.consul_server import ConfigEntryClient, Entry, differences, record, site_with, some
 
 MODES = ("", "", "direct", "transparent")
 LUA = {"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "return"}
@@ -83,7 +83,7 @@ class Configuration:
         return {"Node": "n1", "Address": "10.0.0.1", "Service": service}
 
 
-def told(server: Server, number: int) -> Entry:
+def told(server: ConfigEntryClient, number: int) -> Entry:
     """``proxy``: the registration as it is shown with everything that entries add."""
     configuration = Configuration(number)
     writes = server.write(*configuration.entries())

@@ -25,10 +25,9 @@ from typing import Any
 
 from compat.consul_calls.conversation import NO_TIME, CallError, ConsulClient, plain
 from pyconsul.rpc.wire.calls import unpack_all
-from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import MANAGEMENT, AddressBlock, AgentProcess, agent_at, wait_for
 
 FOLDER = Path(__file__).with_name("captured")
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 _TOKENS = " ".join(f'{kind} = "{MANAGEMENT}"' for kind in ("initial_management", "agent", "replication"))
 _GUARDED = f'acl {{ enabled = true default_policy = "deny" enable_token_replication = true tokens {{ {_TOKENS} }} }}'
 SETTINGS = {
@@ -69,19 +68,16 @@ def is_read(line: Line) -> bool:
 def servers(name: str, folder: Path, program: Sequence[str]) -> Iterator[list[AgentProcess]]:
     """New ones for the calls of this name."""
     with ExitStack() as stack:
-        block = AddressBlock()
-        stack.callback(block.release)
+        block = stack.enter_context(AddressBlock())
         started = []
         for number, settings in enumerate(SETTINGS[name], 1):
-            address = block.address(number)
-            agent = AgentProcess(f"server{number}", address, folder, [], program=program)
-            agent.arguments = [
-                "-server", "-bootstrap-expect=1", f"-node={agent.name}", f"-data-dir={agent.data_dir}",
-                f"-bind={address}", f"-client={address}", f"-datacenter=dc{number}",
-                f"-retry-join-wan={block.address(1)}",
+            flags = [
+                "-server", "-bootstrap-expect=1", f"-datacenter=dc{number}", f"-retry-join-wan={block.address(1)}",
                 f'-hcl=disable_update_check = true primary_datacenter = "dc1" connect {{ enabled = true }} {settings}',
             ]  # fmt: skip
-            agent.token = MANAGEMENT
+            agent = agent_at(
+                f"server{number}", block.address(number), folder, *flags, program=program, token=MANAGEMENT
+            )
             stack.callback(agent.close)
             agent.start()
             wait_for(f"{agent.name} is ready", partial(_is_ready, agent))

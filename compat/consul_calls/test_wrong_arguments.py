@@ -46,7 +46,9 @@ async def client() -> AsyncIterator[ConsulClient]:
         await client.close()
 
 
-async def test_they_are_refused_or_carried_out(client: ConsulClient, caplog: pytest.LogCaptureFixture) -> None:
+async def test_rpcs_with_invalid_arguments_are_refused_or_served(
+    client: ConsulClient, caplog: pytest.LogCaptureFixture
+) -> None:
     failed = []
     for method, argument in CALLS:
         sent = pack(argument["Kind"]) + pack(argument) if method == "ConfigEntry.Apply" else argument

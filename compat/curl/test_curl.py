@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess
+from tests.kit.processes import AgentProcess
 
 if shutil.which("curl") is None:
     pytest.skip("curl is not on this machine", allow_module_level=True)
@@ -52,7 +52,7 @@ def test_bodies_of_every_kind(real_server: AgentProcess, tmp_path: Path) -> None
     curl("-X", "DELETE", url)
 
 
-def test_an_offer_to_speak_http_2(real_server: AgentProcess) -> None:
+def test_an_h2c_upgrade_is_ignored_and_its_body_is_read(real_server: AgentProcess) -> None:
     """The server answers with HTTP/1.1 and must take the body, which follows the offer."""
     url = f"{real_server.http_url}/v1/kv/curl/upgrade"
     hidden = b"PUT /v1/kv/curl/hidden HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1"
@@ -69,7 +69,7 @@ def test_a_body_that_is_too_large(real_server: AgentProcess) -> None:
     assert answer.startswith(b"Request body(600000 bytes) too large") and answer.endswith(b" 413"), answer
 
 
-def test_one_connection_for_several(real_server: AgentProcess) -> None:
+def test_one_connection_serves_several_requests(real_server: AgentProcess) -> None:
     url = f"{real_server.http_url}/v1/kv/curl/many"
     printed = curl("-w", "%{num_connects}\n", "-o", "/dev/null", f"{url}?raw", "-o", "/dev/null", f"{url}?keys")
     assert printed.split() == [b"1", b"0"], "the second request took the connection of the first"
@@ -87,7 +87,7 @@ def test_head_and_redirects(real_server: AgentProcess) -> None:
     assert shown.endswith(b" 200"), shown
 
 
-def test_waiting_in_a_shell(real_server: AgentProcess) -> None:
+def test_a_blocking_query_returns_after_a_write(real_server: AgentProcess) -> None:
     url = f"{real_server.http_url}/v1/kv/curl/wait"
     curl("-X", "PUT", "-d", "1", url)
     [entry] = json.loads(curl(url))

@@ -67,12 +67,12 @@ async def test_a_sound_store_shows_no_difference(scenario: str) -> None:
 
 
 @pytest.mark.parametrize("defect", DEFECTS)
-def test_a_broken_store_is_found_out(defect: str) -> None:
+def test_the_replay_detects_a_broken_store(defect: str) -> None:
     report = broken_reports()[defect]
     assert EXPECTED[defect][1] in {difference.rule for difference in report.differences}, str(report)
 
 
-def test_index_map_wants_equal_for_equal_and_larger_for_larger() -> None:
+def test_the_index_map_must_preserve_equality_and_order() -> None:
     indexes = IndexMap()
     for recorded, got in ((10, 100), (20, 200)):
         assert indexes.complaint(recorded, got) is None

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from compat.docker_cluster_store.replay import replay
-from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.kit.processes import AgentProcess, Cluster
 
 
 class ClusterController:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from compat.docker_engine.machine import Machine
-from pyconsul.testing.processes import LOG_TAIL_LINES, wait_for
+from tests.kit.processes import LOG_TAIL_LINES, wait_for
 from tests.support.tutorial import Host, hosts_in_namespaces
 
 COMMAND_S = 60.0

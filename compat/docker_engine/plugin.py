@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from compat.docker_engine.engine import Engine, engines_on
-from pyconsul.testing.processes import LOG_TAIL_LINES, wait_for
+from tests.kit.processes import LOG_TAIL_LINES, wait_for
 from tests.support import tutorial
 from tests.support.tutorial import Host
 

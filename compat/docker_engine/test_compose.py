@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from compat.docker_engine.engine import Engine
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow

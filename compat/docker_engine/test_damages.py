@@ -8,7 +8,7 @@ import pytest
 
 from compat.docker_engine import store
 from compat.docker_engine.engine import Engine
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 
 DAMAGED = 2
 FLAGS = "-flags=3304740253564472344"

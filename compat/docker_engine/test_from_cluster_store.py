@@ -11,8 +11,8 @@ import pytest
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine
 from compat.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
-from compat.docker_engine.test_tutorial_with_engines import register
-from pyconsul.testing.processes import wait_for
+from compat.docker_engine.tutorial_steps import register
+from tests.kit.processes import wait_for
 
 pytestmark = pytest.mark.slow
 

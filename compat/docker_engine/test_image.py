@@ -16,8 +16,8 @@ from compat import fetching
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engine_with
 from compat.real_consul import consul_release
-from pyconsul.testing.processes import wait_for
 from pyconsul_cli.container import apk
+from tests.kit.processes import wait_for
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
@@ -153,7 +153,7 @@ def test_without_a_command_it_is_not_reachable_on_the_hosts_network(engine: Engi
         ("-v config:/consul/config:ro -e CONSUL_UID=77 -e CONSUL_GID=78", "77"),
     ],
 )
-def test_local_config_holds(engine: Engine, options: str, uid: str) -> None:
+def test_consul_local_config_takes_effect(engine: Engine, options: str, uid: str) -> None:
     consul = started(engine, f"{options} -e {DENY} pyconsul agent -dev")
     assert consul.put_status() == "403"
     assert consul.sh("stat -c %a /consul/config/* /dev/shm/* 2>/dev/null || true") == "600"
@@ -174,7 +174,7 @@ def test_local_config_that_nothing_reads_is_warned_of(engine: Engine, command: s
         ("--cap-drop ALL -e CONSUL_UID=77 pyconsul agent -dev", "Start it with --user 77:1000"),
     ],
 )
-def test_it_refuses_what_it_cannot_do(engine: Engine, arguments: str, told: str) -> None:
+def test_the_entry_point_refuses_unsupported_setups(engine: Engine, arguments: str, told: str) -> None:
     done = engine.try_docker("run", "--rm", *shlex.split(arguments))
     assert done.returncode == 1 and told in done.stderr
 
@@ -383,7 +383,7 @@ def test_the_steps_in_the_message_take_over_a_volume_of_consul(engine: Engine) -
     wait_for("its service is healthy", lambda: "web" in new.sh(f"curl -s -H 'X-Consul-Token: {token}' {PASSING}"))
 
 
-def test_it_is_small_and_tells_nothing_of_where_it_was_made(image: Path) -> None:
+def test_the_image_is_small_and_reveals_nothing_of_the_build_host(image: Path) -> None:
     assert image.stat().st_size <= 60_000_000
     with tarfile.open(image) as archive:
         for name in json.load(archive.extractfile("manifest.json"))[0]["Layers"]:
@@ -391,6 +391,6 @@ def test_it_is_small_and_tells_nothing_of_where_it_was_made(image: Path) -> None
                 assert {(each.mtime, each.uname) for each in layer} == {(0, "")}
 
 
-def test_an_old_engine_loads_and_runs_it(image: Path, tmp_path: Path) -> None:
+def test_an_old_engine_loads_and_runs_the_image(image: Path, tmp_path: Path) -> None:
     with engine_with(image, tmp_path, package.fetched_engine(*package.OLD)) as old:
         assert started(old, "pyconsul").put_status() == "200"

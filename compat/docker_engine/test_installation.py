@@ -37,7 +37,7 @@ def install(root: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env={"PATH": path}, capture_output=True, text=True, check=False)
 
 
-def test_an_engine_starts_with_it(root: Path) -> None:
+def test_dockerd_accepts_the_written_daemon_json(root: Path) -> None:
     assert install(root).returncode == 0
     assert json.loads((root / DAEMON).read_text())["dns"] == ["169.254.53.53", "192.0.2.1"]
     checked = subprocess.run(["dockerd", "--validate", f"--config-file={root / DAEMON}"], check=False)
@@ -55,7 +55,9 @@ def test_what_an_engine_refuses_is_not_written(root: Path) -> None:
     assert (root / DAEMON).read_text() == chosen
 
 
-def test_an_engine_that_finds_nothing_right_is_not_believed(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_validation_is_ignored_if_dockerd_rejects_every_configuration(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Some need the flags of their service for that."""
     alone = root.parent / "alone"
     alone.mkdir()

@@ -14,7 +14,7 @@ import pytest
 
 from compat.docker_engine import package
 from compat.docker_engine.plugin import PluginHost, ping_by_name, plugin_hosts
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 from tests.support import tutorial
 
 pytestmark = pytest.mark.slow
@@ -242,7 +242,7 @@ def test_three_hosts_share_networks(hosts: list[PluginHost]) -> None:
 
 
 @pytest.mark.parametrize("hosts", [package.NEWEST], indirect=True, ids=["newest"])
-def test_the_newest_engine(hosts: list[PluginHost]) -> None:
+def test_the_plugin_works_with_the_newest_engine(hosts: list[PluginHost]) -> None:
     """That Debian has."""
     share_a_network(hosts)
     use_other_names(hosts)

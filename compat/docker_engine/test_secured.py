@@ -13,8 +13,8 @@ import pytest
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engines_on
 from compat.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
-from compat.docker_engine.test_tutorial_with_engines import register, share_a_network
-from pyconsul.testing.processes import run_command, wait_for
+from compat.docker_engine.tutorial_steps import register, share_a_network
+from tests.kit.processes import run_command, wait_for
 from tests.support import tutorial
 from tests.support.tutorial import Host
 

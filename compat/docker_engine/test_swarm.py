@@ -8,7 +8,7 @@ import pytest
 
 from compat.docker_engine import package
 from compat.docker_engine.engine import engine_with
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 
 pytestmark = pytest.mark.soak
 

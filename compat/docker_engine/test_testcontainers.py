@@ -18,7 +18,7 @@ UNOPTIMIZED = [f"-gcflags={host}/...=-N -l" for host in ("github.com", "go.opent
 
 
 @pytest.mark.timeout(900)
-def test_the_module_for_go(engine: Engine) -> None:
+def test_the_go_module_of_testcontainers_runs_the_image(engine: Engine) -> None:
     folder = fetching.cache_folder("testcontainers", *sorted(MODULE.iterdir()))
     build = [fetching.go(), "-C", str(MODULE), "test", "-c", "-vet=off", "-ldflags=-s -w", *UNOPTIMIZED]
     fetching.fetch(folder, [fetching.go(), "-C", str(MODULE), "mod", "download"])

@@ -2,40 +2,13 @@
 
 from __future__ import annotations
 
-from functools import partial
-from itertools import permutations
 from pathlib import Path
 
-from compat.docker_engine import package, store
+from compat.docker_engine import store
 from compat.docker_engine.engine import Engine
-from pyconsul.testing.processes import wait_for
+from compat.docker_engine.tutorial_steps import ping_by_name, register, share_a_network
+from tests.kit.processes import wait_for
 from tests.support import tutorial
-
-
-def register(engines: list[Engine], image: Path) -> None:
-    """One after the other: an engine does not try again to meet one that was just starting."""
-    package.write_image(image)
-    for engine in engines:
-        engine.start()
-        engine.wait_until_serving()
-        engine.import_image(image)
-    for one, other in permutations(engines, 2):
-        wait_for(f"{one.host.name} reads {other.key}", partial(one.host.read, other.key))
-        wait_for(f"{one.host.name} meets {other.host.name}", partial(one.has_met, other))
-
-
-def share_a_network(engines: list[Engine]) -> None:
-    engines[0].docker("network", "create", "-d", "overlay", "prod_net")
-    for engine in engines:
-        assert engine.networks() == {"prod_net"}
-        engine.run_container(f"on-{engine.host.name}", "prod_net")
-    ping_by_name(engines)
-
-
-def ping_by_name(engines: list[Engine]) -> None:
-    for one, other in permutations(engines, 2):
-        said = one.docker("exec", f"on-{one.host.name}", "ping", "-c", "1", "-W", "10", f"on-{other.host.name}")
-        assert "1 packets received" in said
 
 
 def lose_the_leader(engines: list[Engine]) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from compat.docker_engine.machine import Machine
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 from tests.support import netns
 
 DO = """

@@ -13,9 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from compat.fetching import conda_package
-from compat.programs.use_with import running
-from pyconsul.testing.processes import AddressBlock, Response, wait_for
 from pyconsul_cli.certificates import create_ca, create_certificate
+from tests.kit.processes import AddressBlock, Response, running, wait_for
 
 KUBERNETES = "kubernetes-server=1.34.3"
 ETCD = "etcd=3.4.16"
@@ -69,8 +68,7 @@ def api_server(folder: Path) -> Iterator[ApiServer]:
     """With RBAC. Skips the test if the programs cannot be fetched."""
     etcd, apiserver = conda_package(ETCD) / "bin/etcd", conda_package(KUBERNETES) / "bin/kube-apiserver"
     with ExitStack() as stack:
-        block = AddressBlock()
-        stack.callback(block.release)
+        block = stack.enter_context(AddressBlock())
         server = ApiServer(block.address(1), folder)
         _write_credentials(server)
 

@@ -104,13 +104,15 @@ def find(path: str = "", **pairs: str) -> list[str]:
     return k8s.addresses({"kubeconfig": path, "namespace": NAMESPACE, "label_selector": "app=consul", **pairs})
 
 
-def test_all_credentials_page_by_page(files: dict[str, str], net: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pods_are_listed_in_pages_with_each_kind_of_credentials(
+    files: dict[str, str], net: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(k8s, "PAGE_PODS", 2)
     for path in files.values():
         assert find(path) == [f"{net}.11", f"{net}.12:9301", f"{net}.13:7301"], path
 
 
-def test_in_a_pod(
+def test_auto_join_uses_the_in_cluster_configuration(
     kubernetes: ApiServer, files: dict[str, str], net: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.copy(tmp_path / "ca.pem", tmp_path / "ca.crt")
@@ -136,7 +138,7 @@ def test_the_server_is_verified(files: dict[str, str], old: str, new: str, error
         find(str(path))
 
 
-def test_consul_finds_the_same(consul: str, files: dict[str, str], tmp_path: Path) -> None:
+def test_consul_discovers_the_same_pods(consul: str, files: dict[str, str], tmp_path: Path) -> None:
     entries = [
         f"provider=k8s namespace={NAMESPACE} kubeconfig={files[kind]} {more}"
         for kind, more in {

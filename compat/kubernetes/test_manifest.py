@@ -14,7 +14,7 @@ import pytest
 from compat.docker_engine.conftest import image
 from compat.kubernetes.api_server import ApiServer
 from compat.kubernetes.node import Node, one_node
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 from tests.support.paths import ROOT
 
 yaml = pytest.importorskip("yaml", reason="PyYAML is not installed (extra compat-test)")
@@ -27,7 +27,7 @@ ROLLOUT_S = 280
 
 
 @pytest.mark.slow
-def test_it_is_valid_and_its_pods_are_restricted(kubernetes: ApiServer) -> None:
+def test_the_manifest_is_valid_and_its_pods_are_restricted(kubernetes: ApiServer) -> None:
     kubernetes.create("/api/v1/namespaces", {"metadata": {"name": "manifest", "labels": RESTRICTED}})
     for each in yaml.safe_load_all(MANIFEST.read_text()):
         api = "api" if each["apiVersion"] == "v1" else "apis"
@@ -67,7 +67,7 @@ def evict(node: Node, pod: str) -> str:
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-def test_on_a_real_node(node: Node) -> None:
+def test_the_manifest_runs_on_a_real_node(node: Node) -> None:
     node.run("kubectl", "label", "namespace", "default", *map("=".join, RESTRICTED.items()))
     node.run("kubectl", "apply", f"--filename={MANIFEST}")
     wait_until_ready(node, 3)

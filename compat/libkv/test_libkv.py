@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from compat.fetching import go_test
-from pyconsul.testing.processes import HTTP_PORT, AgentProcess
+from tests.kit.processes import HTTP_PORT, AgentProcess
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, whole_cluster
+from tests.kit.processes import AgentProcess, whole_cluster
 
 
 @pytest.fixture

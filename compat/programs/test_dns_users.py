@@ -23,8 +23,8 @@ import dns.zone
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from compat.programs.use_with import example, needs, running
-from pyconsul.testing.processes import AgentProcess, wait_for
+from compat.programs.use_with import example, needs
+from tests.kit.processes import AgentProcess, running, wait_for
 
 pytestmark = pytest.mark.slow
 

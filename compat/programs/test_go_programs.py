@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from compat.fetching import cache_folder, fetch, go
-from compat.programs.use_with import example, running
-from pyconsul.testing.processes import AgentProcess, wait_for
+from compat.programs.use_with import example
+from tests.kit.processes import AgentProcess, running, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from compat.programs.use_with import example, needs, running
-from pyconsul.testing.processes import Cluster, request, wait_for
+from compat.programs.use_with import example, needs
+from tests.kit.processes import Cluster, request, running, wait_for
 
 POSTGRES_BIN = next(iter(sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), Path("/none"))
 
@@ -75,7 +75,7 @@ def sql(host: str, statement: str) -> str:
     return done.stdout.strip()
 
 
-def test_another_host_takes_over(three_servers: Cluster, folder: Path) -> None:
+def test_patroni_fails_over_to_another_host(three_servers: Cluster, folder: Path) -> None:
     agents = three_servers.agents
     hosts = {f"db{number}": three_servers.agents[number].address for number in (1, 2)}
     with ExitStack() as stack:

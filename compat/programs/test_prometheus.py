@@ -17,8 +17,8 @@ import dns.message
 import dns.query
 import pytest
 
-from compat.programs.use_with import needs, running
-from pyconsul.testing.processes import AgentProcess, wait_for, whole_cluster
+from compat.programs.use_with import needs
+from tests.kit.processes import AgentProcess, running, wait_for, whole_cluster
 
 pytestmark = [
     pytest.mark.slow,
@@ -106,7 +106,7 @@ def ask(address: str, query: str) -> list[Any]:
     return found
 
 
-def test_dashboards_have_curves(agent: AgentProcess, tmp_path: Path) -> None:
+def test_the_queries_of_dashboards_return_data(agent: AgentProcess, tmp_path: Path) -> None:
     agent.request("PUT", "/v1/session/create", b'{"TTL": "1h"}')
     missing = dict(DASHBOARDS)
 
@@ -128,7 +128,7 @@ def test_dashboards_have_curves(agent: AgentProcess, tmp_path: Path) -> None:
         assert ask(address, "up == 1")
 
 
-def test_the_format_has_no_faults(agent: AgentProcess) -> None:
+def test_the_exposition_format_is_valid(agent: AgentProcess) -> None:
     agent.kv_put("a", b"1")
     text = agent.request("GET", "/v1/agent/metrics?format=prometheus").body
     found = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, check=False)

@@ -12,9 +12,8 @@ from typing import Any
 import pytest
 
 from compat.fetching import cache_folder, fetch
-from compat.programs.use_with import running
-from pyconsul.testing.processes import AgentProcess, run_command, wait_for
 from pyconsul_cli.certificates import create_ca, create_certificate
+from tests.kit.processes import AgentProcess, run_command, running, wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -71,7 +70,7 @@ def weed() -> Path:
     return folder / "made/bin/weed"
 
 
-def test_a_snapshot_comes_back(agent: AgentProcess, store: str) -> None:
+def test_a_snapshot_is_saved_to_s3_and_restored(agent: AgentProcess, store: str) -> None:
     assert agent.request("PUT", "/v1/kv/a", b"1").status == 200
 
     def snapshot(*arguments: str) -> subprocess.CompletedProcess[str]:

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from compat.fetching import debian_packages
-from compat.programs.use_with import needs, running
-from pyconsul.testing.processes import HTTP_PORT, AgentProcess, request, wait_for
+from compat.programs.use_with import needs
+from tests.kit.processes import HTTP_PORT, AgentProcess, request, running, wait_for
 from tests.support.event_stream import Event, events
 
 pytestmark = [pytest.mark.slow, needs("curl", "curl")]

@@ -11,7 +11,7 @@ import pytest
 
 from compat.fetching import cache_folder, fetch, go
 from compat.programs.use_with import example
-from pyconsul.testing.processes import AgentProcess
+from tests.kit.processes import AgentProcess
 
 MODULE = "github.com/hashicorp/terraform@v1.5.7"
 LOCK_FLAG = 3304740253564472344

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from pathlib import Path
+from collections.abc import Mapping
 
 import pytest
 
@@ -29,20 +26,3 @@ def example(page: str, language: str, places: Mapping[str, str]) -> str:
         assert shown in text, f"{page} no longer names {shown}"
         text = text.replace(shown, here)
     return text
-
-
-@contextmanager
-def running(command: Sequence[str], log: Path, user: str | None = None) -> Iterator[subprocess.Popen[bytes]]:
-    """Runs a program until the block is left. Its output is printed then, which pytest shows if the test fails."""
-    with log.open("ab") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output, stdin=subprocess.DEVNULL, user=user)
-    try:
-        yield process
-    finally:
-        process.terminate()
-        try:
-            process.wait(30)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-        print(f"--- {command[0]}\n{log.read_text(errors='replace')[-4000:]}")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from compat.fetching import python_client, run
-from pyconsul.testing.processes import HTTP_PORT, AgentProcess
+from tests.kit.processes import HTTP_PORT, AgentProcess
 
 HERE = Path(__file__).parent
 

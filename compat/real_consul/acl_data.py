@@ -10,8 +10,7 @@ from functools import partial
 
 from compat.real_consul.federation import ASKING, DATACENTERS, PRIMARY, REPLICATING, Federation
 from pyconsul.acl.resolver import ANONYMOUS_ID
-from pyconsul.testing.processes import AgentProcess, wait_for
-from tests.support.acl_cluster import MANAGEMENT, asked
+from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, wait_for
 
 AREAS = "open", "team", "secret"
 SEEDED = re.compile(r'(?:open|team|secret)-[a-z]+(?:-dc\d)?|\b10\.\d\.\d\.\d\b|5ec2e700-[-0-9]{27}|(?<="Name":")host')
@@ -71,7 +70,7 @@ def accessor(kind: str) -> str:
 
 def put(agent: AgentProcess, path: str, body: object = None, method: str = "PUT"):
     """Repeated while a server that has just started refuses it."""
-    return wait_for(f"{agent.name} takes {path}", lambda: [asked(agent, method, path, body)])[0]
+    return wait_for(f"{agent.name} takes {path}", lambda: [call_api(agent, method, path, body)])[0]
 
 
 def seed(federation: Federation) -> dict[str, dict[str, str]]:
@@ -79,7 +78,7 @@ def seed(federation: Federation) -> dict[str, dict[str, str]]:
     primary = federation.server(PRIMARY)
     shared = seed_rights(federation)
     shared["trust_domain"] = wait_for(
-        "the CA is ready", lambda: asked(primary, "GET", "/v1/connect/ca/roots")["TrustDomain"]
+        "the CA is ready", lambda: call_api(primary, "GET", "/v1/connect/ca/roots")["TrustDomain"]
     )
     seed_entries(primary)
     for agent in federation.agents.values():
@@ -99,9 +98,9 @@ def seed_rights(federation: Federation) -> dict[str, str]:
         put(federation.server(dc), "/v1/acl/token", {"AccessorID": accessor(kind), "SecretID": SECRETS[kind], **fields})
     for agent in federation.agents.values():  # it has been in every cache
         wait_for(
-            f"{agent.name} takes a token", partial(asked, agent, "GET", "/v1/agent/self", None, SECRETS["revoked"])
+            f"{agent.name} takes a token", partial(call_api, agent, "GET", "/v1/agent/self", None, SECRETS["revoked"])
         )
-    asked(primary, "DELETE", f"/v1/acl/token/{accessor('revoked')}")
+    call_api(primary, "DELETE", f"/v1/acl/token/{accessor('revoked')}")
     return {
         "policy": put(primary, "/v1/acl/policy", {"Name": "team-0"})["ID"],
         "role": put(primary, "/v1/acl/role", {"Name": "team-0"})["ID"],

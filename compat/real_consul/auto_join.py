@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, agent_at, wait_for
 
 FIELDS = {"Discovered servers": "servers", "Cannot discover address": "error"}
 
@@ -18,12 +18,10 @@ def both_agents(consul: str, folder: Path, entries: Sequence[str]) -> list[list[
     The entries must name their endpoint, region and credentials: no guard keeps Consul from a metadata service.
     """
     with ExitStack() as stack:
-        block = AddressBlock()
-        stack.callback(block.release)
+        block = stack.enter_context(AddressBlock())
         agents = []
         for number, program in enumerate([(consul,), PYCONSUL], 1):
-            agent = AgentProcess(f"a{number}", block.address(number), folder, [], program=program)
-            agent.arguments = [f"-data-dir={agent.data_dir}", f"-bind={agent.address}", f"-client={agent.address}"]
+            agent = agent_at(f"a{number}", block.address(number), folder, program=program)
             agent.arguments += ["-log-json", "-retry-interval=1h", *(f"-retry-join={entry}" for entry in entries)]
             stack.callback(agent.show_log)
             stack.callback(agent.close)

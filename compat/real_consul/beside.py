@@ -18,8 +18,9 @@ from urllib.parse import urlsplit
 
 from compat.conform_match import Mismatch, short
 from compat.conform_run import Response, Run, connection_to
-from compat.real_consul.variations import MANAGEMENT, conversation
+from compat.real_consul.variations import conversation
 from compat.replaying import remove_services
+from tests.kit.processes import MANAGEMENT
 
 REFUSED = (400, 403, 500)
 """All say that a request is wrong. Which of them, and in which words, is compared by the recordings."""

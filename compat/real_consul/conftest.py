@@ -10,9 +10,8 @@ import pytest
 
 from compat.real_consul import consul_release
 from compat.real_consul.consul_release import Old
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, agent_at, wait_for
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 SYNCED_S = 180.0
 """Consul's leader may overwrite the first sync, and the next one comes after one to two minutes."""
 
@@ -52,8 +51,7 @@ def has_metadata(agent: AgentProcess) -> bool:
 def start(consul: str, tmp_path: Path) -> Iterator[Start]:
     """Each server has an address of its own, access control with the token MANAGEMENT, and its node in the catalog."""
     with ExitStack() as stack:
-        block = AddressBlock()
-        stack.callback(block.release)
+        block = stack.enter_context(AddressBlock())
         started: list[AgentProcess] = []
 
         def server(*arguments: str, real: bool | Old = False) -> AgentProcess:
@@ -61,21 +59,12 @@ def start(consul: str, tmp_path: Path) -> Iterator[Start]:
             name, address = f"server{number}", block.address(number)
             program = (real.program,) if isinstance(real, Old) else (consul,) if real else PYCONSUL
             token = "master" if isinstance(real, Old) else "initial_management"
-            agent = AgentProcess(
-                name,
-                address,
-                tmp_path,
-                [
-                    "-server", "-bootstrap-expect=1", f"-node={name}", f"-data-dir={tmp_path / name}",
-                    f"-bind={address}", f"-client={address}",
-                    f'-hcl=acl {{ enabled = true tokens {{ {token} = "{MANAGEMENT}" }} }}',
-                    "-hcl=disable_update_check = true",
-                    "-hcl=performance { raft_multiplier = 1 }",  # Consul's default elects after 5 to 10 s
-                    *arguments,
-                ],
-                program=program,
-            )  # fmt: skip
-            agent.token = MANAGEMENT
+            flags = [
+                "-server", "-bootstrap-expect=1", "-hcl=disable_update_check = true",
+                f'-hcl=acl {{ enabled = true tokens {{ {token} = "{MANAGEMENT}" }} }}',
+                "-hcl=performance { raft_multiplier = 1 }",  # Consul's default elects after 5 to 10 s
+            ]  # fmt: skip
+            agent = agent_at(name, address, tmp_path, *flags, *arguments, program=program, token=MANAGEMENT)
             started.append(agent)
             stack.callback(agent.close)
             agent.start()

@@ -19,8 +19,7 @@ import dns.query
 import dns.rcode
 
 from compat.real_consul.fleet import client_agent
-from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AgentProcess, Response, wait_for
-from tests.support.acl_cluster import MANAGEMENT, asked
+from tests.kit.processes import HTTP_PORT, MANAGEMENT, PYCONSUL, AgentProcess, Response, call_api, wait_for
 
 DATACENTERS = PRIMARY, ASKING, REPLICATING = "dc1", "dc2", "dc3"
 SERVER, OUR_CLIENT, CONSUL_CLIENT = "server", "our client agent", "Consul's client agent"
@@ -101,7 +100,7 @@ class Federation:
         for route in ROUTES:
             if (route.agent, route.entry) in self.agents:
                 agent, path = self.agent(route), route.path("/v1/catalog/nodes")
-                wait_for(f"{route} answers", lambda: asked(agent, "GET", path))  # noqa: B023
+                wait_for(f"{route} answers", lambda: call_api(agent, "GET", path))  # noqa: B023
 
     def server(self, dc: str) -> AgentProcess:
         return self.agents[SERVER, dc]
@@ -157,6 +156,6 @@ def receive(connection: http.client.HTTPConnection) -> Response:
 @contextmanager
 def default_token(agent: AgentProcess, secret: str) -> Iterator[None]:
     """For DNS, and for requests without a token."""
-    asked(agent, "PUT", "/v1/agent/token/default", {"Token": secret})
+    call_api(agent, "PUT", "/v1/agent/token/default", {"Token": secret})
     yield
-    asked(agent, "PUT", "/v1/agent/token/default", {"Token": MANAGEMENT})
+    call_api(agent, "PUT", "/v1/agent/token/default", {"Token": MANAGEMENT})

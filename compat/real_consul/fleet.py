@@ -13,8 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
-from pyconsul.testing.processes import AddressBlock, AgentProcess, wait_for
-from tests.support.acl_cluster import asked
+from tests.kit.processes import AddressBlock, AgentProcess, call_api, wait_for
 
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="
 XDS, SERVICE_PORT, UPSTREAM_PORT = 8502, 7001, 7101
@@ -24,8 +23,7 @@ def client_agent(
     stack: ExitStack, program: Sequence[str], folder: Path, name: str, token: str, **config: Any
 ) -> AgentProcess:
     """Started, on an address of its own. ``token``: for the requests of the test."""
-    block = AddressBlock()
-    stack.callback(block.release)
+    block = stack.enter_context(AddressBlock())
     address = block.address(1)
     agent = AgentProcess(name, address, folder, [], program=program)
     own = {"node_name": name, "data_dir": str(agent.data_dir), "bind_addr": address, "client_addr": address}
@@ -56,7 +54,7 @@ def register(agent: AgentProcess, name: str, token: str, upstream: str = "") -> 
     upstreams = [{"DestinationName": upstream, "LocalBindAddress": host, "LocalBindPort": UPSTREAM_PORT}]
     proxy = {"LocalServiceAddress": host, "Upstreams": upstreams if upstream else []}
     service = {"Name": name, "Address": host, "Port": SERVICE_PORT, "Connect": {"SidecarService": {"Proxy": proxy}}}
-    asked(agent, "PUT", "/v1/agent/service/register", service, token)
+    call_api(agent, "PUT", "/v1/agent/service/register", service, token)
 
 
 def connect(stack: ExitStack, consul: str, web: AgentProcess, db: AgentProcess) -> str:
@@ -65,7 +63,7 @@ def connect(stack: ExitStack, consul: str, web: AgentProcess, db: AgentProcess) 
     threading.Thread(target=server.serve_forever).start()
     stack.callback(server.shutdown)
     for agent, name, upstream in ((web, "web", "db"), (db, "db", "")):
-        token = asked(agent, "PUT", "/v1/acl/token", {"ServiceIdentities": [{"ServiceName": name}]})["SecretID"]
+        token = call_api(agent, "PUT", "/v1/acl/token", {"ServiceIdentities": [{"ServiceName": name}]})["SecretID"]
         wait_for(f"{name} is registered", lambda: register(agent, name, token, upstream) is None)  # noqa: B023
         environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": token}
         proxy = subprocess.Popen([consul, "connect", "proxy", f"-sidecar-for={name}"], env=environment)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import re
 import subprocess
 import threading
@@ -14,13 +13,21 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AddressBlock,
+    AgentProcess,
+    agent_at,
+    call_api,
+    create_certificates,
+    wait_for,
+)
 from tests.support.netns import in_namespace
-from tests.support.wan import Site
+from tests.support.wan import LocalNetwork
 
 HOSTS, MANY_HOSTS = 3, 20
 KEY = 'encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="'
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 ACL = f'acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}'
 AGENT_ACL = f'acl {{ enabled = true tokens {{ agent = "{MANAGEMENT}" }} }}'
 TLS = 'ca_file = "{0}/consul-agent-ca.pem" verify_outgoing = true verify_server_hostname = true'
@@ -35,16 +42,13 @@ SERVER = (
 class Hosts:
     """Starts agents, each on an address of its own; with a ``site``, on a host of its own."""
 
-    def __init__(self, stack: ExitStack, folder: Path, site: Site | None) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, site: LocalNetwork | None) -> None:
         self._site = site
         self._stack = stack
         self._folder = folder
-        self._block = AddressBlock()
+        self._block = stack.enter_context(AddressBlock())
         self._count = 0
-        stack.callback(self._block.release)
-        folder.mkdir(exist_ok=True)
-        for command in ("ca create", "cert create -server", "cert create -client"):
-            subprocess.run([*PYCONSUL, "tls", *command.split()], cwd=folder, check=True, capture_output=True)
+        create_certificates(folder)
 
     def security(self, kind: str) -> str:
         """The settings of a "server" or "client" with certificate files, or of a client with "auto_encrypt"."""
@@ -55,10 +59,9 @@ class Hosts:
     def start(self, name: str, program: Sequence[str], join: str, *more: str) -> AgentProcess:
         self._count += 1
         host, address = self._site.new_host() if self._site else ("", self._block.address(self._count))
-        arguments = [f"-node={name}", f"-data-dir={self._folder / name}", f"-bind={address}", f"-client={address}"]
-        arguments += ["-hcl=disable_update_check = true", f"-retry-join={join or address}", "-retry-interval=1s", *more]
-        agent = AgentProcess(name, address, self._folder, arguments, in_namespace(host) if host else (), program)
-        agent.token = MANAGEMENT
+        flags = ["-hcl=disable_update_check = true", f"-retry-join={join or address}", "-retry-interval=1s", *more]
+        prefix = in_namespace(host) if host else ()
+        agent = agent_at(name, address, self._folder, *flags, prefix=prefix, program=program, token=MANAGEMENT)
         self._stack.callback(agent.close)
         agent.start(wait=False)
         return agent
@@ -82,16 +85,20 @@ def knows_tokens(agent: AgentProcess) -> bool:
 
 
 def put(agent: AgentProcess, path: str, body: Any = None) -> Any:
-    answer = agent.request("PUT", path, b"" if body is None else json.dumps(body).encode(), timeout_s=30)
-    assert answer.status == 200, answer
-    return answer.json() if answer.body else None
+    return call_api(agent, "PUT", path, body)
 
 
 class Fleet:
     """Servers, and hosts with agents of Consul that hold a lock each. Every other one has ``auto_encrypt``."""
 
     def __init__(
-        self, stack: ExitStack, folder: Path, consul: str, size: int = HOSTS, site: Site | None = None, servers: int = 3
+        self,
+        stack: ExitStack,
+        folder: Path,
+        consul: str,
+        size: int = HOSTS,
+        site: LocalNetwork | None = None,
+        servers: int = 3,
     ) -> None:
         self.consul = (consul,)
         self.start = Hosts(stack, folder, site)

@@ -108,7 +108,7 @@ class Authority:
         return context
 
 
-class Site:
+class CaseServer:
     """The server of one case for one agent."""
 
     def __init__(self, case: Case, context: ssl.SSLContext | None, ports: Sequence[int]) -> None:
@@ -217,13 +217,13 @@ class Servers(ExitStack):
 
     def __init__(self, cases: Mapping[str, Case], contexts: Mapping[str, ssl.SSLContext]) -> None:
         super().__init__()
-        self.sites: dict[str, Site] = {}
-        self._by_port: dict[int, Site] = {}
+        self.sites: dict[str, CaseServer] = {}
+        self._by_port: dict[int, CaseServer] = {}
         self._selector = self.enter_context(selectors.DefaultSelector())
         self._threads: list[threading.Thread] = []
         for name, case in cases.items():
             ports = [self._listen(case.host, self._serve_site) for _ in range(2)]
-            self.sites[name] = Site(case, contexts.get(name), ports)
+            self.sites[name] = CaseServer(case, contexts.get(name), ports)
             self._by_port |= dict.fromkeys(ports, self.sites[name])
         self.http_proxy = self._listen("127.0.0.1", self._serve_http_proxy)
         self.https_proxy = self._listen("127.0.0.1", partial(self._serve_https_proxy, contexts["proxy"]))

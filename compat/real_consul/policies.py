@@ -18,7 +18,7 @@ from random import Random
 from typing import Any
 
 from compat.conform_run import connection_to
-from compat.real_consul.variations import MANAGEMENT
+from tests.kit.processes import MANAGEMENT
 
 NAMED = ("agent", "event", "key", "node", "query", "service", "session")
 UNNAMED = ("acl", "keyring", "mesh", "operator", "peering")
@@ -144,8 +144,8 @@ def _json(random: Random) -> str:
     return json.dumps(document, ensure_ascii=False, indent=random.choice([None, 2]))
 
 
-class Server:
-    """An agent, asked with the management token unless another one is given."""
+class PolicyClient:
+    """Asks an agent, with the management token unless another one is given."""
 
     def __init__(self, url: str) -> None:
         self._connection = connection_to(url, 60)
@@ -185,7 +185,7 @@ class Server:
         return f"{int(found, 2):x}"
 
 
-def tokens(server: Server, texts: Iterator[str], refused: dict[str, str]) -> Iterator[str]:
+def tokens(server: PolicyClient, texts: Iterator[str], refused: dict[str, str]) -> Iterator[str]:
     """Makes the policies, and tokens with one or several of them. No policy belongs to two tokens: in Consul, the right
     to a service that one token has through several policies can spread to others."""
     accepted: list[str] = []
@@ -211,7 +211,7 @@ def tokens(server: Server, texts: Iterator[str], refused: dict[str, str]) -> Ite
     yield server.token(NodeIdentities=[{"NodeName": "web", "Datacenter": "dc1"}])
 
 
-def record(deny: Server, allow: Server, folder: Path) -> None:
+def record(deny: PolicyClient, allow: PolicyClient, folder: Path) -> None:
     random = Random(1161)
     refused: dict[str, str] = {}
     before = deny.ok("GET", "/v1/snapshot")
@@ -227,5 +227,5 @@ def record(deny: Server, allow: Server, folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    with closing(Server(sys.argv[1])) as deny, closing(Server(sys.argv[2])) as allow:
+    with closing(PolicyClient(sys.argv[1])) as deny, closing(PolicyClient(sys.argv[2])) as allow:
         record(deny, allow, Path(sys.argv[3]))

@@ -22,8 +22,7 @@ from compat.real_consul.federation import (
     receive,
     send,
 )
-from pyconsul.testing.processes import AgentProcess, wait_for
-from tests.support.acl_cluster import MANAGEMENT, asked
+from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, wait_for
 
 OLD, NEW = "198.51.100.1", "198.51.100.2"
 """The address of a node before and after the change. A key of this name comes with each."""
@@ -41,24 +40,24 @@ class Grant(NamedTuple):
 
 
 def delete_token(primary: AgentProcess, grant: Grant) -> None:
-    asked(primary, "DELETE", f"/v1/acl/token/{grant.token['AccessorID']}")
+    call_api(primary, "DELETE", f"/v1/acl/token/{grant.token['AccessorID']}")
 
 
 def unlink_policy(primary: AgentProcess, grant: Grant) -> None:
-    asked(primary, "PUT", f"/v1/acl/token/{grant.token['AccessorID']}", {"Description": "without rights"})
+    call_api(primary, "PUT", f"/v1/acl/token/{grant.token['AccessorID']}", {"Description": "without rights"})
 
 
 def empty_role(primary: AgentProcess, grant: Grant) -> None:
-    asked(primary, "PUT", f"/v1/acl/role/{grant.role['ID']}", {"Name": grant.name})
+    call_api(primary, "PUT", f"/v1/acl/role/{grant.role['ID']}", {"Name": grant.name})
 
 
 def delete_policy(primary: AgentProcess, grant: Grant) -> None:
-    asked(primary, "DELETE", f"/v1/acl/policy/{grant.policy['ID']}")
+    call_api(primary, "DELETE", f"/v1/acl/policy/{grant.policy['ID']}")
 
 
 def narrow_policy(primary: AgentProcess, grant: Grant) -> None:
     narrow = {"Name": grant.name, "Rules": rules("other", "read", "key"), "Datacenters": grant.policy["Datacenters"]}
-    asked(primary, "PUT", f"/v1/acl/policy/{grant.policy['ID']}", narrow)
+    call_api(primary, "PUT", f"/v1/acl/policy/{grant.policy['ID']}", narrow)
 
 
 def let_expire(primary: AgentProcess, grant: Grant) -> None:
@@ -164,17 +163,17 @@ def write(federation: Federation, revocation: Revocation, address: str) -> None:
     name = revocation.name
     node = {"Node": name, "Address": address, "Service": {"Service": name, "Port": 80}}
     for dc in revocation.datacenters:
-        asked(federation.server(dc), "PUT", "/v1/catalog/register", node)
-        asked(federation.server(dc), "PUT", f"/v1/kv/{name}/{address}", 1)
+        call_api(federation.server(dc), "PUT", "/v1/catalog/register", node)
+        call_api(federation.server(dc), "PUT", f"/v1/kv/{name}/{address}", 1)
 
 
 def new_grant(primary: AgentProcess, revocation: Revocation, fields: dict) -> Grant:
     name, link = revocation.name, [{"Name": revocation.name}]
     readable = rules(name, "read", "key", "node", "service")
     policy = {"Name": name, "Rules": readable, "Datacenters": revocation.datacenters}
-    policy = asked(primary, "PUT", "/v1/acl/policy", policy)
-    role = asked(primary, "PUT", "/v1/acl/role", {"Name": name, "Policies": link})
-    return Grant(name, asked(primary, "PUT", "/v1/acl/token", {revocation.link: link, **fields}), role, policy)
+    policy = call_api(primary, "PUT", "/v1/acl/policy", policy)
+    role = call_api(primary, "PUT", "/v1/acl/role", {"Name": name, "Policies": link})
+    return Grant(name, call_api(primary, "PUT", "/v1/acl/token", {revocation.link: link, **fields}), role, policy)
 
 
 def wait_until(what: str, reads: list[Read], holds: Callable[[Read], bool]) -> None:

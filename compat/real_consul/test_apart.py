@@ -11,7 +11,7 @@ import pytest
 from compat.real_consul.conftest import Start
 from compat.real_consul.consul_release import Old
 from compat.real_consul.fleet import client_agent
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 

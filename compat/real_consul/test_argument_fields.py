@@ -36,10 +36,10 @@ from pyconsul.system.time_slices import TimeSlices
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from tests.kit.processes import MANAGEMENT
 
 pytestmark = pytest.mark.slow
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 
 IGNORED = {
     r".* AllowNotModifiedResponse": "it permits a shorter reply; the whole one is always right",

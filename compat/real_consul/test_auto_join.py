@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from compat.real_consul.auto_join import both_agents
-from pyconsul.testing.processes import AddressBlock
+from tests.kit.processes import AddressBlock
 from tests.support.clouds import AWS_ENTRY, Mock, aws, cloud, run_instance
 
 __all__ = ["aws", "cloud"]
@@ -21,9 +21,8 @@ INVALID = [
 ]  # fmt: skip
 
 
-def test_errors_and_instances(consul: str, aws, cloud: Mock, tmp_path: Path) -> None:
-    block = AddressBlock()
-    try:
+def test_auto_join_logs_the_same_errors_and_instances_as_consul(consul: str, aws, cloud: Mock, tmp_path: Path) -> None:
+    with AddressBlock() as block:
         ec2 = aws("ec2")
         for number, tag in enumerate(['a "b"=ä', "'c%20'", "other"], 1):
             run_instance(ec2, block.address(number), tag)
@@ -32,5 +31,3 @@ def test_errors_and_instances(consul: str, aws, cloud: Mock, tmp_path: Path) -> 
         theirs, ours = both_agents(consul, tmp_path, [*INVALID, *valid])
         assert ours == theirs
         assert ours[-2:] == [f"servers={block.address(1)}", f"servers={block.address(2)}"]
-    finally:
-        block.release()

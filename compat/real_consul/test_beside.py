@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from pyconsul.client.blocking import Client
-from pyconsul.testing.processes import PYCONSUL, AgentProcess
+from tests.kit.processes import PYCONSUL, AgentProcess
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 

@@ -13,7 +13,7 @@ import pytest
 
 from compat.real_consul.odd_checks import AGENTS_CA, IPV6, WITH_AGENT_TLS, WITH_SYSTEM_CAS
 from compat.real_consul.odd_servers import Authority, Case, Servers
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, WaitedTooLong, wait_for
+from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, WaitedTooLong, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -62,8 +62,7 @@ def compare(
             options = dict(case.tls)
             contexts[name] = options.pop("authority", system).server(**options)
     with ExitStack() as stack:
-        block = AddressBlock()
-        stack.callback(block.release)
+        block = stack.enter_context(AddressBlock())
         sides = []
         for number, program in enumerate([(consul,), PYCONSUL], 1):
             servers, address = stack.enter_context(Servers(cases, contexts)), block.address(number)
@@ -92,7 +91,7 @@ def compare(
         pytest.fail("\n".join(differences(*sides)), pytrace=False)
 
 
-def test_odd_servers_and_urls(consul: str, tmp_path: Path) -> None:
+def test_checks_of_unusual_servers_and_urls_match_consuls(consul: str, tmp_path: Path) -> None:
     def environment(servers: Servers) -> list[str]:
         proxy = f"name:p%40ss@127.0.0.1:{servers.http_proxy}"
         return [f"HTTP_PROXY=http://{proxy}", f"https_proxy={proxy}", "no_proxy=.example, 0.0.0.0/8"]
@@ -100,7 +99,7 @@ def test_odd_servers_and_urls(consul: str, tmp_path: Path) -> None:
     compare(consul, tmp_path, WITH_SYSTEM_CAS | (IPV6 if has_ipv6() else {}), environment)
 
 
-def test_the_certificates_of_the_agent(consul: str, tmp_path: Path) -> None:
+def test_checks_use_the_agents_certificates_as_consul_does(consul: str, tmp_path: Path) -> None:
     def environment(servers: Servers) -> list[str]:
         return [
             f"http_proxy=https://127.0.0.1:{servers.https_proxy}",

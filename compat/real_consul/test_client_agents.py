@@ -19,7 +19,7 @@ import pytest
 from compat.real_consul.fleet import KEY, XDS, client_agent, connect, is_reached
 from compat.real_consul.proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
 from pyconsul.rpc.wire.grpc_server import STREAMS_MAX
-from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.kit.processes import AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -39,7 +39,9 @@ def agent(consul: str, server: AgentProcess, tmp_path: Path) -> Iterator[AgentPr
         yield started
 
 
-def test_its_host_notices_nothing(consul: str, server: AgentProcess, agent: AgentProcess, tmp_path: Path) -> None:
+def test_a_consul_agent_serves_its_host_with_our_servers(
+    consul: str, server: AgentProcess, agent: AgentProcess, tmp_path: Path
+) -> None:
     environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": server.token}
 
     def command(*arguments: str) -> str:
@@ -79,7 +81,9 @@ def test_its_host_notices_nothing(consul: str, server: AgentProcess, agent: Agen
     assert set(agent.members()) == set(server.members()) == {"host1", server.name}
 
 
-def test_its_subscriptions_outgrow_one_connection(server: AgentProcess, agent: AgentProcess) -> None:
+def test_a_consul_agent_can_have_more_subscriptions_than_one_connection_holds(
+    server: AgentProcess, agent: AgentProcess
+) -> None:
     def instances(name: str) -> Any:
         return agent.request("GET", f"/v1/health/service/{name}?cached", timeout_s=60).json()
 
@@ -99,7 +103,7 @@ def connected(consul: str, agent: AgentProcess) -> Iterator[str]:
         yield connect(stack, consul, agent, agent)
 
 
-def test_its_services_talk_to_each_other(agent: AgentProcess, connected: str) -> None:
+def test_services_of_a_consul_agent_reach_each_other(agent: AgentProcess, connected: str) -> None:
     wait_for("web reaches db", lambda: is_reached(connected))
     rule = "/v1/connect/intentions/exact?source=web&destination=db"
     assert agent.request("PUT", rule, b'{"Action": "deny"}').status == 200

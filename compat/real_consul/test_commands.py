@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, wait_for
-from tests.support.acl_cluster import asked
+from tests.kit.processes import AgentProcess, call_api, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -60,11 +59,13 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
     return said
 
 
-def test_commands(pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str) -> None:
+def test_consuls_cli_prints_the_same_against_both_servers(
+    pair: tuple[AgentProcess, AgentProcess], tmp_path: Path, consul: str
+) -> None:
     for agent in pair:  # rtt needs a coordinate, which an agent sends by itself only after 15 to 30 s
-        own = asked(agent, "GET", "/v1/agent/self")["Coord"]
-        asked(agent, "PUT", "/v1/coordinate/update", {"Node": agent.name, "Coord": own})
-        wait_for(f"{agent.name} has a coordinate", partial(asked, agent, "GET", "/v1/coordinate/nodes"))
+        own = call_api(agent, "GET", "/v1/agent/self")["Coord"]
+        call_api(agent, "PUT", "/v1/coordinate/update", {"Node": agent.name, "Coord": own})
+        wait_for(f"{agent.name} has a coordinate", partial(call_api, agent, "GET", "/v1/coordinate/nodes"))
     wanted, got = (run_all(agent, tmp_path / f"of-{agent.name}", consul) for agent in pair)
     different = [
         f"{each}\n    want {wanted[each]}\n    got  {got[each]}" for each in wanted if wanted[each] != got[each]

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from compat.config_entries import chains, proxies
-from compat.config_entries.consul_server import OtherReasonError, Server
-from pyconsul.testing.processes import AgentProcess
+from compat.config_entries.consul_server import ConfigEntryClient, OtherReasonError
+from tests.kit.processes import AgentProcess
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
@@ -21,7 +21,7 @@ NUMBERS = [
 ATTEMPTS = 200
 
 
-async def mismatches(module: Any, server: Server, number: int) -> list[str]:
+async def mismatches(module: Any, server: ConfigEntryClient, number: int) -> list[str]:
     """If an entry breaks several chains, Consul reports a random one. Ours has to be among those that it reports."""
     for _ in range(ATTEMPTS - 1):
         with suppress(OtherReasonError):
@@ -33,6 +33,6 @@ async def mismatches(module: Any, server: Server, number: int) -> list[str]:
 @pytest.mark.parametrize("module", [chains, proxies], ids=["chains", "proxies"])
 async def test_answers_are_those_of_consul(start: Callable[..., AgentProcess], module: Any, numbers: range) -> None:
     agent = start(real=True)
-    server = Server(agent.http_url, agent.token)
+    server = ConfigEntryClient(agent.http_url, agent.token)
     found = {number: await mismatches(module, server, number) for number in numbers}
     assert {number: differing for number, differing in found.items() if differing} == {}

@@ -15,11 +15,10 @@ import dns.rcode
 import dns.rdatatype
 import pytest
 
-from compat.real_consul.conftest import MANAGEMENT, Start
+from compat.real_consul.conftest import Start
 from compat.real_consul.federation import DNS_PORT
 from compat.real_consul.fleet import client_agent
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
-from tests.support.acl_cluster import asked
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, call_api, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -75,7 +74,7 @@ def records(agent: AgentProcess, name: str, kind: str) -> tuple[str, list[str]]:
     return dns.rcode.to_text(reply.rcode()), sorted(f"{each.name} {record}" for each in sets for record in each)
 
 
-def test_the_same_records(start: Start, consul: str, tmp_path: Path) -> None:
+def test_dns_records_across_datacenters_match_consuls(start: Start, consul: str, tmp_path: Path) -> None:
     def server(dc: str, real: bool, **config: Any) -> AgentProcess:
         file = tmp_path / f"{dc}-{real}.json"
         file.write_text(json.dumps({"datacenter": dc, **config}))
@@ -88,10 +87,10 @@ def test_the_same_records(start: Start, consul: str, tmp_path: Path) -> None:
             one = server("dc1", real, retry_join_wan=[two.address], translate_wan_addrs=True)
             for dc, agent in zip(DATACENTERS, (one, two), strict=True):
                 for given in registrations(dc):
-                    asked(agent, "PUT", "/v1/catalog/register", given)
+                    call_api(agent, "PUT", "/v1/catalog/register", given)
                 for name in ("only1", "only2"):
                     query = {"Name": name, "Service": {"Service": name, "Failover": {"Datacenters": DATACENTERS}}}
-                    asked(agent, "POST", "/v1/query", query)
+                    call_api(agent, "POST", "/v1/query", query)
             found = asked_agents[real] = [("dc1", True, one), ("dc2", False, two)]
             # The setting of each client agent is the opposite of its server's.
             for (dc, translates, its_server), cached in product(found[:2], (False,) if real else (False, True)):

@@ -21,14 +21,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from compat.real_consul.fleet import KEY, client_agent, connect, is_reached
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
-from tests.support.acl_cluster import asked
-from tests.support.rpc_tls import SETTINGS, make_files
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, create_certificates, wait_for
+from tests.support.rpc_tls import SETTINGS
 from tests.support.shifted_clock import ShiftedClock
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 LEAF_S, LEFT_S = 3600, 25
 HTTPS = 8501
 
@@ -45,7 +43,7 @@ class Fleet(NamedTuple):
 @pytest.fixture
 def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
     behind, on_time = ShiftedClock(tmp_path / "behind", LEFT_S - LEAF_S), ShiftedClock(tmp_path / "on-time")
-    files, key = make_files(tmp_path / "tls"), ec.generate_private_key(ec.SECP256R1())
+    files, key = create_certificates(tmp_path / "tls"), ec.generate_private_key(ec.SECP256R1())
     introducer = {
         "jwt_validation_pub_keys": [
             key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
@@ -78,7 +76,7 @@ def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
 
         def joining(node: str) -> dict[str, object]:
             identity = {"NodeIdentities": [{"NodeName": node, "Datacenter": "dc1"}]}
-            tokens = {"agent": asked(servers.agents[0], "PUT", "/v1/acl/token", identity)["SecretID"]}
+            tokens = {"agent": call_api(servers.agents[0], "PUT", "/v1/acl/token", identity)["SecretID"]}
             return {"encrypt": KEY, "retry_join": addresses, "acl": {**acl, "tokens": tokens}}
 
         claims = {"sub": "host2", "iat": int(time()) - 2 * LEAF_S, "exp": int(time()) + LEAF_S}
@@ -95,7 +93,7 @@ def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
                 (on_time.program, "host3", {"tls": tls, **joining("host3"), "auto_encrypt": {"tls": True}}),
             )
         ]
-        asked(agents[0], "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": "allow"})
+        call_api(agents[0], "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": "allow"})
         yield Fleet(servers, agents, connect(stack, consul, agents[0], agents[1]))
     servers.assert_no_tracebacks()
 
@@ -105,7 +103,7 @@ def works(fleet: Fleet) -> bool:
     assert is_reached(fleet.url), "web does not reach db"
     for agent in fleet.agents:
         agent.kv_put(agent.name, b"1")
-    roots = asked(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
+    roots = call_api(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
     context = ssl.create_default_context(cadata="".join(root["RootCert"] for root in roots))
     for agent in fleet.agents[:2]:
         for name in ("localhost", "127.0.0.1", agent.name):
@@ -128,18 +126,18 @@ def until_all_have_expired(fleet: Fleet | None) -> None:
 
 
 def replace_root(fleet: Fleet, bits: int) -> None:
-    config = asked(fleet.agents[0], "GET", "/v1/connect/ca/configuration")["Config"]
-    asked(
+    config = call_api(fleet.agents[0], "GET", "/v1/connect/ca/configuration")["Config"]
+    call_api(
         fleet.agents[0],
         "PUT",
         "/v1/connect/ca/configuration",
         {"Provider": "consul", "Config": {**config, "PrivateKeyBits": bits}},
     )
-    roots = asked(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
+    roots = call_api(fleet.agents[0], "GET", "/v1/connect/ca/roots")["Roots"]
     assert [root["PrivateKeyBits"] for root in roots if root["Active"]] == [bits]
 
 
-def test_it_outlives_its_certificates_and_roots(fleet: Fleet) -> None:
+def test_a_fleet_of_consul_agents_outlives_its_certificates_and_roots(fleet: Fleet) -> None:
     servers = fleet.servers
     wait_for("the fleet works", lambda: works(fleet), 120)
     replace_root(fleet, 384)
@@ -169,9 +167,9 @@ def test_after_a_migration_certificates_have_higher_indexes_than_consuls(start: 
     """Or its agents would keep those of Consul's servers. A number in the CA's configuration is a float there."""
     old, new = start(real=True), start()
     config = {"Provider": "consul", "Config": {"PrivateKeyBits": 256, "LeafCertTTL": "1h"}}
-    wait_for("Consul has a CA", lambda: asked(old, "PUT", "/v1/connect/ca/configuration", config) is None)
-    last = [asked(old, "GET", f"/v1/agent/connect/ca/leaf/web{number}") for number in range(30)][-1]
+    wait_for("Consul has a CA", lambda: call_api(old, "PUT", "/v1/connect/ca/configuration", config) is None)
+    last = [call_api(old, "GET", f"/v1/agent/connect/ca/leaf/web{number}") for number in range(30)][-1]
     assert new.request("PUT", "/v1/snapshot", old.request("GET", "/v1/snapshot").body).status == 200
-    first = asked(new, "GET", "/v1/agent/connect/ca/leaf/web")
+    first = call_api(new, "GET", "/v1/agent/connect/ca/leaf/web")
     assert first["ModifyIndex"] > last["ModifyIndex"]
     assert first["ServiceURI"] == last["ServiceURI"].removesuffix("29")

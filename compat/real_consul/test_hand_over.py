@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import re
-import subprocess
 import threading
 from contextlib import ExitStack
 from functools import partial
@@ -14,12 +13,12 @@ from typing import Any
 import pytest
 
 from compat.real_consul.consul_release import Old
-from compat.real_consul.moving_fleet import HOSTS, MANAGEMENT, MANY_HOSTS, Fleet, put
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, run_command, wait_for
+from compat.real_consul.moving_fleet import HOSTS, MANY_HOSTS, Fleet, put
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, create_certificates, run_command, wait_for
 from tests.support import history
 from tests.support.load import last_reads, under_load
 from tests.support.netns import reason_against
-from tests.support.wan import Site
+from tests.support.wan import LocalNetwork
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
@@ -28,7 +27,7 @@ ALIVE = 1
 
 
 @pytest.mark.slow
-def test_agents_go_on_with_other_servers_and_back(consul: str, tmp_path: Path) -> None:
+def test_running_agents_move_to_our_servers_and_back(consul: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul)
         hosts, old = fleet.hosts, fleet.servers
@@ -161,10 +160,7 @@ def test_three_servers_of_an_old_version_move_and_back(old_consul: Old, tmp_path
 @pytest.mark.soak
 def test_agents_that_join_but_cannot_call_have_not_moved_and_go_back(consul: str, tmp_path: Path) -> None:
     """One agent's certificate is of a CA that only the old servers trust, and the command is shown another one."""
-    other = tmp_path / "other"
-    other.mkdir()
-    for command in ("ca create", "cert create -client"):
-        subprocess.run([*PYCONSUL, "tls", *command.split()], cwd=other, check=True)
+    other = create_certificates(tmp_path / "other", "-client")
     with ExitStack() as stack:
         fleet = Fleet(stack, tmp_path, consul, 1, servers=1)
         new = fleet.start.servers("new", PYCONSUL)
@@ -200,7 +196,7 @@ def test_agents_that_join_but_cannot_call_have_not_moved_and_go_back(consul: str
 def test_twenty_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
     chance, book = random.Random(1), history.Book()
     with ExitStack() as stack:
-        fleet = Fleet(stack, tmp_path, consul, MANY_HOSTS, Site(stack))
+        fleet = Fleet(stack, tmp_path, consul, MANY_HOSTS, LocalNetwork(stack))
         for name, program in (("pyconsul", PYCONSUL), ("consul", fleet.consul)):
             servers = fleet.start.servers(name, program)
             with under_load(fleet.hosts, book, chance, 3):

@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 
 from compat.real_consul.fleet import XDS, client_agent, register
-from pyconsul.testing.processes import AgentProcess, wait_for
-from tests.support.acl_cluster import asked
+from tests.kit.processes import AgentProcess, call_api, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -61,13 +60,13 @@ def idle_agent(stack: ExitStack, consul: str, server: AgentProcess, folder: Path
         {"Kind": "ingress-gateway", "Name": "ingress-gateway", "TLS": {"Enabled": True}, "Listeners": listeners},
         {"Kind": "terminating-gateway", "Name": "terminating-gateway", "Services": [{"Name": "legacy"}]},
     ):
-        asked(agent, "PUT", "/v1/config", entry)
+        call_api(agent, "PUT", "/v1/config", entry)
     register(agent, "web", server.token, upstream="db")
     register(agent, "db", server.token)
     for kind in ("mesh-gateway", "ingress-gateway", "terminating-gateway"):
-        asked(agent, "PUT", "/v1/agent/service/register", {"Name": kind, "Kind": kind, "Port": 8443})
+        call_api(agent, "PUT", "/v1/agent/service/register", {"Name": kind, "Kind": kind, "Port": 8443})
     for path in CACHED:
-        asked(agent, "GET", f"/v1/{path}?cached")
+        call_api(agent, "GET", f"/v1/{path}?cached")
     started = threading.Semaphore(0)
     for path in FOLLOWED:
         threading.Thread(target=follow, args=(agent, path, started), daemon=True).start()

@@ -8,8 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess
-from tests.support.acl_cluster import asked
+from tests.kit.processes import AgentProcess, call_api
 from tests.support.identity_provider import Issuer
 from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
 
@@ -24,9 +23,9 @@ def test_consul_decodes_auth_methods_weakly(start: Callable[..., AgentProcess]) 
 
     for number, (given, claims, status) in enumerate(LOGINS):
         name = f"m{number}"
-        asked(server, "PUT", "/v1/acl/auth-method", method(name, given))
+        call_api(server, "PUT", "/v1/acl/auth-method", method(name, given))
         rule = {"AuthMethod": name, "BindType": "service", "BindName": "web", "Selector": SELECTOR}
-        asked(server, "PUT", "/v1/acl/binding-rule", rule)
+        call_api(server, "PUT", "/v1/acl/binding-rule", rule)
         token = issuer.token(**claims)
         login = {"AuthMethod": name.upper(), "BearerToken": f" {token[:76]}\n{token[76:]}\r\n"}
         response = server.request("POST", "/v1/acl/login", json.dumps(login).encode(), token="")

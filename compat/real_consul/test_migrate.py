@@ -14,7 +14,7 @@ import pytest
 from compat.real_consul.consul_release import Old
 from pyconsul.client import txn
 from pyconsul.client.blocking import Client
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, run_command, wait_for
 from tests.support.key_writer import Writer
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built

@@ -13,12 +13,11 @@ from typing import Any
 
 import pytest
 
-from compat.real_consul.conftest import MANAGEMENT, Start
+from compat.real_consul.conftest import Start
 from compat.real_consul.consul_release import Old
 from compat.real_consul.fleet import client_agent
 from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
-from pyconsul.testing.processes import AgentProcess, run_command, wait_for
-from tests.support.acl_cluster import asked, new_token
+from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, new_token, run_command, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -49,25 +48,25 @@ def add_intention(agent: AgentProcess, source: str, destination: str, action: st
     fields = {"Action": action, "Description": "why", "Meta": {"a": "b"}}
     for end, name in (("Source", source), ("Destination", destination)):
         fields[f"{end}NS"], fields[f"{end}Name"] = name.split("/")
-    return str(asked(agent, "POST", "/v1/connect/intentions", fields)["ID"])
+    return str(call_api(agent, "POST", "/v1/connect/intentions", fields)["ID"])
 
 
 def fill(old: AgentProcess) -> None:
     for intention in INTENTIONS:
         add_intention(old, *intention)
     for secret, rules in LEGACY_RULES.items():
-        asked(old, "PUT", "/v1/acl/create", {"ID": secret, "Name": "app", "Type": "client", "Rules": rules})
-    asked(old, "PUT", "/v1/acl/create", {"ID": "legacy-management", "Type": "management"})
+        call_api(old, "PUT", "/v1/acl/create", {"ID": secret, "Name": "app", "Type": "client", "Rules": rules})
+    call_api(old, "PUT", "/v1/acl/create", {"ID": "legacy-management", "Type": "management"})
 
 
 def decisions(agent: AgentProcess) -> dict[tuple[str, str], bool]:
     path = "/v1/connect/intentions/check?source={}&destination={}"
-    return {pair: asked(agent, "GET", path.format(*pair))["Allowed"] for pair in product(SERVICES, repeat=2)}
+    return {pair: call_api(agent, "GET", path.format(*pair))["Allowed"] for pair in product(SERVICES, repeat=2)}
 
 
 def intentions(agent: AgentProcess) -> dict[str, Any]:
     fields = ("SourceName", "DestinationName", "Action", "Description", "Meta")
-    return {each["ID"]: [each[name] for name in fields] for each in asked(agent, "GET", "/v1/connect/intentions")}
+    return {each["ID"]: [each[name] for name in fields] for each in call_api(agent, "GET", "/v1/connect/intentions")}
 
 
 def denials(agent: AgentProcess, *more: str) -> set[tuple[str, str, str]]:
@@ -88,7 +87,7 @@ def becomes(what: str, probe: Callable[[], Any], expected: Any) -> None:
 
 
 def signs(agent: AgentProcess, service: str) -> None:
-    wait_for(f"{agent.name} signs", lambda: asked(agent, "GET", f"/v1/agent/connect/ca/leaf/{service}"))
+    wait_for(f"{agent.name} signs", lambda: call_api(agent, "GET", f"/v1/agent/connect/ca/leaf/{service}"))
 
 
 def restore(agent: AgentProcess, archive: bytes) -> list[str]:
@@ -102,7 +101,7 @@ def secondary(start: Start, primary: AgentProcess, *more: str, real: bool | Old 
     return start(MESH, TOKENS, "-datacenter=dc2", f"-retry-join-wan={primary.address}", *more, real=real)
 
 
-def test_snapshots_go_there_and_back(start: Start, old_consul: Old, tmp_path: Path) -> None:
+def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, tmp_path: Path) -> None:
     old, new = start(MESH, real=old_consul), start(MESH)
     version = tuple(map(int, old_consul.version.split(".")))
     signs(new, "first")
@@ -125,7 +124,7 @@ def test_snapshots_go_there_and_back(start: Start, old_consul: Old, tmp_path: Pa
     (problem,) = problems_in_consul(io.BytesIO(new.request("GET", "/v1/snapshot").body), version)
     assert "service-intentions" in problem
     for id_ in before[0]:
-        asked(new, "DELETE", f"/v1/connect/intentions/{id_}")
+        call_api(new, "DELETE", f"/v1/connect/intentions/{id_}")
     back = new.request("GET", "/v1/snapshot").body
     assert problems_in_consul(io.BytesIO(back), version) == problems_in_consul(io.BytesIO(own), version) == []
     restore(old, back)
@@ -140,17 +139,19 @@ def test_snapshots_go_there_and_back(start: Start, old_consul: Old, tmp_path: Pa
 def test_intentions_and_legacy_tokens_come_from_an_old_primary(start: Start, old_consul: Old) -> None:
     old = start(MESH, real=old_consul)
     fill(old)
-    asked(old, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
+    call_api(old, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http"})
     new = secondary(start, old, "-hcl=acl { enable_token_replication = true }")
     becomes("the same intentions", lambda: (intentions(new), decisions(new)), (intentions(old), decisions(old)))
-    wait_for("all tokens have accessors", lambda: all(t["AccessorID"] for t in asked(old, "GET", "/v1/acl/tokens")))
+    wait_for("all tokens have accessors", lambda: all(t["AccessorID"] for t in call_api(old, "GET", "/v1/acl/tokens")))
     becomes("the same permissions", lambda: denials(new), denials(old))
-    assert asked(new, "GET", "/v1/config/service-defaults/web")["Protocol"] == "http"
+    assert call_api(new, "GET", "/v1/config/service-defaults/web")["Protocol"] == "http"
     signs(new, "web")
 
-    asked(new, "DELETE", f"/v1/connect/intentions/{next(iter(intentions(old)))}")
+    call_api(new, "DELETE", f"/v1/connect/intentions/{next(iter(intentions(old)))}")
     add_intention(new, "default/other", "default/web", "deny")
-    asked(old, "PUT", "/v1/acl/update", {"ID": "legacy-json", "Type": "client", "Rules": LEGACY_RULES["legacy-keys"]})
+    call_api(
+        old, "PUT", "/v1/acl/update", {"ID": "legacy-json", "Type": "client", "Rules": LEGACY_RULES["legacy-keys"]}
+    )
     becomes("the changed intentions", lambda: intentions(new), intentions(old))
     becomes("the changed permissions", lambda: denials(new), denials(old))
 
@@ -158,16 +159,16 @@ def test_intentions_and_legacy_tokens_come_from_an_old_primary(start: Start, old
 def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: Old, tmp_path: Path) -> None:
     new = start(MESH, TOKENS, DENY)
     for kind, fields in (("service-defaults", {"Protocol": "http"}), ("terminating-gateway", {})):
-        asked(new, "PUT", "/v1/config", {"Kind": kind, "Name": "db", **fields})
+        call_api(new, "PUT", "/v1/config", {"Kind": kind, "Name": "db", **fields})
     by_request = {"Name": "api", "Permissions": [{"Action": "allow", "HTTP": {"PathExact": "/"}}]}
     sources = [{"Name": "*", "Action": "allow"}, {"Name": "web", "Action": "deny"}, by_request]
-    asked(new, "PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources})
+    call_api(new, "PUT", "/v1/config", {"Kind": "service-intentions", "Name": "db", "Sources": sources})
     for source, action in (("Other", "allow"), ("other", "deny")):
-        asked(new, "PUT", f"/v1/connect/intentions/exact?source={source}&destination=web", {"Action": action})
+        call_api(new, "PUT", f"/v1/connect/intentions/exact?source={source}&destination=web", {"Action": action})
     web = new_token(new, "web", 'service "web" { policy = "write" }')
     old = secondary(start, new, DENY, "-hcl=acl { enable_token_replication = true }", real=old_consul)
     becomes("the same intentions", lambda: decisions(old), decisions(new))
-    wait_for("config entries", lambda: asked(old, "GET", "/v1/config/service-defaults/db"))
+    wait_for("config entries", lambda: call_api(old, "GET", "/v1/config/service-defaults/db"))
     assert (old.request("GET", "/v1/config/terminating-gateway/db").status == 200) == (old_consul.version >= "1.8")
     old.kv_put("a", b"1")
     assert old.request("PUT", "/v1/kv/a", token=web).status == 403
@@ -180,14 +181,14 @@ def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: O
         )
         register = "/v1/agent/service/register"
         assert host.request("PUT", register, b'{"Name": "db"}', token=web).status == 403
-        wait_for("web registers", lambda: asked(host, "PUT", register, {"Name": "web"}, web) is None)
-        domain = asked(new, "GET", "/v1/connect/ca/roots")["TrustDomain"]
+        wait_for("web registers", lambda: call_api(host, "PUT", register, {"Name": "web"}, web) is None)
+        domain = call_api(new, "GET", "/v1/connect/ca/roots")["TrustDomain"]
         for source, allowed in (("web", False), ("api", False), ("other", True)):
             body = {"Target": "db", "ClientCertURI": f"spiffe://{domain}/ns/default/dc/dc1/svc/{source}"}
-            assert asked(host, "POST", "/v1/agent/connect/authorize", body)["Authorized"] is allowed
+            assert call_api(host, "POST", "/v1/agent/connect/authorize", body)["Authorized"] is allowed
         command = [old_consul.program, "intention", "delete", f"-http-addr={host.http_url}", f"-token={MANAGEMENT}"]
         subprocess.run([*command, "*", "db"], check=True, timeout=60)
-    asked(new, "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": "allow"})
+    call_api(new, "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": "allow"})
     expected = decisions(new)
     assert expected["web", "db"] and not expected["other", "db"]
     becomes("the changed intentions", lambda: decisions(old), expected)
@@ -197,13 +198,13 @@ def test_tokens_and_warnings_come_from_other_datacenters(start: Start, old_consu
     old = start(MESH, real=old_consul)
     fill(old)
     direct = new_token(old, "p", 'key_prefix "app/" { policy = "deny" }')
-    asked(old, "PUT", "/v1/acl/role", {"Name": "r", "Policies": [{"Name": "p"}]})
-    by_role = asked(old, "PUT", "/v1/acl/token", {"Roles": [{"Name": "r"}]})["SecretID"]
+    call_api(old, "PUT", "/v1/acl/role", {"Name": "r", "Policies": [{"Name": "p"}]})
+    by_role = call_api(old, "PUT", "/v1/acl/token", {"Roles": [{"Name": "r"}]})["SecretID"]
     new = secondary(start, old)
     assert denials(new, direct, by_role) == denials(old, direct, by_role)
 
     other = start("-datacenter=dc3", f"-retry-join-wan={new.address}")
-    wait_for("dc3 is reached", lambda: asked(new, "GET", "/v1/catalog/nodes?dc=dc3"))
+    wait_for("dc3 is reached", lambda: call_api(new, "GET", "/v1/catalog/nodes?dc=dc3"))
     answer = new.request("PUT", "/v1/snapshot?dc=dc3", old.request("GET", "/v1/snapshot").body)
     assert "ChunkingState" in answer.headers["x-pyconsul-warnings"]
     wait_for("the warning is in the log of dc3", lambda: "ChunkingState" in other.log())

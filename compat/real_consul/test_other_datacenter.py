@@ -8,11 +8,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 SETTINGS = f'acl {{ default_policy = "deny" tokens {{ default = "{MANAGEMENT}" }} }}'
 ALIKE = (
     "/v1/kv/a?recurse", "/v1/kv/?keys", "/v1/kv/a?raw", "/v1/kv/nothing", "/v1/session/list", "/v1/catalog/services",

@@ -17,7 +17,7 @@ from compat.real_consul.acl_matrix import Answer, Cell, answers, cells
 from compat.real_consul.acl_requests import DNS
 from compat.real_consul.federation import ASKING, PRIMARY, Federation
 from compat.real_consul.revocation import EXPIRY, REVOCATIONS, revoked_after
-from pyconsul.testing.processes import CLOCK, AgentProcess
+from tests.kit.processes import CLOCK, AgentProcess
 
 pytestmark = pytest.mark.timeout(3600)  # Consul may have to be built
 

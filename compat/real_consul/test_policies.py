@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
-from compat.real_consul.policies import WRITTEN, Server, some
-from pyconsul.testing.processes import AgentProcess
+from compat.real_consul.policies import WRITTEN, PolicyClient, some
+from tests.kit.processes import AgentProcess
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -22,12 +22,12 @@ RESTRICTS = re.compile('"(Deny|DENY|Read|READ)"')
 def test_policies_mean_the_same(start: Callable[..., AgentProcess], default: str) -> None:
     more = f'-hcl=acl {{ default_policy = "{default}" }}'
     both = [start(more, real=real).http_url for real in (True, False)]
-    with closing(Server(both[0])) as theirs, closing(Server(both[1])) as ours:
+    with closing(PolicyClient(both[0])) as theirs, closing(PolicyClient(both[1])) as ours:
         different = list(differences(theirs, ours, Random(default)))
     assert not different, "\n\n".join(different)
 
 
-def differences(theirs: Server, ours: Server, random: Random) -> Iterator[str]:
+def differences(theirs: PolicyClient, ours: PolicyClient, random: Random) -> Iterator[str]:
     for number, text in enumerate([*WRITTEN, *(some(random) for _ in range(POLICIES))]):
         name = f"p{number}"
         refusals = [server.policy(name, text) for server in (theirs, ours)]

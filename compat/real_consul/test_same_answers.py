@@ -13,7 +13,7 @@ import pytest
 
 from compat.real_consul.beside import call, compare
 from compat.real_consul.variations import THEMES
-from pyconsul.testing.processes import AgentProcess
+from tests.kit.processes import AgentProcess
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
@@ -46,7 +46,9 @@ def register_own_node_again(agent: AgentProcess) -> None:
 
 @pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize("theme", sorted(THEMES))
-def test_conversations(pair: tuple[AgentProcess, AgentProcess], theme: str, seeds: range) -> None:
+def test_generated_requests_get_the_same_responses_as_from_consul(
+    pair: tuple[AgentProcess, AgentProcess], theme: str, seeds: range
+) -> None:
     for agent in pair:
         register_own_node_again(agent)
     found = list(compare(theme, seeds, pair[0].http_url, pair[1].http_url))
@@ -68,7 +70,7 @@ NAMES = """web.service.consul v1.web.service.consul MAIN.web.service.consul none
 
 
 @pytest.mark.slow
-def test_names(pair: tuple[AgentProcess, AgentProcess]) -> None:
+def test_dns_queries_get_the_same_records_as_from_consul(pair: tuple[AgentProcess, AgentProcess]) -> None:
     query = {"Name": "q1", "Service": {"Service": "web"}, "DNS": {"TTL": "7s"}}
     for agent in pair:
         for body in REGISTERED:

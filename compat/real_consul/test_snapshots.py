@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from compat.real_consul.variations import NO_NULL, Maker
-from pyconsul.testing.processes import AgentProcess, wait_for
+from tests.kit.processes import AgentProcess, wait_for
 from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
@@ -58,7 +58,9 @@ def answers(agent: AgentProcess) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("from_consul", [True, False])
-def test_the_other_one_restores_it(start: Callable[..., AgentProcess], from_consul: bool) -> None:
+def test_consul_and_pyconsul_restore_each_others_snapshots(
+    start: Callable[..., AgentProcess], from_consul: bool
+) -> None:
     old, new = start(real=from_consul), start(real=not from_consul)
     fill(old)
     before = answers(old)
@@ -97,7 +99,9 @@ def said(agent: AgentProcess) -> Any:
 
 
 @pytest.mark.parametrize("from_consul", [True, False])
-def test_config_entries_of_all_kinds_go_there_and_back(start: Callable[..., AgentProcess], from_consul: bool) -> None:
+def test_config_entries_of_all_kinds_round_trip_through_snapshots(
+    start: Callable[..., AgentProcess], from_consul: bool
+) -> None:
     old, new = start(real=from_consul), start(real=not from_consul)
     legacy = {"SourceName": "old", "DestinationName": "db", "Action": "allow", "Meta": {"a": "b"}}
     assert old.request("POST", "/v1/connect/intentions", json.dumps(legacy).encode()).status == 200

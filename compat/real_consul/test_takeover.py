@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -33,9 +33,8 @@ REGISTERED: tuple[tuple[str, Any], ...] = (
 
 @pytest.fixture
 def block() -> Iterator[AddressBlock]:
-    found = AddressBlock()
-    yield found
-    found.release()
+    with AddressBlock() as found:
+        yield found
 
 
 def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: Path, block: AddressBlock) -> None:
@@ -75,7 +74,9 @@ def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: 
         assert list(found(new)[0]) == ["db"], "with its sidecar, it stays away"
 
 
-def test_a_server_does_not_begin_anew(consul: str, tmp_path: Path, block: AddressBlock) -> None:
+def test_a_server_does_not_start_empty_on_consuls_data_directory(
+    consul: str, tmp_path: Path, block: AddressBlock
+) -> None:
     address = block.address(1)
     arguments = ["-server", "-bootstrap", f"-data-dir={tmp_path / 'd'}", f"-bind={address}", f"-client={address}"]
     arguments += ["-hcl=disable_update_check = true"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
@@ -14,7 +13,7 @@ import pytest
 from cryptography import x509
 
 from compat.real_consul.fleet import client_agent
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, wait_for
+from tests.kit.processes import AgentProcess, create_certificates, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -36,17 +35,11 @@ connect {{ enabled = true }}
 """
 
 
-def make_files(folder: Path) -> None:
-    folder.mkdir()
-    for command in (["ca", "create"], *(["cert", "create", "-server", f"-dc={dc}"] for dc in ("dc1", "dc2"))):
-        subprocess.run([*PYCONSUL, "tls", *command], cwd=folder, check=True, capture_output=True)
-
-
 @pytest.mark.parametrize("primary_is_real", [True, False], ids=["after Consul", "before Consul"])
-def test_they_share_rights_entries_and_the_root(
+def test_mixed_datacenters_share_acls_config_entries_and_the_root_ca(
     start: Callable[..., AgentProcess], consul: str, tmp_path: Path, primary_is_real: bool
 ) -> None:
-    make_files(tmp_path / "tls")
+    create_certificates(tmp_path / "tls", "-server -dc=dc1", "-server -dc=dc2")
 
     def server(dc: str, real: bool, *more: str) -> AgentProcess:
         settings = SHARED.format(dc=dc, token="11111111-2222-3333-4444-555555555555")

@@ -12,9 +12,8 @@ from typing import Any
 import pytest
 
 from compat.cli.runner import run_line
-from compat.real_consul.conftest import MANAGEMENT, Start
-from pyconsul.testing.processes import AgentProcess, wait_for
-from tests.support.acl_cluster import asked
+from compat.real_consul.conftest import Start
+from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -77,13 +76,13 @@ def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
     agent = start(f"-config-file={folder}/own.json", real=real)
     # Before there is a leader, requests would fail, and be repeated only after a pause.
     (folder / "own.json").write_text(json.dumps({"acl": acl, "services": SERVICES, "watches": watches}))
-    asked(agent, "PUT", "/v1/agent/reload")
+    call_api(agent, "PUT", "/v1/agent/reload")
     wait_for("all handlers have run", lambda: all((folder / str(at)).exists() for at in range(len(WATCHES))))
     agent.kv_put("app/a?flags=7", b"<1>")
     agent.kv_put("app/%20%3F%23%25%C3%BC", b"")
-    asked(agent, "PUT", "/v1/catalog/register", EXTERNAL)
-    asked(agent, "PUT", "/v1/agent/service/register", {"Name": "bare", "Tags": ["changed"]})
-    asked(agent, "PUT", "/v1/event/fire/deploy")
+    call_api(agent, "PUT", "/v1/catalog/register", EXTERNAL)
+    call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "bare", "Tags": ["changed"]})
+    call_api(agent, "PUT", "/v1/event/fire/deploy")
     return agent
 
 
@@ -92,7 +91,9 @@ def last_input(agent: AgentProcess, file: Path) -> str:
     return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
 
 
-def test_all_types(start: Start, consul: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_handlers_of_every_watch_type_get_the_same_input_as_from_consul(
+    start: Start, consul: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The watches of the configuration have no token but that of the agent's environment."""
     (tmp_path / "token").write_text(f"{MANAGEMENT}\n")
     monkeypatch.setenv("CONSUL_HTTP_TOKEN", "loses")

@@ -17,8 +17,7 @@ import pytest
 
 from compat.real_consul.fleet import client_agent
 from pyconsul.api.routes import ROUTES
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
-from tests.support.acl_cluster import MANAGEMENT, asked, new_token
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess, call_api, new_token, wait_for
 from tests.support.paths import ROOT
 from tests.support.permissions_table import TABLE, TOKENS, Asked
 
@@ -45,8 +44,7 @@ class Datacenter:
     def __init__(self, stack: ExitStack, program: Sequence[str], folder: Path) -> None:
         folder.mkdir()
         self._pool = stack.enter_context(ThreadPoolExecutor(2 * len(NAMES)))
-        block = AddressBlock()
-        stack.callback(block.release)
+        block = stack.enter_context(AddressBlock())
         addresses = [block.address(1), block.address(2)]
         self.servers = [self._server(stack, program, folder, address, addresses) for address in addresses]
         for server in self.servers:
@@ -57,7 +55,7 @@ class Datacenter:
         wait_for("the first token", lambda: first.request("GET", "/v1/acl/token/self").status == 200)
         self.writing, self.reading = (new_token(first, name, TOKENS[name]) for name in ("writing", "reading"))
         wait_for("a root", lambda: first.request("GET", "/v1/connect/ca/roots").status == 200)
-        self.trust_domain = wait_for("a CA", lambda: asked(first, "GET", "/v1/connect/ca/roots")["TrustDomain"])
+        self.trust_domain = wait_for("a CA", lambda: call_api(first, "GET", "/v1/connect/ca/roots")["TrustDomain"])
         self.allow("db")
         self.usual, self.denying = (
             client_agent(
@@ -97,7 +95,7 @@ class Datacenter:
         return [
             source
             for source in ("db", "api", "other")
-            if asked(agent, *AUTHORIZE.split(), self.connection(source))["Authorized"]
+            if call_api(agent, *AUTHORIZE.split(), self.connection(source))["Authorized"]
         ]
 
     def status(self, agent: AgentProcess, token: str, name: str) -> int:

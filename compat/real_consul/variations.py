@@ -13,11 +13,12 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 from urllib.parse import quote
 
+from tests.kit.processes import MANAGEMENT
+
 Json = Any
 ODD: list[Json] = [None, "", 0, 1, -1, 1.5, "1", "10s", "true", True, False, [], {}, ["a"], "é ü", "A", " "]
 NO_NULL = ODD[1:]
 """In lists, null makes Consul do things that it does not mean; some config entries with null even end its process."""
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 BY_MANAGEMENT: dict[str, Any] = {"headers": {"X-Consul-Token": MANAGEMENT}}
 
 

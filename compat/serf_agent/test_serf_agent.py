@@ -147,7 +147,7 @@ async def pair(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
 
 
 @both_ways
-async def test_it_joins_us_and_everything_passes_both_ways(pair: Pair) -> None:
+async def test_serf_joins_our_pool_and_messages_pass_both_ways(pair: Pair) -> None:
     pool, agent = pair.pool, pair.agent
     await agent.run("join", pair.where)
     await eventually(pair.both_alive, "both list both as alive")
@@ -193,7 +193,7 @@ async def test_it_joins_us_and_everything_passes_both_ways(pair: Pair) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", ["plain", "encrypted"], indirect=True)
-async def test_we_join_it_then_leave(pair: Pair) -> None:
+async def test_our_member_joins_serf_and_leaves(pair: Pair) -> None:
     assert await pair.pool.join([pair.agent.where]) == (1, [])
     await eventually(pair.both_alive, "both list both as alive")
     await pair.pool.leave()
@@ -207,7 +207,7 @@ async def test_we_join_it_then_leave(pair: Pair) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", ["plain", "encrypted"], indirect=True)
-async def test_it_is_killed(pair: Pair) -> None:
+async def test_our_member_detects_a_killed_serf_agent(pair: Pair) -> None:
     await pair.pool.join([pair.agent.where])
     await eventually(pair.both_alive, "both list both as alive")
     pair.agent.process.kill()
@@ -219,7 +219,7 @@ async def test_it_is_killed(pair: Pair) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", ["plain", "encrypted"], indirect=True)
-async def test_we_are_killed(pair: Pair) -> None:
+async def test_serf_detects_that_our_member_was_killed(pair: Pair) -> None:
     await pair.agent.run("join", pair.where)
     await eventually(pair.both_alive, "both list both as alive")
     await pair.pool.stop()

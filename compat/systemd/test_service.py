@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from compat.fetching import cache_folder, fetch
-from pyconsul.testing.processes import wait_for
 from pyconsul_cli.docker_network.installation import SERVICE, UNIT, changes_to_install
+from tests.kit.processes import wait_for
 from tests.support import netns
 from tests.support.packages import build
 
@@ -138,28 +138,28 @@ def machine(booted: Machine) -> Machine:
     return booted
 
 
-def test_it_can_do_its_work_and_no_harm(machine: Machine) -> None:
+def test_the_service_works_within_its_sandbox(machine: Machine) -> None:
     wait_for("the check has run", lambda: '"writes"' in machine.run("pyconsul", "watch", *PASSING))
     assert "Started DNS server: address=127.0.0.1:53" in machine.run("journalctl", "--unit=pyconsul")
     assert machine.run("stat", "--format=%a", "/var/lib/private/pyconsul") == "700\n"
 
 
 @pytest.mark.parametrize("number", ["SIGKILL", "SIGSTOP"], ids=["killed", "stuck"])
-def test_it_comes_back(machine: Machine, number: str) -> None:
+def test_the_service_restarts_with_its_data_after_a_signal(machine: Machine, number: str) -> None:
     process = machine.told("MainPID")
     machine.run("systemctl", "kill", "--kill-who=main", f"--signal={number}", "pyconsul")
     wait_for("it is there again", lambda: machine.told("MainPID") not in ("0", process))
     wait_for("it has its data", lambda: machine.run("pyconsul", "kv", "get", "a") == "1\n")
 
 
-def test_it_reads_its_configuration_again(machine: Machine) -> None:
+def test_the_service_reloads_its_configuration(machine: Machine) -> None:
     """Small systems, such as this one, have no program ``kill``."""
     (machine.root / "etc/pyconsul.d/web.hcl").write_text('service { name = "web" }')
     machine.run("systemctl", "reload", "pyconsul")
     wait_for("it has the service", lambda: "web" in machine.run("pyconsul", "catalog", "services").split())
 
 
-def test_its_data_may_have_a_disk_of_its_own(machine: Machine) -> None:
+def test_the_data_directory_may_have_a_disk_of_its_own(machine: Machine) -> None:
     machine.run("systemctl", "stop", "pyconsul")
     machine.run("mount", "-t", "tmpfs", "disk", "/var/lib/private/pyconsul")
     machine.run("systemctl", "start", "pyconsul")
@@ -191,7 +191,7 @@ def test_the_service_of_the_network_plugin_gets_its_flags_unchanged(machine: Mac
     assert json.loads(said.splitlines()[0]) == [*words, "-resolve=true"]
 
 
-def test_it_stays_away_after_it_has_left(machine: Machine) -> None:
+def test_the_service_is_not_restarted_after_a_leave(machine: Machine) -> None:
     machine.run("pyconsul", "leave")
     wait_for("it has ended", lambda: machine.told("SubState") == "dead")
     assert machine.told("Result") == "success"

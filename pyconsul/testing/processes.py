@@ -41,6 +41,9 @@ CLOCK = SystemClock()
 DEADLINE_S = 60.0
 POLL_EVERY_S = 0.02
 POLL_EVERY_S_MAX = 0.1
+PAUSE_PER_CPU_SECOND = 4
+COSTLY_POLL_EVERY_SECONDS_MAX = 0.5
+"""A costly probe, such as a command, is repeated less often: it competes for the CPU with what it waits for."""
 RESERVATION_PORT = 8299
 HTTP_PORT = 8500
 LOG_TAIL_LINES = 40
@@ -64,6 +67,7 @@ def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADL
     began = CLOCK.monotonic()
     last: object = None
     while True:
+        cpu_before = _cpu_seconds()
         try:
             last = probe()
             if last:
@@ -73,7 +77,15 @@ def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADL
         waited_s = CLOCK.monotonic() - began
         if waited_s >= deadline_s:
             raise WaitedTooLong(f"{what}: not within {deadline_s:.0f} s; last seen: {last!r}")
-        threading.Event().wait(min(max(POLL_EVERY_S, waited_s / 10), POLL_EVERY_S_MAX))
+        usual = min(max(POLL_EVERY_S, waited_s / 10), POLL_EVERY_S_MAX)
+        by_cost = min(PAUSE_PER_CPU_SECOND * (_cpu_seconds() - cpu_before), COSTLY_POLL_EVERY_SECONDS_MAX)
+        threading.Event().wait(max(usual, by_cost))
+
+
+def _cpu_seconds() -> float:
+    """Of this thread, and of the child processes that have ended."""
+    times = os.times()
+    return thread_time() + times.children_user + times.children_system
 
 
 class AddressBlock:
@@ -96,6 +108,12 @@ class AddressBlock:
 
     def release(self) -> None:
         self._held.close()
+
+    def __enter__(self) -> AddressBlock:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
 
 
 @dataclass(frozen=True)
@@ -135,6 +153,8 @@ class AgentProcess:
 
     ``arguments`` follow the word ``agent``; ``prefix`` precedes the program (for instance ``ip netns exec NAME``).
     """
+
+    _popen = subprocess.Popen[bytes]
 
     def __init__(
         self,
@@ -180,9 +200,7 @@ class AgentProcess:
         """Starts the process; with ``wait`` returns when it answers HTTP requests."""
         assert not self.running, f"{self.name} is running"
         with self.log_path.open("ab") as log:
-            self.process = subprocess.Popen(
-                [*self.command, *self.arguments], stdin=self.stdin, stdout=log, stderr=subprocess.STDOUT
-            )
+            self.process = self._popen([*self.command, *self.arguments], stdin=self.stdin, stdout=log, stderr=log)
         if wait:
             self.wait_until_serving()
 

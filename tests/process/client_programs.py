@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import cycle
 
-from pyconsul.testing.processes import Response, wait_for
+from tests.kit.processes import Response, wait_for
 from tests.support.load import Asked
 
 NUMBER = "watched/number"

@@ -10,7 +10,7 @@ import dns.message
 import dns.query
 from cryptography.x509 import load_pem_x509_certificate
 
-from pyconsul.testing.processes import AgentProcess, Response, wait_for
+from tests.kit.processes import AgentProcess, Response, wait_for
 
 BIG = b"x" * 400_000
 """Sent in several pieces."""

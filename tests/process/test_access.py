@@ -8,9 +8,20 @@ from pathlib import Path
 import pytest
 
 from pyconsul.api.routes import ROUTES
-from pyconsul.testing.processes import AgentProcess, Cluster, request, wait_for, whole_cluster
-from tests.support.acl_cluster import FLAGS, MANAGEMENT, asked, new_token
+from tests.kit.processes import (
+    MANAGEMENT,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    call_api,
+    new_token,
+    request,
+    wait_for,
+    whole_cluster,
+)
 from tests.support.permissions_table import IDS, SITE, TABLE, TOKENS, complaint, with_ids
+
+FLAGS = ("-log-level=trace", *acl_flags())
 
 RIGHTS = {
     f"{method.decode()} {route.template}": endpoint.permission
@@ -23,7 +34,7 @@ def prepare(agent: AgentProcess) -> dict[str, str]:
     """Fills the cluster and this agent with what the table asks for. Returns the IDs of what has one."""
     ids: dict[str, str] = {}
     for method, path, body in SITE:
-        answer = asked(agent, method, path, body)
+        answer = call_api(agent, method, path, body)
         if path in IDS:
             ids[path] = answer["ID"]
     for path, shown in (("/v1/coordinate/nodes", b"n1"), ("/v1/event/list", b"deploy")):
@@ -50,7 +61,7 @@ def complaints(agent: AgentProcess, secrets: dict[str, str], ids: dict[str, str]
 
 
 @pytest.mark.slow
-def test_every_endpoint_through_every_kind_of_agent(tmp_path: Path) -> None:
+def test_every_endpoint_enforces_acls_at_every_kind_of_agent(tmp_path: Path) -> None:
     with Cluster(tmp_path, 3, FLAGS, token=MANAGEMENT) as cluster:
         cluster.start()
         client = cluster.new_client(9)
@@ -85,7 +96,7 @@ def test_a_revoked_token_stops_working_everywhere_and_a_client_agent_lasts_witho
         wait_for("the catalog has the service", lambda: server.request("GET", "/v1/catalog/service/web").json())
         assert client.request("PUT", "/v1/kv/a", b"1", token=secret).status == 200
         accessor = server.request("GET", "/v1/acl/token/self", token=secret).json()["AccessorID"]
-        asked(server, "DELETE", f"/v1/acl/token/{accessor}", None)
+        call_api(server, "DELETE", f"/v1/acl/token/{accessor}", None)
         for agent in (server, client):
             refused = agent.request("PUT", "/v1/kv/a", b"2", token=secret)
             assert (refused.status, b"ACL not found" in refused.body) == (403, True), f"{agent.name}: {refused}"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
 
 pytestmark = pytest.mark.slow
 

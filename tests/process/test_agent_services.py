@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for
 
 
 def register(agent: AgentProcess, **definition: object) -> None:
@@ -22,9 +22,10 @@ def services(agent: AgentProcess) -> set[str]:
 
 def instances(agent: AgentProcess, service: str) -> list[tuple[str, str]]:
     """(node, id of the service) of those that pass."""
-    answer = agent.request("GET", f"/v1/health/service/{service}?passing")
-    assert answer.status == 200, answer
-    return [(each["Node"]["Node"], each["Service"]["ID"]) for each in answer.json()]
+    return [
+        (each["Node"]["Node"], each["Service"]["ID"])
+        for each in call_api(agent, "GET", f"/v1/health/service/{service}?passing")
+    ]
 
 
 def test_services_outlive_the_process(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, run_command, wait_for
+from tests.kit.processes import Cluster, run_command, wait_for
 from tests.support import loopback_only
 from tests.support.clouds import AWS_ENTRY, aws, cloud, run_instance
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 SECRET = "s3cr3t"
 
 
-def test_servers_form_a_cluster_and_tell_no_secret(aws, tmp_path: Path) -> None:
+def test_servers_form_a_cluster_without_revealing_cloud_credentials(aws, tmp_path: Path) -> None:
     entries = [
         f"exec=sh -c 'sleep 600' {SECRET}",
         f"exec=sh -c 'echo $0 >&2; exit 1' {SECRET}",

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.testing.memory_server import server
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, run_command, wait_for, whole_cluster
+from tests.kit.processes import PYCONSUL, AgentProcess, run_command, wait_for, whole_cluster
 
 
 def start(address: str, folder: Path) -> subprocess.Popen[bytes]:
@@ -19,7 +19,7 @@ def start(address: str, folder: Path) -> subprocess.Popen[bytes]:
 
 
 @pytest.mark.slow
-def test_a_process_that_is_lost_turns_its_check_critical(tmp_path: Path) -> None:
+def test_the_check_of_a_lost_snapshot_agent_turns_critical(tmp_path: Path) -> None:
     with server() as consul:
         services = consul.client.services
         process = start(consul.url, tmp_path)
@@ -52,7 +52,7 @@ def backed_up(folder: Path) -> Iterator[tuple[AgentProcess, Path, subprocess.Pop
 
 
 @pytest.mark.slow
-def test_metrics_tell_the_age_and_a_process_that_is_stopped_signs_off(tmp_path: Path) -> None:
+def test_metrics_show_the_backup_age_and_a_stopped_snapshot_agent_deregisters(tmp_path: Path) -> None:
     with backed_up(tmp_path) as (agent, backups, process):
 
         def age() -> list[float]:
@@ -70,7 +70,7 @@ def test_metrics_tell_the_age_and_a_process_that_is_stopped_signs_off(tmp_path: 
 
 
 @pytest.mark.slow
-def test_a_process_that_is_stopped_after_its_agent_ends(tmp_path: Path) -> None:
+def test_a_snapshot_agent_can_be_stopped_after_its_agent_is_gone(tmp_path: Path) -> None:
     with backed_up(tmp_path) as (agent, _, process):
         wait_for("the first snapshot", lambda: "consul-snapshot" in agent.request("GET", "/v1/agent/services").json())
         agent.kill9()

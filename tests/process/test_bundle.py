@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AddressBlock, AgentProcess, closing_agents, wait_for
+from tests.kit.processes import AddressBlock, AgentProcess, closing_agents, wait_for
 from tests.process import bare_host
 from tests.process.bare_host import BareHost
 from tests.support.packages import build
@@ -97,7 +97,7 @@ def unpacked(host: BareHost) -> list[Path]:
     return [folder for folder in (host.root / PLACE).iterdir() if folder.is_dir()]
 
 
-def test_it_is_the_whole_program(host: BareHost, tmp_path: Path) -> None:
+def test_the_executable_runs_an_agent_the_ui_and_commands_with_extras(host: BareHost, tmp_path: Path) -> None:
     assert f"ExecStartPre=+{FILE} version\nExecStart={FILE} agent " in host.run("pyconsul", "systemd").stdout
     block = AddressBlock()
     ip = block.address(1)
@@ -118,7 +118,7 @@ def test_it_is_the_whole_program(host: BareHost, tmp_path: Path) -> None:
     block.release()
 
 
-def test_it_has_all_that_its_modules_import(host: BareHost) -> None:
+def test_the_executable_contains_every_imported_module(host: BareHost) -> None:
     """Many do so late. boto3 also needs data for each service, most of which is left out."""
     found = set()
     for source in (*(ROOT / "pyconsul").rglob("*.py"), *(ROOT / "cli").rglob("*.py")):
@@ -137,7 +137,7 @@ def test_it_has_all_that_its_modules_import(host: BareHost) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_several_first_starts_at_once(host: BareHost) -> None:
+def test_concurrent_first_starts_all_succeed(host: BareHost) -> None:
     command = host.command(FILE, "version")
     starts = [subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for _ in range(4)]
     said = [start.communicate()[0] for start in starts]
@@ -145,7 +145,7 @@ def test_several_first_starts_at_once(host: BareHost) -> None:
     assert len(unpacked(host)) == 1
 
 
-def test_a_first_start_that_is_killed(host: BareHost) -> None:
+def test_a_killed_first_start_does_not_break_the_next(host: BareHost) -> None:
     """The next one does its work, and a later version removes what is left."""
     start = subprocess.Popen(host.command(FILE, "version"), process_group=0)
     wait_for("it unpacks", lambda: list((host.root / PLACE).glob("new.*/lib/*")))
@@ -172,7 +172,9 @@ def test_a_first_start_that_is_killed(host: BareHost) -> None:
     ],
     ids=["full", "no programs", "read-only"],
 )
-def test_places_that_do_not_do(host: BareHost, mounts: Mapping[str, str], reason: str) -> None:
+def test_unusable_cache_directories_are_skipped_or_reported(
+    host: BareHost, mounts: Mapping[str, str], reason: str
+) -> None:
     there = host.run(FILE, "version", mounts={"/tmp": "exec", **mounts})
     assert there.stdout.startswith("Consul v") and not there.stderr
     nowhere = host.run(FILE, "version", mounts={**ELSEWHERE, **mounts})
@@ -181,7 +183,7 @@ def test_places_that_do_not_do(host: BareHost, mounts: Mapping[str, str], reason
     assert reason in nowhere.stderr and "Traceback" not in nowhere.stderr
 
 
-def test_a_place_that_forbids_programs_later_is_tried_only_once(host: BareHost) -> None:
+def test_a_cache_directory_that_becomes_noexec_is_tried_only_once(host: BareHost) -> None:
     """With Debian's shell: that of BusyBox does not see what a mount forbids."""
     dash = shutil.which("dash")
     if dash is None:
@@ -200,7 +202,7 @@ def test_a_place_that_forbids_programs_later_is_tried_only_once(host: BareHost) 
     assert done.stdout == host.run(FILE, "version").stdout * 3
 
 
-def test_a_file_that_is_cut_off(host: BareHost) -> None:
+def test_a_truncated_executable_says_that_it_is_incomplete(host: BareHost) -> None:
     content = (host.root / FILE[1:]).read_bytes()
     (host.root / "tmp/pyconsul").write_bytes(content[:-1])
     (host.root / "tmp/pyconsul").chmod(0o755)
@@ -237,11 +239,13 @@ def test_children_get_the_environment_of_the_caller(
 
 
 @pytest.mark.parametrize("given", [ENVIRONMENT, {}, {b"LC_CTYPE": b"C.UTF-8"}], ids=["odd", "empty", "UTF-8"])
-def test_so_they_do_without_the_one_file(consul: AgentProcess, given: Mapping[bytes, bytes]) -> None:
+def test_children_of_a_pip_installation_get_the_environment_of_the_caller(
+    consul: AgentProcess, given: Mapping[bytes, bytes]
+) -> None:
     assert environment_of_child([sys.executable, "-m", "pyconsul_cli"], consul, given) == given
 
 
-def test_the_command_of_pip_has_its_name_too(consul: AgentProcess, tmp_path: Path) -> None:
+def test_the_console_script_has_the_process_name_it_was_started_by(consul: AgentProcess, tmp_path: Path) -> None:
     link = tmp_path / "consul"
     link.symlink_to(Path(sys.executable).with_name("pyconsul"))
     command = [str(link), "lock", f"-http-addr={consul.http_url}", "job", "cat /proc/$PPID/comm /proc/$PPID/cmdline"]
@@ -263,12 +267,12 @@ def test_children_inherit_what_the_caller_has_set(installed: BareHost, consul: A
     assert (installed.root / "tmp/child").read_text() == (installed.root / "tmp/direct").read_text()
 
 
-def test_it_starts_without_proc(installed: BareHost) -> None:
+def test_the_executable_starts_without_procfs(installed: BareHost) -> None:
     done = installed.run(FILE, "version", mounts={"/proc": "ro"})
     assert (done.returncode, done.stderr) == (0, "") and done.stdout.startswith("Consul v")
 
 
-def test_it_has_the_licences_of_what_is_linked_in(installed: BareHost) -> None:
+def test_the_executable_contains_the_licences_of_linked_libraries(installed: BareHost) -> None:
     assert installed.run(FILE, "version").returncode == 0
     [folder] = unpacked(installed)
     for name, words in {

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, run_command, sees, wait_for
+from tests.kit.processes import Cluster, run_command, sees, wait_for
 
 ALLOWED = ("-hcl", "disable_remote_exec = false")
 

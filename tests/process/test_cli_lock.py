@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import AgentProcess, Cluster, wait_for
 
 OVERLAP_CODE = 99
 OTHER_ENDS_S = 300.0
@@ -92,7 +92,7 @@ def crowd_of(tmp_path: Path) -> Iterator[Callable[[list[AgentProcess]], Crowd]]:
         crowd.close()
 
 
-def test_a_few_processes_take_turns(one_server: Cluster, crowd_of: Callable[[list[AgentProcess]], Crowd]) -> None:
+def test_lock_commands_exclude_each_other(one_server: Cluster, crowd_of: Callable[[list[AgentProcess]], Crowd]) -> None:
     crowd = crowd_of(one_server.agents)
     for _ in range(6):
         crowd.start(0.1)
@@ -115,7 +115,7 @@ def test_a_child_does_not_outlive_its_holder(
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_twenty_processes_under_kills_and_the_death_of_a_leader(
+def test_twenty_lock_commands_exclude_each_other_despite_kills_and_a_failover(
     three_servers: Cluster, crowd_of: Callable[[list[AgentProcess]], Crowd]
 ) -> None:
     leader = three_servers.leader()

@@ -17,7 +17,7 @@ import pytest
 
 from pyconsul.server.leaderless import JOIN, LOCAL
 from pyconsul.testing.connections import connected_to
-from pyconsul.testing.processes import AgentProcess, Cluster, Response, run_command, sees, wait_for
+from tests.kit.processes import AgentProcess, Cluster, Response, run_command, sees, wait_for
 
 RPC_PORT = 8300
 
@@ -63,7 +63,7 @@ def servers_in_use(client: AgentProcess) -> set[str]:
     return connected_to(client.pid, RPC_PORT)
 
 
-def test_it_is_a_member_like_any_other(shared_servers: Cluster, client: AgentProcess) -> None:
+def test_a_client_agent_is_listed_as_a_member(shared_servers: Cluster, client: AgentProcess) -> None:
     first = shared_servers.agents[0]
     member = next(one for one in first.request("GET", "/v1/agent/members").json() if one["Name"] == "client9")
     tags = "acls build dc format id pyconsul role segment vsn vsn_max vsn_min"
@@ -118,7 +118,7 @@ def test_a_session_belongs_to_the_node_of_the_client(client: AgentProcess) -> No
     assert watch.result().status == 404
 
 
-def test_a_lock_through_the_client(client: AgentProcess) -> None:
+def test_a_lock_can_be_acquired_through_a_client_agent(client: AgentProcess) -> None:
     done = run_command("lock", "-verbose", "client/lock", "echo locked", address=client.address)
     assert (done.returncode, "locked" in done.stdout) == (0, True), done
     assert client.kv_get("client/lock/.lock") is None
@@ -142,7 +142,7 @@ def test_a_service_of_the_client_is_registered(shared_servers: Cluster, client: 
     wait_for("the service is gone", lambda: not instances())
 
 
-def test_the_server_in_use_is_killed(shared_servers: Cluster, client: AgentProcess) -> None:
+def test_a_client_agent_fails_over_when_its_server_is_killed(shared_servers: Cluster, client: AgentProcess) -> None:
     client.kv_put("client/watched", b"old")
     index = client.request("GET", "/v1/kv/client/watched").headers["x-consul-index"]
     watch = Background(
@@ -170,7 +170,7 @@ def test_the_server_in_use_is_killed(shared_servers: Cluster, client: AgentProce
     wait_for("the client knows all again", lambda: sees(client, names))
 
 
-def test_it_leaves_when_it_ends(shared_servers: Cluster) -> None:
+def test_a_client_agent_leaves_the_cluster_on_shutdown(shared_servers: Cluster) -> None:
     agents = [shared_servers.new_client(number) for number in (21, 22, 23)]
     first = shared_servers.agents[0]
     for agent in agents:
@@ -186,7 +186,7 @@ def test_it_leaves_when_it_ends(shared_servers: Cluster) -> None:
         wait_for("it is gone from the catalog", lambda name=agent.name: name not in first.catalog())  # type: ignore[misc]
 
 
-def test_without_servers(tmp_path: Path) -> None:
+def test_a_client_agent_without_servers_serves_only_local_endpoints(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         agent = cluster.new_client(9)  # its server is not started
         agent.start()
@@ -199,7 +199,7 @@ def test_without_servers(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_without_a_leader(tmp_path: Path) -> None:
+def test_a_client_agent_reports_that_there_is_no_cluster_leader(tmp_path: Path) -> None:
     settings = ["-hcl", 'performance { rpc_hold_timeout = "100ms" }']
     with Cluster(tmp_path, size=1, extra=settings, expect=3) as cluster:
         cluster.agents[0].start()
@@ -236,16 +236,14 @@ def test_an_alias_check_looks_at_another_node(client: AgentProcess, shared_serve
     put(client, "/v1/agent/check/deregister/alias")
 
 
-def test_names_that_are_no_text_do_not_exist(client: AgentProcess) -> None:
+def test_names_that_are_not_utf8_are_not_found(client: AgentProcess) -> None:
     question = dns.message.make_query(dns.name.Name([b"caf\xe9", b"service", b"consul", b""]), "A")
     answer = dns.query.udp(question, client.address, 20, port=8600)
     assert answer.rcode() == dns.rcode.NXDOMAIN
     assert "please report it" not in client.log()
 
 
-def test_why_a_check_fails_from_the_start_is_in_the_catalog_at_once(
-    client: AgentProcess, shared_servers: Cluster
-) -> None:
+def test_the_first_output_of_a_failing_check_is_synced_at_once(client: AgentProcess, shared_servers: Cluster) -> None:
     check = {"HTTP": f"http://{client.address}:1/", "Interval": "100ms"}
     body = json.dumps({"Name": "broken", "Check": check}).encode()
     assert client.request("PUT", "/v1/agent/service/register", body).status == 200

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.config.deprecated import MOVED
-from pyconsul.testing.processes import Cluster, run_command, wait_for
+from tests.kit.processes import Cluster, create_certificates, wait_for
 
 FOLDER = Path(__file__).parent / "data" / "consul.d"
 VERIFY = ("incoming", "incoming_https", "incoming_rpc", "outgoing", "server_hostname")
@@ -30,7 +30,7 @@ def write_folder(cluster: Cluster, number: int) -> Path:
 
 
 @pytest.mark.slow
-def test_three_hosts_with_monitoring(tmp_path: Path) -> None:
+def test_three_hosts_run_with_a_consul_configuration_folder_and_its_telemetry(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster:
         for number, agent in enumerate(cluster.agents, 1):
             agent.arguments = ["-config-dir", str(write_folder(cluster, number)), "-node", agent.name]
@@ -55,10 +55,8 @@ def test_three_hosts_with_monitoring(tmp_path: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
-def test_old_spellings(tmp_path: Path) -> None:
-    for command in ("ca create", "cert create -server"):
-        made = run_command("tls", *command.split(), prefix=["env", "-C", str(tmp_path)])
-        assert made.returncode == 0, made.stderr
+def test_deprecated_configuration_keys_take_effect(tmp_path: Path) -> None:
+    create_certificates(tmp_path, "-server")
     secret = "c0ffee00-1111-2222-3333-444455556666"
     old = {
         "acl": {"tokens": {"master": secret, "agent_master": secret}},

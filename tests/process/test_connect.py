@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
 
 LEAF = "/v1/agent/connect/ca/leaf/web"
 

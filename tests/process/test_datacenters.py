@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import threading
 from collections.abc import Iterator
 from functools import partial
@@ -15,7 +14,16 @@ import dns.query
 import pytest
 
 from pyconsul.gossip.member import ALIVE, LEFT
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
+from tests.kit.processes import (
+    AgentProcess,
+    Cluster,
+    command_output,
+    create_certificates,
+    run_command,
+    wait_for,
+    wan_members,
+    whole_cluster,
+)
 
 SETTINGS = (
     "-hcl", "disable_remote_exec = false", "-hcl", 'gossip_wan { probe_interval = "200ms" gossip_interval = "100ms" }'
@@ -36,15 +44,8 @@ tls {{ internal_rpc {{
 
 def secured(folder: Path, datacenter: str) -> list[str]:
     """Flags with which agents of a datacenter trust each other, and those of others with the same authority."""
-    command = partial(subprocess.run, cwd=folder, check=True, capture_output=True)
-    if not (folder / "consul-agent-ca.pem").exists():
-        command([*PYCONSUL, "tls", "ca", "create"])
-    command([*PYCONSUL, "tls", "cert", "create", "-server", f"-dc={datacenter}"])
+    create_certificates(folder, f"-server -dc={datacenter}")
     return [*SETTINGS, "-datacenter", datacenter, "-hcl", TLS.format(folder=folder, dc=datacenter)]
-
-
-def wan(agent: AgentProcess) -> dict[str, int]:
-    return {each["Name"]: each["Status"] for each in agent.request("GET", "/v1/agent/members?wan=1").json()}
 
 
 def datacenters(agent: AgentProcess) -> list[str]:
@@ -68,7 +69,9 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Cl
         assert done.returncode == 0, done
         names = {"docker1.dc1", "docker1.dc2", "docker2.dc2"}
         for agent in (*dc1.agents, *dc2.agents):
-            wait_for("all servers know each other", lambda agent=agent: wan(agent) == dict.fromkeys(names, ALIVE))  # type: ignore[misc]
+            wait_for(
+                "all servers know each other", lambda agent=agent: wan_members(agent) == dict.fromkeys(names, ALIVE)
+            )  # type: ignore[misc]
         dc1.clients[0].wait_for_leader()
         yield dc1, dc2
 
@@ -88,36 +91,32 @@ def far(both: tuple[Cluster, Cluster]) -> AgentProcess:
     return both[1].agents[0]
 
 
-def command(agent: AgentProcess, *arguments: str) -> str:
-    done = run_command(*arguments, address=agent.address)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
-def test_both_are_known_the_own_one_first(near: AgentProcess, client: AgentProcess, far: AgentProcess) -> None:
+def test_datacenters_are_listed_with_the_local_one_first(
+    near: AgentProcess, client: AgentProcess, far: AgentProcess
+) -> None:
     assert datacenters(near) == datacenters(client) == ["dc1", "dc2"]
     assert datacenters(far) == ["dc2", "dc1"]
     wait_for("its distance is known", lambda: "docker1.dc2" in places(near))
-    assert "rtt:" in command(near, "rtt", "-wan", "docker1.dc1", "docker1.dc2")
-    rows = [line.split() for line in command(near, "members", "-wan").splitlines()[1:]]
+    assert "rtt:" in command_output(near, "rtt", "-wan", "docker1.dc1", "docker1.dc2")
+    rows = [line.split() for line in command_output(near, "members", "-wan").splitlines()[1:]]
     assert {(row[0], row[2], row[-3]) for row in rows} == {
         ("docker1.dc1", "alive", "dc1"), ("docker1.dc2", "alive", "dc2"), ("docker2.dc2", "alive", "dc2"),
     }  # fmt: skip
 
 
 @pytest.mark.parametrize("kind", ["near", "client"])
-def test_commands_reach_the_other(kind: str, far: AgentProcess, request: pytest.FixtureRequest) -> None:
+def test_commands_reach_a_remote_datacenter(kind: str, far: AgentProcess, request: pytest.FixtureRequest) -> None:
     agent: AgentProcess = request.getfixturevalue(kind)
-    command(agent, "kv", "put", "-datacenter=dc2", f"of/{kind}", "there")
+    command_output(agent, "kv", "put", "-datacenter=dc2", f"of/{kind}", "there")
     assert far.kv_get(f"of/{kind}") == b"there"
     assert agent.kv_get(f"of/{kind}") is None
-    assert command(agent, "kv", "get", "-datacenter=dc2", f"of/{kind}") == "there\n"
-    assert "docker2" in command(agent, "catalog", "nodes", "-datacenter=dc2")
+    assert command_output(agent, "kv", "get", "-datacenter=dc2", f"of/{kind}") == "there\n"
+    assert "docker2" in command_output(agent, "catalog", "nodes", "-datacenter=dc2")
     refused = run_command("kv", "get", "-datacenter=dc7", "a", address=agent.address)
     assert "No path to datacenter" in refused.stderr
 
 
-def test_a_read_waits_there(client: AgentProcess, far: AgentProcess) -> None:
+def test_a_blocking_query_waits_in_a_remote_datacenter(client: AgentProcess, far: AgentProcess) -> None:
     far.kv_put("news", b"1")
     index = client.request("GET", "/v1/kv/news?dc=dc2").headers["x-consul-index"]
     found: list[Any] = []
@@ -138,7 +137,7 @@ def ask(agent: AgentProcess, name: str) -> set[str]:
 
 
 @pytest.mark.parametrize("kind", ["near", "client"])
-def test_names_and_queries_find_what_is_there(
+def test_dns_and_prepared_queries_find_services_of_a_remote_datacenter(
     kind: str, both: tuple[Cluster, Cluster], request: pytest.FixtureRequest
 ) -> None:
     agent: AgentProcess = request.getfixturevalue(kind)
@@ -155,27 +154,29 @@ def test_names_and_queries_find_what_is_there(
     assert ask(agent, f"with-{kind}.query.consul") == {other.address}
 
 
-def test_events_and_remote_execution(near: AgentProcess, far: AgentProcess) -> None:
-    command(near, "event", "-name=deploy", "-datacenter=dc2")
+def test_events_and_exec_reach_a_remote_datacenter(near: AgentProcess, far: AgentProcess) -> None:
+    command_output(near, "event", "-name=deploy", "-datacenter=dc2")
     names = partial(far.request, "GET", "/v1/event/list")
     wait_for("the event has come", lambda: "deploy" in [each["Name"] for each in names().json()])
     assert "deploy" not in [each["Name"] for each in near.request("GET", "/v1/event/list").json()]
-    shown = command(near, "exec", "-datacenter=dc2", "-wait=2s", "echo", "hello")
+    shown = command_output(near, "exec", "-datacenter=dc2", "-wait=2s", "echo", "hello")
     assert "docker1: hello" in shown
     assert "docker2: hello" in shown
 
 
-def test_a_snapshot_is_taken_and_restored_there(near: AgentProcess, far: AgentProcess, tmp_path: Path) -> None:
+def test_a_snapshot_of_a_remote_datacenter_is_saved_and_restored(
+    near: AgentProcess, far: AgentProcess, tmp_path: Path
+) -> None:
     far.kv_put("kept", b"old")
-    command(near, "snapshot", "save", "-datacenter=dc2", str(tmp_path / "state.snap"))
+    command_output(near, "snapshot", "save", "-datacenter=dc2", str(tmp_path / "state.snap"))
     far.kv_put("kept", b"new")
-    command(near, "snapshot", "restore", "-datacenter=dc2", str(tmp_path / "state.snap"))
+    command_output(near, "snapshot", "restore", "-datacenter=dc2", str(tmp_path / "state.snap"))
     assert far.kv_get("kept") == b"old"
 
 
 def test_a_server_that_is_gone_can_be_made_to_leave(both: tuple[Cluster, Cluster], near: AgentProcess) -> None:
     other = both[1].agents[1]
     other.kill9()
-    wait_for("it is missed", lambda: wan(near)["docker2.dc2"] != ALIVE)
-    command(near, "force-leave", "-wan", "docker2.dc2")
-    wait_for("it has left", lambda: wan(near).get("docker2.dc2", LEFT) == LEFT)
+    wait_for("it is missed", lambda: wan_members(near)["docker2.dc2"] != ALIVE)
+    command_output(near, "force-leave", "-wan", "docker2.dc2")
+    wait_for("it has left", lambda: wan_members(near).get("docker2.dc2", LEFT) == LEFT)

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.net.frames import RPC_PROTOCOL, frame
 from pyconsul.server.rpc_methods import STATUS_PEERS
-from pyconsul.testing.processes import HTTP_PORT, Cluster, wait_for
+from tests.kit.processes import HTTP_PORT, Cluster, wait_for
 
 RPC_PORT = 8300
 SOFT, HARD = 230, 300
@@ -36,7 +36,7 @@ def test_idle_http_clients_leave_room_for_other_servers(tmp_path: Path) -> None:
                 connection.close()
 
 
-def test_idle_connections_do_not_end_a_server_whose_log_goes_on(tmp_path: Path) -> None:
+def test_idle_connections_leave_file_descriptors_for_the_log(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-hcl", "limits { rpc_max_conns_per_client = 0 }"]) as cluster:
         agent = cluster.agents[0]
         agent.command = ["prlimit", f"--nofile={SOFT}:{HARD}", *agent.command]

@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
-from tests.process.floods import raft_stats
+from tests.kit.processes import AgentProcess, Cluster, raft_stats, wait_for
 
 FAULTY = (sys.executable, str(Path(__file__).with_name("faulty_agent.py")))
 SMALL_MIB = 24
@@ -160,7 +159,7 @@ def written(agent: AgentProcess) -> bool:
 
 class TestBrokenDisk:
     @pytest.mark.parametrize("fault", ["sync", pytest.param("write", marks=pytest.mark.slow)])
-    def test_process_ends_and_the_others_go_on(self, faulty: Cluster, fault: str) -> None:
+    def test_a_server_exits_on_an_io_error_and_the_others_keep_serving(self, faulty: Cluster, fault: str) -> None:
         broken = faulty.leader()
         broken.kv_put("before", b"1")
         (faults(broken) / fault).touch()

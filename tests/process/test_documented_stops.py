@@ -12,7 +12,7 @@ import pytest
 
 from pyconsul.raft.messages import NOOP, Entry, HardState
 from pyconsul.storage.raft_storage import RaftStorage
-from pyconsul.testing.processes import AgentProcess, Cluster, run_command, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, run_command, whole_cluster
 
 pytestmark = pytest.mark.slow
 

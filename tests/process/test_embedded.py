@@ -24,14 +24,13 @@ from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageE
 from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.testing.local_backend import LocalConsensus
-from pyconsul.testing.processes import AddressBlock, wait_for
+from tests.kit.processes import AddressBlock, wait_for
 
 
 @pytest.fixture
 def block() -> Iterator[AddressBlock]:
-    block = AddressBlock()
-    yield block
-    block.release()
+    with AddressBlock() as block:
+        yield block
 
 
 async def test_data_survives_and_the_process_is_left_as_it_was(block: AddressBlock, tmp_path: Path) -> None:
@@ -52,7 +51,7 @@ def test_a_wrong_setting_is_named(tmp_path: Path) -> None:
     assert str(refused.value).strip() == "config: 1 error occurred:\n\t* invalid config key foo"
 
 
-def test_three_in_one_process_form_a_cluster(block: AddressBlock, tmp_path: Path) -> None:
+def test_three_servers_in_one_process_form_a_cluster(block: AddressBlock, tmp_path: Path) -> None:
     threads = set(threading.enumerate())
     with ExitStack() as servers:
         first, second, third = [
@@ -78,7 +77,7 @@ def test_three_in_one_process_form_a_cluster(block: AddressBlock, tmp_path: Path
     assert left <= {"small files_0"}  # one for the whole process
 
 
-def test_who_joins_a_cluster_starts_none(block: AddressBlock, tmp_path: Path) -> None:
+def test_a_joining_server_does_not_bootstrap(block: AddressBlock, tmp_path: Path) -> None:
     with ExitStack() as servers:
         for number in (1, 2, 3):
             join = [block.address(1)] if number > 1 else []
@@ -115,7 +114,7 @@ def test_a_server_that_was_removed_while_it_was_away_comes_back(block: AddressBl
             wait_for("it is back", lambda: peers() == 4, 60)
 
 
-def test_what_cannot_work_is_said_at_once(block: AddressBlock, tmp_path: Path) -> None:
+def test_an_invalid_key_or_an_address_in_use_raises_config_error(block: AddressBlock, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="no_such_key"):
         pyconsul.Server(tmp_path, config={"no_such_key": 1})
     with (

@@ -26,8 +26,17 @@ import pytest
 from cryptography import x509
 
 from pyconsul.system.clock import random_uuid
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, closing_agents, wait_for
-from tests.support.acl_cluster import MANAGEMENT, asked, new_token
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AddressBlock,
+    AgentProcess,
+    agent_at,
+    call_api,
+    closing_agents,
+    new_token,
+    wait_for,
+)
 from tests.support.identity_provider import Issuer, Provider
 from tests.support.shifted_clock import ShiftedClock
 
@@ -48,7 +57,7 @@ acl {{
 """
 
 
-class Site:
+class ShiftedAgents:
     """The only server of dc1, a client agent of it, and the server of a secondary datacenter."""
 
     def __init__(self, folder: Path, block: AddressBlock) -> None:
@@ -66,10 +75,8 @@ class Site:
         self.agents = []
         for number, (name, role) in enumerate(roles.items(), 1):
             address = block.address(number)
-            flags = [f"-node={name}", f"-data-dir={folder / name}", f"-bind={address}", f"-client={address}"]
-            arguments = [*role, *flags, "-hcl", SETTINGS]
-            self.agents.append(AgentProcess(name, address, folder, arguments, program=clock.program))
-            self.agents[-1].token = MANAGEMENT
+            agent = agent_at(name, address, folder, *role, "-hcl", SETTINGS, program=clock.program, token=MANAGEMENT)
+            self.agents.append(agent)
         self.server, self.client, self.secondary = self.agents
 
     def now(self) -> int:
@@ -95,7 +102,7 @@ class Site:
 class Traffic:
     """Writes at one agent after the other, and reads at another. Every request must work, and show the last write."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: ShiftedAgents) -> None:
         self._agents = site.agents
         self._token = new_token(site.server, "traffic", 'key "traffic" { policy = "write" }')
         self._writes = 0
@@ -145,12 +152,12 @@ def statuses(agents: list[AgentProcess], secret: str) -> set[int]:
     return {agent.request("GET", "/v1/agent/self", token=secret).status for agent in agents}
 
 
-def reader_of_agents(site: Site, name: str) -> list[dict[str, str]]:
-    asked(site.server, "PUT", "/v1/acl/policy", {"Name": name, "Rules": 'agent_prefix "" { policy = "read" }'})
+def reader_of_agents(site: ShiftedAgents, name: str) -> list[dict[str, str]]:
+    call_api(site.server, "PUT", "/v1/acl/policy", {"Name": name, "Rules": 'agent_prefix "" { policy = "read" }'})
     return [{"Name": name}]
 
 
-def ends_and_is_reaped(site: Site, secret: str, agents: list[AgentProcess]):
+def ends_and_is_reaped(site: ShiftedAgents, secret: str, agents: list[AgentProcess]):
     """A token of two hours."""
     yield 2 * HOUR - 10 * MINUTE
     assert statuses(agents, secret) == {200}
@@ -165,38 +172,38 @@ def ends_and_is_reaped(site: Site, secret: str, agents: list[AgentProcess]):
 
 
 @case
-def tokens(site: Site, name: str):
+def tokens(site: ShiftedAgents, name: str):
     token = {"Policies": reader_of_agents(site, name), "ExpirationTTL": "2h"}
-    yield from ends_and_is_reaped(site, asked(site.server, "PUT", "/v1/acl/token", token)["SecretID"], site.agents)
+    yield from ends_and_is_reaped(site, call_api(site.server, "PUT", "/v1/acl/token", token)["SecretID"], site.agents)
 
 
 @case
-def token_caches(site: Site, name: str):
-    token = asked(site.server, "PUT", "/v1/acl/token", {"Policies": reader_of_agents(site, name)})
+def token_caches(site: ShiftedAgents, name: str):
+    token = call_api(site.server, "PUT", "/v1/acl/token", {"Policies": reader_of_agents(site, name)})
     secret, caching = token["SecretID"], [site.client, site.secondary]
     assert statuses(site.agents, secret) == {200}
-    asked(site.server, "DELETE", f"/v1/acl/token/{token['AccessorID']}", None)
+    call_api(site.server, "DELETE", f"/v1/acl/token/{token['AccessorID']}", None)
     yield 10 * MINUTE
     assert (statuses([site.server], secret), statuses(caching, secret)) == ({403}, {200})
     yield 11 * MINUTE
     assert statuses(caching, secret) == {403}
 
 
-def trust(site: Site, name: str, config: dict[str, object]) -> None:
+def trust(site: ShiftedAgents, name: str, config: dict[str, object]) -> None:
     """An auth method whose tokens last two hours."""
     method = {"Name": name, "Type": "jwt", "MaxTokenTTL": "2h", "Config": {"BoundAudiences": ["consul"], **config}}
-    asked(site.server, "PUT", "/v1/acl/auth-method", method)
-    asked(site.server, "PUT", "/v1/acl/role", {"Name": name, "Policies": reader_of_agents(site, name)})
-    asked(site.server, "PUT", "/v1/acl/binding-rule", {"AuthMethod": name, "BindType": "role", "BindName": name})
+    call_api(site.server, "PUT", "/v1/acl/auth-method", method)
+    call_api(site.server, "PUT", "/v1/acl/role", {"Name": name, "Policies": reader_of_agents(site, name)})
+    call_api(site.server, "PUT", "/v1/acl/binding-rule", {"AuthMethod": name, "BindType": "role", "BindName": name})
 
 
-def login(site: Site, method: str, bearer: str):
+def login(site: ShiftedAgents, method: str, bearer: str):
     body = json.dumps({"AuthMethod": method, "BearerToken": bearer}).encode()
     return site.client.request("POST", "/v1/acl/login", body, timeout_s=60, token="")
 
 
 @case
-def logins(site: Site, name: str):
+def logins(site: ShiftedAgents, name: str):
     issuer = Issuer()
     trust(site, name, {"JWTValidationPubKeys": [issuer.public]})
     bearer = issuer.token(iat=site.now(), exp=site.now() + HOUR)
@@ -205,7 +212,7 @@ def logins(site: Site, name: str):
 
 
 @case
-def provider_keys(site: Site, name: str):
+def provider_keys(site: ShiftedAgents, name: str):
     old, new = Issuer(), Issuer()
     with closing(Provider(old)) as provider:
         trust(site, name, {"JWKSURL": f"{provider.url}/keys"})
@@ -223,8 +230,8 @@ def provider_keys(site: Site, name: str):
 
 
 @case
-def query_cache(site: Site, name: str):
-    query = asked(site.server, "POST", "/v1/query", {"Name": name, "Service": {"Service": name}})["ID"]
+def query_cache(site: ShiftedAgents, name: str):
+    query = call_api(site.server, "POST", "/v1/query", {"Name": name, "Service": {"Service": name}})["ID"]
     yield 0
 
     def execute() -> tuple[str, int]:
@@ -233,7 +240,7 @@ def query_cache(site: Site, name: str):
 
     assert execute() == ("MISS", 0)
     instance = {"Node": name, "Address": "10.0.0.1", "Service": {"Service": name}}
-    asked(site.server, "PUT", "/v1/catalog/register", instance)
+    call_api(site.server, "PUT", "/v1/catalog/register", instance)
     yield 3 * DAY - HOUR
     assert execute() == ("HIT", 0)
     yield HOUR
@@ -241,22 +248,22 @@ def query_cache(site: Site, name: str):
 
 
 @case
-def sessions(site: Site, name: str):
+def sessions(site: ShiftedAgents, name: str):
     def create() -> str:
         session = {"TTL": "4h", "LockDelay": "60s", "NodeChecks": []}
-        return asked(site.client, "PUT", "/v1/session/create", session)["ID"]
+        return call_api(site.client, "PUT", "/v1/session/create", session)["ID"]
 
     def acquires(session: str) -> bool:
-        return asked(site.client, "PUT", f"/v1/kv/{name}?acquire={session}", None)
+        return call_api(site.client, "PUT", f"/v1/kv/{name}?acquire={session}", None)
 
     def lives(session: str) -> bool:
-        return bool(asked(site.client, "GET", f"/v1/session/info/{session}", None))
+        return bool(call_api(site.client, "GET", f"/v1/session/info/{session}", None))
 
     silent, renewed = create(), create()
     assert acquires(silent)
     yield 8 * HOUR - 10 * MINUTE
     assert lives(silent)
-    asked(site.client, "PUT", f"/v1/session/renew/{renewed}", None)
+    call_api(site.client, "PUT", f"/v1/session/renew/{renewed}", None)
     yield 10 * MINUTE + 1  # at a moment of its own: the lock-delay is short
     wait_for("the session ends", lambda: not lives(silent))
     assert not acquires(renewed)
@@ -265,34 +272,34 @@ def sessions(site: Site, name: str):
 
 
 @case
-def checks(site: Site, name: str):
+def checks(site: ShiftedAgents, name: str):
     """At the agent that restarts, and at one that does not."""
     agents, silent, reporting = [site.server, site.client], f"{name}-silent", f"{name}-reporting"
     check = {"TTL": "3h", "Status": "passing", "DeregisterCriticalServiceAfter": "1h"}
 
     def health(service: str) -> list[str]:
-        return [each["Status"] for each in asked(site.server, "GET", f"/v1/health/checks/{service}", None)]
+        return [each["Status"] for each in call_api(site.server, "GET", f"/v1/health/checks/{service}", None)]
 
     for agent in agents:
         for service in (silent, reporting):
-            asked(agent, "PUT", "/v1/agent/service/register", {"Name": service, "Check": check})
+            call_api(agent, "PUT", "/v1/agent/service/register", {"Name": service, "Check": check})
     yield 3 * HOUR - 10 * MINUTE
     assert health(silent) == ["passing"] * 2
     for agent in agents:
-        asked(agent, "PUT", f"/v1/agent/check/pass/service:{reporting}", None)
+        call_api(agent, "PUT", f"/v1/agent/check/pass/service:{reporting}", None)
     yield 11 * MINUTE
     wait_for("the checks are critical", lambda: health(silent) == ["critical"] * 2)
     yield 50 * MINUTE
     assert health(silent) == ["critical"] * 2
     yield 11 * MINUTE
     wait_for(
-        "the service is deregistered", lambda: not asked(site.server, "GET", f"/v1/catalog/service/{silent}", None)
+        "the service is deregistered", lambda: not call_api(site.server, "GET", f"/v1/catalog/service/{silent}", None)
     )
     assert health(reporting) == ["passing"] * 2
 
 
 @case
-def tombstones(site: Site, name: str):
+def tombstones(site: ShiftedAgents, name: str):
     def listed(query: str = "") -> tuple[int, list[str]]:
         answer = site.client.request("GET", f"/v1/kv/{name}/?keys{query}", timeout_s=300)
         return int(answer.headers["x-consul-index"]), answer.json()
@@ -300,7 +307,7 @@ def tombstones(site: Site, name: str):
     site.server.kv_put(f"{name}/stays", b"")
     before = listed()
     site.server.kv_put(f"{name}/goes", b"")
-    asked(site.server, "DELETE", f"/v1/kv/{name}/goes", None)
+    call_api(site.server, "DELETE", f"/v1/kv/{name}/goes", None)
     deleted, keys = listed()
     assert deleted > before[0] and keys == before[1]
     yield 0
@@ -318,9 +325,9 @@ def tombstones(site: Site, name: str):
 
 
 @case
-def leaf_certificates(site: Site, name: str):
+def leaf_certificates(site: ShiftedAgents, name: str):
     def leaf(agent: AgentProcess, query: str = "") -> dict:
-        return asked(agent, "GET", f"/v1/agent/connect/ca/leaf/{name}{query}", None)
+        return call_api(agent, "GET", f"/v1/agent/connect/ca/leaf/{name}{query}", None)
 
     first = [wait_for(f"{agent.name} has a certificate", partial(leaf, agent)) for agent in site.agents]
     yield 66 * HOUR
@@ -330,11 +337,11 @@ def leaf_certificates(site: Site, name: str):
 
 
 @case
-def roots_and_intermediates(site: Site, name: str):
+def roots_and_intermediates(site: ShiftedAgents, name: str):
     """Roots last 100 days here, and the secondary datacenter's intermediates 30."""
 
     def roots(agent: AgentProcess) -> list[dict]:
-        return asked(agent, "GET", "/v1/connect/ca/roots", None)["Roots"]
+        return call_api(agent, "GET", "/v1/connect/ca/roots", None)["Roots"]
 
     def signers() -> tuple[x509.Certificate, x509.Certificate]:
         """Once both datacenters have the same active root, and neither it nor the intermediate is due."""
@@ -355,7 +362,7 @@ def roots_and_intermediates(site: Site, name: str):
         seen.add((root, intermediate))
         intermediate.verify_directly_issued_by(root)
         for agent, signer in zip(site.agents, (root, root, intermediate), strict=True):
-            leaf = pem(asked(agent, "GET", f"/v1/agent/connect/ca/leaf/{name}-{week}", None)["CertPEM"])[0]
+            leaf = pem(call_api(agent, "GET", f"/v1/agent/connect/ca/leaf/{name}-{week}", None)["CertPEM"])[0]
             leaf.verify_directly_issued_by(signer)
             assert leaf.not_valid_before_utc.timestamp() <= site.now() < leaf.not_valid_after_utc.timestamp()
         yield 7 * DAY
@@ -365,9 +372,9 @@ def roots_and_intermediates(site: Site, name: str):
 
 
 @case
-def history(site: Site, name: str):
+def history(site: ShiftedAgents, name: str):
     def values() -> list[bytes]:
-        changes = asked(site.client, "GET", f"/v1/history/{name}", None)["Changes"]
+        changes = call_api(site.client, "GET", f"/v1/history/{name}", None)["Changes"]
         return [base64.b64decode(change["After"]["Value"]) for change in changes]
 
     wait_for("the history begins", lambda: values() == [])
@@ -380,14 +387,14 @@ def history(site: Site, name: str):
 
 
 @case
-def log_files(site: Site, name: str):
+def log_files(site: ShiftedAgents, name: str):
     def files() -> list[Path]:
         return sorted(site.folder.glob("rotated-*.log"))
 
     def day_passes(service: str):
         before = files()[-1]
         yield DAY
-        asked(site.server, "PUT", "/v1/agent/service/register", {"Name": service})
+        call_api(site.server, "PUT", "/v1/agent/service/register", {"Name": service})
         wait_for("a new file has the line", lambda: files()[-1] != before and service in files()[-1].read_text())
 
     first = files()
@@ -398,31 +405,31 @@ def log_files(site: Site, name: str):
 
 
 @case
-def metric_labels(site: Site, name: str):
+def metric_labels(site: ShiftedAgents, name: str):
     def shown() -> bool:
         return b"v1_catalog_datacenters" in site.server.request("GET", "/v1/agent/metrics?format=prometheus").body
 
     yield 0
-    wait_for("the path is shown", lambda: asked(site.server, "GET", "/v1/catalog/datacenters", None) and shown())
+    wait_for("the path is shown", lambda: call_api(site.server, "GET", "/v1/catalog/datacenters", None) and shown())
     wait_for("the path is not shown any more", lambda: not shown())
 
 
 @case
-def event_list(site: Site, name: str):
+def event_list(site: ShiftedAgents, name: str):
     yield 0
-    fired = [asked(site.server, "PUT", f"/v1/event/fire/{name}", None)["ID"] for _ in range(260)]
+    fired = [call_api(site.server, "PUT", f"/v1/event/fire/{name}", None)["ID"] for _ in range(260)]
     wait_for(
         "the newest are listed",
-        lambda: [event["ID"] for event in asked(site.server, "GET", "/v1/event/list", None)] == fired[-256:],
+        lambda: [event["ID"] for event in call_api(site.server, "GET", "/v1/event/list", None)] == fired[-256:],
     )
 
 
 @case
-def gossip_keys(site: Site, name: str):
+def gossip_keys(site: ShiftedAgents, name: str):
     def keyring(method: str, key: str | None = None):
         """Gossip may lose an answer; all of it can be repeated."""
         body = key and {"Key": key}
-        return wait_for(f"{method} of a key", lambda: [asked(site.server, method, "/v1/operator/keyring", body)])[0]
+        return wait_for(f"{method} of a key", lambda: [call_api(site.server, method, "/v1/operator/keyring", body)])[0]
 
     def rotate() -> None:
         (old,), new = keyring("GET")[0]["Keys"], base64.b64encode(os.urandom(32)).decode()
@@ -437,7 +444,7 @@ def gossip_keys(site: Site, name: str):
 
 
 @case
-def backups(site: Site, name: str):
+def backups(site: ShiftedAgents, name: str):
     """In real time, and over before the clocks move: that would end the session of its lock."""
     folder = site.folder / "backups"
     folder.mkdir(exist_ok=True)
@@ -461,7 +468,7 @@ def backups(site: Site, name: str):
     assert process.returncode == 0
 
 
-def run_cases(site: Site, traffic: Traffic, suffix: str, restart: bool) -> None:
+def run_cases(site: ShiftedAgents, traffic: Traffic, suffix: str, restart: bool) -> None:
     cases = [each(site, f"{each.__name__}-{suffix}".replace("_", "-")) for each in CASES]
     with ExitStack() as stack:
         for each in cases:
@@ -483,11 +490,10 @@ def run_cases(site: Site, traffic: Traffic, suffix: str, restart: bool) -> None:
 
 
 @pytest.mark.slow
-def test_all_cases_twice_with_a_restart(tmp_path: Path) -> None:
+def test_everything_with_a_lifetime_expires_also_across_a_restart(tmp_path: Path) -> None:
     with ExitStack() as stack:
-        block = AddressBlock()
-        stack.callback(block.release)
-        site = Site(tmp_path, block)
+        block = stack.enter_context(AddressBlock())
+        site = ShiftedAgents(tmp_path, block)
         with closing_agents(site.agents):
             for agent in site.agents:
                 agent.start(wait=False)

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.system.failures import UNEXPECTED
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import AgentProcess, Cluster, wait_for
 from tests.support import failing_agent
 from tests.support.failing_agent import CAUSE
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, Response, request, run_command, wait_for
+from tests.kit.processes import AgentProcess, Cluster, Response, request, run_command, wait_for
 
 UNKNOWN_SESSION = "11111111-2222-3333-4444-555555555555"
 LIMIT = 524288
@@ -43,7 +43,7 @@ class TestBadRequests:
         assert agent.kv_get("size") == b"x" * LIMIT
         assert agent.request("DELETE", "/v1/kv/size").body == b"true"
 
-    def test_value_that_is_too_large(self, shared_server: Cluster) -> None:
+    def test_value_that_is_too_large_is_refused(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         status, text = text_of(agent.request("PUT", "/v1/kv/size", b"x" * (LIMIT + 1)))
         assert status == 413
@@ -77,7 +77,7 @@ class TestBadRequests:
         assert text_of(agent.request("PUT", target, b"value")) == (status, text)
         assert agent.kv_get("a") is None
 
-    def test_unknown_session(self, shared_server: Cluster) -> None:
+    def test_unknown_session_can_neither_lock_nor_be_renewed(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         status, text = text_of(agent.request("PUT", f"/v1/kv/a?acquire={UNKNOWN_SESSION}", b"x"))
         assert (status, text) == (500, f'raft apply failed: invalid session "{UNKNOWN_SESSION}"')
@@ -86,12 +86,12 @@ class TestBadRequests:
         assert agent.kv_get("a") is None
 
     @pytest.mark.parametrize("body", [b"{", b"[]", b'{"TTL": 5', b'{"LockDelay": "1"}', b"\xff\xfe"])
-    def test_bad_json(self, shared_server: Cluster, body: bytes) -> None:
+    def test_malformed_json_is_refused(self, shared_server: Cluster, body: bytes) -> None:
         status, text = text_of(agent_of(shared_server).request("PUT", "/v1/session/create", body))
         assert status == 400
         assert text.startswith("Request decode failed: ")
 
-    def test_bad_time_to_live(self, shared_server: Cluster) -> None:
+    def test_invalid_ttl_is_refused(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         for ttl in ("5s", "25h", "abc"):
             answer = agent.request("PUT", "/v1/session/create", json.dumps({"TTL": ttl}).encode())
@@ -107,13 +107,13 @@ class TestBadRequests:
             ("get", "/v1/status/leader", "OPTIONS,GET"),
         ],
     )
-    def test_wrong_method(self, shared_server: Cluster, method: str, path: str, allow: str) -> None:
+    def test_wrong_method_is_refused(self, shared_server: Cluster, method: str, path: str, allow: str) -> None:
         answer = agent_of(shared_server).request(method, path)
         assert (answer.status, answer.headers["allow"]) == (405, allow)
         assert answer.body.decode() == f"method {method} not allowed"
 
     @pytest.mark.parametrize("path", ["/v1/nothing", "/v2/kv/a", "/v1/txn/", "/v1/status/leader/", "/favicon.ico"])
-    def test_unknown_endpoint(self, shared_server: Cluster, path: str) -> None:
+    def test_unknown_endpoint_is_not_found(self, shared_server: Cluster, path: str) -> None:
         answer = agent_of(shared_server).request("GET", path)
         assert (answer.status, answer.body.startswith(b"Invalid URL path: ")) == (404, True)
         assert not any(name.startswith("x-consul") for name in answer.headers)
@@ -144,7 +144,7 @@ class TestBrokenConnections:
         agent.kv_put("after-the-cut", b"1")
         assert agent.kv_get("cut") is None
 
-    def test_garbage_instead_of_http(self, shared_server: Cluster) -> None:
+    def test_garbage_instead_of_http_is_refused(self, shared_server: Cluster) -> None:
         answer = talk(agent_of(shared_server), bytes(range(256)) * 20 + b"\r\n\r\n")
         assert answer.startswith(b"HTTP/1.1 400") or answer == b""
 
@@ -161,7 +161,7 @@ class TestBrokenConnections:
 class TestForeignBytes:
     """Bytes that no peer sends, on the ports between servers."""
 
-    def test_on_the_server_port(self, shared_server: Cluster) -> None:
+    def test_garbage_on_the_server_port_does_no_harm(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         before = len(agent.log().splitlines())
         for number in range(60):
@@ -169,7 +169,7 @@ class TestForeignBytes:
                 talk(agent, first + bytes((number * 7 + i * 13) % 256 for i in range(300)), port=8300)
         self.goes_on(agent, before)
 
-    def test_on_the_gossip_stream(self, shared_server: Cluster) -> None:
+    def test_garbage_on_the_gossip_stream_does_no_harm(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         before = len(agent.log().splitlines())
         for number in range(60):
@@ -177,7 +177,7 @@ class TestForeignBytes:
                 talk(agent, first + bytes((number * 11 + i * 17) % 256 for i in range(300)), port=8301)
         self.goes_on(agent, before)
 
-    def test_in_gossip_datagrams(self, shared_server: Cluster) -> None:
+    def test_garbage_in_gossip_datagrams_does_no_harm(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         before = len(agent.log().splitlines())
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as wire:
@@ -312,7 +312,7 @@ class TestStartRefused:
         assert text in done.stderr, done
         assert "Traceback" not in done.stderr + done.stdout
 
-    def test_join_where_nobody_listens(self, shared_server: Cluster) -> None:
+    def test_joining_an_address_without_a_listener_fails(self, shared_server: Cluster) -> None:
         agent = agent_of(shared_server)
         nobody = shared_server.block.address(99)
         done = run_command("join", nobody, address=agent.address)
@@ -421,7 +421,7 @@ class TestReplication:
             wait_for("the other two go on", lambda: late.request("PUT", "/v1/kv/late", b"2").body.strip() == b"true")
             cluster.assert_no_tracebacks()
 
-    def test_no_leader_no_success(self, tmp_path: Path) -> None:
+    def test_only_stale_reads_succeed_without_a_leader(self, tmp_path: Path) -> None:
         """Without a majority: 500 after the hold time, never a 404 or an empty list; with it again, all goes on."""
         with Cluster(tmp_path, size=3, extra=["-hcl", 'performance { rpc_hold_timeout = "1s" }']) as three_servers:
             three_servers.start()

@@ -3,14 +3,13 @@ bounded amount of memory."""
 
 from __future__ import annotations
 
-import os
 import socket
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, wait_for
+from tests.kit.processes import HTTP_PORT, Cluster, memory_bytes, wait_for
 from tests.process.floods import BODY_MAX, FLOODS, Flooding, costs, fill, get
 
 SOME = ["small reads", "large values", "JSON of objects", "body that is no text", "query of escapes", "query of names"]
@@ -19,11 +18,6 @@ CONNECTIONS_MAX = 200
 """Of one client address, by default."""
 CONNECTION_BYTES_MAX = 2 * 1024 * 1024
 """What one of them may make the agent hold (docs/design/threat-model.md)."""
-
-
-def memory_bytes(agent: AgentProcess) -> int:
-    pages = int(Path(f"/proc/{agent.pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE")
 
 
 @pytest.mark.parametrize("name", SOME)
@@ -37,7 +31,7 @@ def test_a_flood_never_blocks_the_loop(name: str, one_server: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_no_flood_costs_the_leader_its_office(tmp_path: Path) -> None:
+def test_no_flood_causes_a_change_of_leader(tmp_path: Path) -> None:
     """Something else may have kept the machine busy: a flood that costs it does so each time."""
     names = list(FLOODS)
     for attempt in range(3):

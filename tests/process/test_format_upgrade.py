@@ -12,7 +12,7 @@ import pytest
 import pyconsul
 from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.formats import FORMAT_5
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for
 from tests.releases.released import RELEASES, Release
 
 pytestmark = pytest.mark.slow
@@ -36,7 +36,7 @@ def timeline(server: AgentProcess) -> str:
 @pytest.mark.parametrize(
     "release", [each for each in RELEASES if 1 < each.format < FORMAT_5], ids=lambda each: each.name
 )
-def test_no_restart_restore_or_recovery_closes_the_way_back(tmp_path: Path, release: Release) -> None:
+def test_no_restart_restore_or_recovery_prevents_a_downgrade(tmp_path: Path, release: Release) -> None:
     program = release.program(tmp_path / "release")
     with Cluster(tmp_path, 1) as cluster:
         [server] = cluster.agents

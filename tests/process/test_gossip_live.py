@@ -103,7 +103,7 @@ async def trio(pools: Pools, **options: Any) -> list[GossipPool]:
 
 
 @pytest.mark.parametrize("encrypted", [False, pytest.param(True, marks=pytest.mark.slow)])
-async def test_three_members(pools: Pools, encrypted: bool) -> None:
+async def test_three_members_exchange_tags_and_events(pools: Pools, encrypted: bool) -> None:
     options = {"keyring": Keyring([KEY])} if encrypted else {}
     one, two, three = await trio(pools, **options)
     assert {member.name: member.tags["n"] for member in one.members()} == {"n1": "1", "n2": "2", "n3": "3"}
@@ -129,7 +129,7 @@ async def test_three_members(pools: Pools, encrypted: bool) -> None:
     assert one.counters()["bad_packets"] == 0
 
 
-async def test_queries_and_answers(pools: Pools) -> None:
+async def test_members_respond_to_serf_queries(pools: Pools) -> None:
     one, _, _ = await trio(pools)
     options = QueryOptions(want_acks=True, timeout=10.0)
     result = await one.query("_serf_conflict", b"n3", options, enough=2)
@@ -250,7 +250,9 @@ async def test_another_datacenter_is_refused(pools: Pools) -> None:
     assert "n3" not in view(one)
 
 
-async def test_rubbish_is_counted_and_logged_at_a_bounded_rate(pools: Pools, caplog: pytest.LogCaptureFixture) -> None:
+async def test_invalid_packets_are_counted_and_logged_at_a_bounded_rate(
+    pools: Pools, caplog: pytest.LogCaptureFixture
+) -> None:
     one = await pools.start(1)
     random = seeded_random(5)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -344,7 +346,7 @@ async def test_an_application_that_fails_does_not_stop_gossip(pools: Pools, capl
     assert "application fault" in caplog.text
 
 
-def test_how_long_a_member_is_remembered_may_be_a_tag() -> None:
+def test_a_tag_overrides_the_reconnect_timeout_of_a_member() -> None:
     from pyconsul.gossip.member import Member
 
     def member(text: str) -> Member:

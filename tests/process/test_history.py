@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyconsul.formats import FORMAT_2, FORMAT_3
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, json_or_none, run_command, wait_for, whole_cluster
 from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
@@ -19,8 +19,7 @@ SNAPSHOTS_SOON = ("-hcl", 'raft_snapshot_threshold = 100 raft_snapshot_interval 
 
 
 def history_of(agent: AgentProcess) -> Any:
-    answer = agent.request("GET", "/v1/history/?recurse&limit=1000")
-    return answer.json() if answer.status == 200 else None
+    return json_or_none(agent, "/v1/history/?recurse&limit=1000")
 
 
 def folder(agent: AgentProcess) -> dict[str, str]:
@@ -51,7 +50,7 @@ def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tm
         assert folder(first) == before
 
 
-def test_it_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
+def test_the_history_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
     older = next(each for each in RELEASES if each.format == FORMAT_2).program(tmp_path / "release")
     with Cluster(tmp_path, 3, extra=["-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
         for agent in cluster.agents:

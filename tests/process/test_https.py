@@ -5,33 +5,22 @@ from __future__ import annotations
 import asyncio
 import shutil
 import ssl
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, Cluster, run_command, wait_for
-from tests.process.floods import raft_stats
+from tests.kit.processes import Cluster, create_certificates, raft_stats, run_command, wait_for
 
 PORT = 8501
 
 
-def certificate(folder: Path, *names: str) -> None:
-    """``dc1-server-consul-0.pem`` with its key, of the authority ``consul-agent-ca.pem``."""
-    subprocess.run([*PYCONSUL, "tls", "cert", "create", "-server", *names], cwd=folder, check=True, capture_output=True)
-
-
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """With an authority."""
-    folder = tmp_path / "tls"
-    folder.mkdir()
-    subprocess.run([*PYCONSUL, "tls", "ca", "create"], cwd=folder, check=True, capture_output=True)
-    return folder
+    return tmp_path / "tls"
 
 
 def test_commands_over_https_and_a_renewed_certificate(tmp_path: Path, folder: Path) -> None:
-    certificate(folder)
+    create_certificates(folder, "-server")
     files = f'cert_file = "{folder}/dc1-server-consul-0.pem" key_file = "{folder}/dc1-server-consul-0-key.pem"'
     settings = ["-https-port=8501", "-auto-reload-config", "-hcl", f"tls {{ https {{ {files} }} }}"]
     with Cluster(tmp_path, 1, settings) as cluster:
@@ -42,7 +31,7 @@ def test_commands_over_https_and_a_renewed_certificate(tmp_path: Path, folder: P
         assert run_command("kv", "put", *where, "a", "value").returncode == 0
         assert run_command("kv", "get", *where, "a").stdout == "value\n"
         before = ssl.get_server_certificate((address, PORT))
-        certificate(folder)  # dc1-server-consul-1
+        create_certificates(folder, "-server")  # dc1-server-consul-1
         for end in (".pem", "-key.pem"):
             shutil.copy(folder / f"dc1-server-consul-1{end}", folder / f"dc1-server-consul-0{end}")
         wait_for("the new certificate is shown", lambda: ssl.get_server_certificate((address, PORT)) != before)
@@ -51,7 +40,7 @@ def test_commands_over_https_and_a_renewed_certificate(tmp_path: Path, folder: P
 
 @pytest.mark.slow
 def test_a_thousand_handshakes_at_once_do_not_disturb_the_leader(tmp_path: Path, folder: Path) -> None:
-    certificate(folder)
+    create_certificates(folder, "-server")
     files = f'cert_file = "{folder}/dc1-server-consul-0.pem" key_file = "{folder}/dc1-server-consul-0-key.pem"'
     limits = 'limits { https_handshake_timeout = "120s" }'
     with Cluster(tmp_path, 3, ["-https-port=8501", "-hcl", f"tls {{ https {{ {files} }} }} {limits}"]) as cluster:

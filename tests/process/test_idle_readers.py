@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import resource
 import selectors
 import socket
@@ -11,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, wait_for
+from tests.kit.processes import HTTP_PORT, AgentProcess, Cluster, cpu_seconds, memory_bytes, wait_for
 
 READERS = 10_000
 FILES_WANTED = READERS + 500
@@ -19,18 +18,6 @@ MEMORY_MAX_BYTES = 200 * 1024 * 1024
 IDLE_S = 5.0
 IDLE_CPU_MORE_S = 1.0
 CLOSED_AT_ONCE = 500
-
-
-def memory_bytes(pid: int) -> int:
-    """What the process has in memory."""
-    pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE")
-
-
-def cpu_s(pid: int) -> float:
-    """Processor time of the process so far."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 @pytest.fixture
@@ -46,7 +33,7 @@ def many_files() -> Iterator[None]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_ten_thousand_idle_readers(tmp_path: Path, many_files: None) -> None:
+def test_ten_thousand_idle_blocking_queries_take_little_memory_and_cpu(tmp_path: Path, many_files: None) -> None:
     config = tmp_path / "limits.json"
     config.write_text('{"limits": {"http_max_conns_per_client": 0}}')
     with Cluster(tmp_path, size=1, extra=["-config-file", str(config)]) as cluster:
@@ -55,7 +42,7 @@ def test_ten_thousand_idle_readers(tmp_path: Path, many_files: None) -> None:
         agent.kv_put("watched", b"1")
         index = agent.request("GET", "/v1/kv/watched").headers["x-consul-index"]
         alone = cpu_within(agent, [], IDLE_S)
-        before = memory_bytes(agent.pid)
+        before = memory_bytes(agent)
         request = f"GET /v1/kv/watched?raw&index={index}&wait=10m HTTP/1.1\r\nHost: x\r\n\r\n".encode()
         readers = [socket.create_connection((agent.address, HTTP_PORT), 30.0) for _ in range(READERS)]
         try:
@@ -70,7 +57,7 @@ def test_ten_thousand_idle_readers(tmp_path: Path, many_files: None) -> None:
 
             wait_for("the agent is idle", is_idle, 120.0)
             agent.kv_put("other", b"1")
-            grown = memory_bytes(agent.pid) - before
+            grown = memory_bytes(agent) - before
             print(f"{READERS} readers: {grown / 1024 / 1024:.0f} MiB more, {grown / READERS:.0f} bytes each")
             assert grown < MEMORY_MAX_BYTES
             assert not woken(readers, 1.0), "nobody waits for that key"
@@ -97,9 +84,9 @@ def test_ten_thousand_idle_readers(tmp_path: Path, many_files: None) -> None:
 
 def cpu_within(agent: AgentProcess, readers: list[socket.socket], seconds: float) -> float:
     """Processor time that the agent takes within a time in which no reader is woken."""
-    began = cpu_s(agent.pid)
+    began = cpu_seconds(agent)
     assert not woken(readers, seconds), "nobody has a reason to wake"
-    return cpu_s(agent.pid) - began
+    return cpu_seconds(agent) - began
 
 
 def woken(readers: list[socket.socket], seconds: float) -> bool:

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, AddressBlock, AgentProcess, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AddressBlock, agent_at, run_command, wait_for
 from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
@@ -31,12 +31,10 @@ def start(tmp_path):
         name, address = f"s{len(agents) + 1}", block.address(len(agents) + 1)
         arguments = [
             "-server", f"-retry-join={join.address}" if join else "-bootstrap", f"-datacenter={datacenter}",
-            f"-node={name}", f"-data-dir={tmp_path / name}", f"-bind={address}", f"-client={address}",
             f"-retry-join-wan={block.address(1)}", "-retry-interval-wan=1s",
             "-hcl", f'primary_datacenter = "dc1" {PATIENT} {settings}',
         ]  # fmt: skip
-        agent = AgentProcess(name, address, tmp_path, arguments, program=program)
-        agent.token = token
+        agent = agent_at(name, address, tmp_path, *arguments, program=program, token=token)
         agents.append(agent)
         agent.start()
         return agent

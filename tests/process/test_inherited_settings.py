@@ -6,7 +6,7 @@ import json
 import pytest
 
 from pyconsul.agent.inherited_settings import ONLY_SERVERS_TRANSLATE
-from pyconsul.testing.processes import Cluster, run_command
+from tests.kit.processes import Cluster, run_command
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AddressBlock
+from tests.kit.processes import AddressBlock
 from tests.support.paths import ROOT
 
 PARTS = """
@@ -50,7 +50,7 @@ def run(*command: str | Path) -> str:
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)  # it builds and installs, beside browsers
-def test_the_wheel_is_enough(tmp_path: Path) -> None:
+def test_the_installed_wheel_works_with_its_oldest_dependencies(tmp_path: Path) -> None:
     source = tmp_path / "source"  # a build leaves files behind
     source.mkdir()
     for name in ("pyproject.toml", "README.md", "LICENSE"):
@@ -64,7 +64,6 @@ def test_the_wheel_is_enough(tmp_path: Path) -> None:
     venv.create(tmp_path / "new")
     python = tmp_path / "new" / "bin" / "python"
     run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", wheel, *oldest)
-    block = AddressBlock()
-    run(python, "-c", PARTS, tmp_path / "data", block.address(1))
-    block.release()
+    with AddressBlock() as block:
+        run(python, "-c", PARTS, tmp_path / "data", block.address(1))
     assert run(python, "-m", "pyconsul", "version") == run(python.with_name("pyconsul"), "version")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, run_command, wait_for, whole_cluster
+from tests.kit.processes import Cluster, run_command, wait_for, wan_members, whole_cluster
 
 OLD = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 NEW = "J4nQZ3cAe5a4tOk3JfqFhbzyEyN0W9Qq0s1aVxJ1gHI="
@@ -21,15 +21,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         client = cluster.new_client(9)
         client.start()
         wait_for("the client is a member", lambda: cluster.agents[1].members().get("client9") == 1)
-        wait_for("both servers are in the WAN pool", lambda: wan_members(cluster) == {"docker1.dc1", "docker2.dc1"})
+        wait_for("both servers are in the WAN pool", lambda: alive_in_wan(cluster) == {"docker1.dc1", "docker2.dc1"})
         yield cluster
         for agent in [*cluster.agents, client]:
             assert not any(key in agent.log() for key in (OLD, NEW, FOREIGN)), "a key is in the log"
 
 
-def wan_members(cluster: Cluster) -> set[str]:
-    members = cluster.agents[1].request("GET", "/v1/agent/members?wan=1").json()
-    return {member["Name"] for member in members if member["Status"] == 1}
+def alive_in_wan(cluster: Cluster) -> set[str]:
+    return {name for name, status in wan_members(cluster.agents[1]).items() if status == 1}
 
 
 def keyring(cluster: Cluster, *arguments: str) -> tuple[int, str]:

@@ -11,7 +11,7 @@ import pytest
 import pyconsul
 from pyconsul.client.http.errors import StatusError
 from pyconsul.testing import TestCluster
-from pyconsul.testing.processes import wait_for
+from tests.kit.processes import wait_for
 
 TESTS_THAT_STAND_STILL = """
 import pathlib, sys, time, pyconsul.testing
@@ -22,7 +22,7 @@ with pyconsul.testing.cluster(1, pathlib.Path(sys.argv[1])) as consul:
 
 
 @pytest.mark.slow
-def test_its_servers_end_with_tests_that_are_killed(tmp_path: Path) -> None:
+def test_servers_exit_when_the_test_process_is_killed(tmp_path: Path) -> None:
     def refused() -> bool:
         try:
             with pyconsul.Client(url, retry_s=0) as client:
@@ -41,7 +41,7 @@ def test_its_servers_end_with_tests_that_are_killed(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_program_sees_servers_die_part_and_come_back(consul_cluster: TestCluster) -> None:
+def test_servers_can_be_killed_partitioned_and_restarted(consul_cluster: TestCluster) -> None:
     consul = consul_cluster
     with pyconsul.Client(retry_s=60) as client:
         client.kv["a"] = "1"

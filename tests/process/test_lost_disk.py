@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.server.replication.withheld_votes import MESSAGE
-from pyconsul.testing.processes import AgentProcess, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, wait_for, whole_cluster
 
 KEYS = 20
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.gossip.member import FAILED
-from pyconsul.testing.processes import AgentProcess, Cluster, run_command, sees, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, command_output, run_command, sees, wait_for, whole_cluster
 
 
 @pytest.fixture(scope="module")
@@ -34,15 +34,8 @@ def server(cluster: Cluster) -> AgentProcess:
     return cluster.agents[0]
 
 
-def command(agent: AgentProcess, *arguments: str) -> str:
-    """What ``pyconsul ARGUMENTS`` prints; it must succeed."""
-    done = run_command(*arguments, address=agent.address)
-    assert done.returncode == 0, done
-    return done.stdout
-
-
-def test_members_in_detail(server: AgentProcess) -> None:
-    rows = {line.split()[0]: line.split() for line in command(server, "members", "-detailed").splitlines()}
+def test_the_members_command_shows_details(server: AgentProcess) -> None:
+    rows = {line.split()[0]: line.split() for line in command_output(server, "members", "-detailed").splitlines()}
     assert rows["Node"] == ["Node", "Address", "Status", "Tags"]
     name, address, status, tags = rows["docker1"]
     assert (name, address, status) == ("docker1", f"{server.address}:8301", "alive")
@@ -54,7 +47,7 @@ def test_members_in_detail(server: AgentProcess) -> None:
     assert [tag.partition("=")[0] for tag in rows["client9"][3].split(",")] == [
         "acls", "ap", "build", "dc", "format", "id", "pyconsul", "role", "segment", "vsn", "vsn_max", "vsn_min",
     ]  # fmt: skip
-    assert command(server, "members", "-status=alive").count("client") == 4
+    assert command_output(server, "members", "-status=alive").count("client") == 4
     assert run_command("members", "-status=failed", address=server.address).returncode == 2
 
 
@@ -76,9 +69,9 @@ def test_a_failed_member_is_forced_to_leave(cluster: Cluster, server: AgentProce
 
     wait_for("the catalog knows it", lambda: health() == [("serfHealth", "critical")])
 
-    assert command(server, "force-leave", "client21") == ""
+    assert command_output(server, "force-leave", "client21") == ""
     wait_for("it has left", lambda: server.members()["client21"] == 3)
-    assert command(server, "force-leave", "-prune", "client22") == ""
+    assert command_output(server, "force-leave", "-prune", "client22") == ""
     wait_for("it is forgotten", lambda: "client22" not in server.members())
     wait_for("both are out of the catalog", lambda: not names & server.catalog())
     for other in ("client8", "client9"):
@@ -87,13 +80,13 @@ def test_a_failed_member_is_forced_to_leave(cluster: Cluster, server: AgentProce
         wait_for("the others forget it", lambda agent=agent: "client22" not in agent.members())  # type: ignore[misc]
     unknown = run_command("force-leave", "nosuch", address=server.address)
     assert (unknown.returncode, "agent: No node found with name 'nosuch'" in unknown.stderr) == (1, True)
-    assert command(server, "force-leave", "-wan", "docker1.dc1") == ""
+    assert command_output(server, "force-leave", "-wan", "docker1.dc1") == ""
     unknown = run_command("force-leave", "-wan", "docker1", address=server.address)
     assert (unknown.returncode, "agent: No node found with name 'docker1'" in unknown.stderr) == (1, True)
 
 
 def test_a_living_member_refutes_that_it_left(cluster: Cluster, server: AgentProcess) -> None:
-    command(server, "force-leave", "client8")
+    command_output(server, "force-leave", "client8")
     wait_for("it is alive", lambda: server.members()["client8"] == 1)
     assert "client8" in server.catalog()
 
@@ -115,10 +108,10 @@ def test_a_client_that_lost_its_data_takes_its_old_name(cluster: Cluster, server
     wait_for("its new ID is registered", lambda: registered_id() == second)
 
 
-def test_an_event_reaches_those_whom_it_concerns(cluster: Cluster, server: AgentProcess) -> None:
+def test_an_event_reaches_the_agents_that_match_its_filter(cluster: Cluster, server: AgentProcess) -> None:
     client8, client9 = cluster.clients[:2]
-    everyone = command(client8, "event", "-name=deploy", "1.2.3").split()[-1]
-    some = command(server, "event", "-name=restart", "-node=client9").split()[-1]
+    everyone = command_output(client8, "event", "-name=deploy", "1.2.3").split()[-1]
+    some = command_output(server, "event", "-name=restart", "-node=client9").split()[-1]
 
     def ids(agent: AgentProcess) -> list[str]:
         return [event["ID"] for event in agent.request("GET", "/v1/event/list").json()]
@@ -130,7 +123,9 @@ def test_an_event_reaches_those_whom_it_concerns(cluster: Cluster, server: Agent
     assert (event["Name"], base64.b64decode(event["Payload"])) == ("deploy", b"1.2.3")
 
 
-def test_who_does_not_belong_is_refused(cluster: Cluster, server: AgentProcess) -> None:
+def test_a_join_with_another_datacenter_or_a_duplicate_id_or_name_is_refused(
+    cluster: Cluster, server: AgentProcess
+) -> None:
     own_id = server.request("GET", "/v1/agent/self").json()["Config"]["NodeID"]
     other = cluster.new_client(31, ["-datacenter", "dc2"])
     twin = cluster.new_client(32, ["-node-id", own_id])
@@ -159,7 +154,7 @@ def test_who_does_not_belong_is_refused(cluster: Cluster, server: AgentProcess) 
         agent.close()
 
 
-def test_a_member_that_stops_for_three_seconds_is_not_given_up(cluster: Cluster, server: AgentProcess) -> None:
+def test_a_member_paused_for_three_seconds_is_not_marked_failed(cluster: Cluster, server: AgentProcess) -> None:
     client = cluster.clients[0]
 
     def stands_still() -> float:
@@ -198,13 +193,13 @@ def test_a_coordinate_is_set_by_request(cluster: Cluster, server: AgentProcess) 
     wait_for("it is written", lambda: client.request("GET", "/v1/coordinate/node/FAR").status == 200)
     found = client.request("GET", "/v1/coordinate/node/FAR").json()
     assert [(one["Node"], one["Coord"]["Vec"][0]) for one in found] == [("FAR", 0.25)]
-    assert command(server, "rtt", "far", "far").startswith("Estimated far <-> far rtt: 0.000 ms (using LAN")
+    assert command_output(server, "rtt", "far", "far").startswith("Estimated far <-> far rtt: 0.000 ms (using LAN")
     assert server.request("PUT", "/v1/catalog/deregister", b'{"Node": "far"}').status == 200
     wait_for("it goes with its node", lambda: client.request("GET", "/v1/coordinate/node/far").status == 404)
 
 
 @pytest.mark.slow
-def test_agents_tell_their_coordinates(cluster: Cluster, server: AgentProcess) -> None:
+def test_agents_send_their_coordinates_to_the_servers(cluster: Cluster, server: AgentProcess) -> None:
     """Each sends its own 15 to 30 s after its start; they are gathered for 5 s."""
 
     def nodes() -> set[str]:
@@ -212,8 +207,8 @@ def test_agents_tell_their_coordinates(cluster: Cluster, server: AgentProcess) -
 
     wait_for("all have sent theirs", lambda: nodes() >= {"docker1", "client8", "client9"}, 90)
     shown = re.compile(r"Estimated client9 <-> docker1 rtt: \d+\.\d{3} ms \(using LAN coordinates\)\n")
-    assert shown.fullmatch(command(cluster.clients[1], "rtt", "client9", "docker1"))
-    wan = command(server, "rtt", "-wan", "docker1.dc1", "docker1.dc1")
+    assert shown.fullmatch(command_output(cluster.clients[1], "rtt", "client9", "docker1"))
+    wan = command_output(server, "rtt", "-wan", "docker1.dc1", "docker1.dc1")
     assert wan.endswith("(using WAN coordinates)\n")
     unknown = run_command("rtt", "nosuch", address=server.address)
     assert (unknown.returncode, 'Could not find a coordinate for node "nosuch"' in unknown.stderr) == (1, True)

@@ -14,9 +14,21 @@ import pytest
 
 from pyconsul.client.blocking import Client
 from pyconsul.testing.memory_server import server
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, whole_cluster
-from tests.support.acl_cluster import FLAGS, MANAGEMENT, new_token
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    create_certificates,
+    new_token,
+    run_command,
+    wait_for,
+    whole_cluster,
+)
 from tests.support.key_writer import Writer
+
+FLAGS = ("-log-level=trace", *acl_flags())
 
 KEYS = 20_000
 WRITERS = 3
@@ -66,9 +78,8 @@ def test_nothing_is_lost_that_is_written_during_a_migration(tmp_path: Path) -> N
 
 
 @pytest.mark.slow
-def test_from_a_cluster_with_https_and_access_control(tmp_path: Path) -> None:
-    for words in (["ca", "create"], ["cert", "create", "-server"]):
-        subprocess.run([*PYCONSUL, "tls", *words], cwd=tmp_path, check=True, capture_output=True)
+def test_migrate_reads_a_cluster_with_https_and_access_control(tmp_path: Path) -> None:
+    create_certificates(tmp_path, "-server")
     files = f'cert_file = "{tmp_path}/dc1-server-consul-0.pem" key_file = "{tmp_path}/dc1-server-consul-0-key.pem"'
     settings = [*FLAGS, "-https-port=8501", "-hcl", f"tls {{ https {{ {files} }} }}"]
     with Cluster(tmp_path, 1, settings, token=MANAGEMENT) as cluster, server() as new:
@@ -88,7 +99,7 @@ def test_from_a_cluster_with_https_and_access_control(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_interrupted_while_it_follows_and_a_source_that_is_emptied() -> None:
+def test_follow_mode_handles_an_interrupt_and_an_emptied_source() -> None:
     with server() as old, server() as new:
         # Where tests run in the background of a script, SIGINT is ignored, and programs inherit that.
         heeding = ("env", "--default-signal=INT")

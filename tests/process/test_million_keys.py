@@ -15,7 +15,7 @@ import pytest
 
 from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.archive.kinds import KEY
-from pyconsul.testing.processes import CLOCK, HTTP_PORT, AgentProcess, run_command, wait_for, whole_cluster
+from tests.kit.processes import CLOCK, HTTP_PORT, AgentProcess, memory_bytes, run_command, wait_for, whole_cluster
 
 KEYS = 1_000_000
 BEYOND_MB_MAX = 100
@@ -36,12 +36,6 @@ def write_archive(path: Path) -> None:
         while piece := state.read(1 << 20):
             file.write(writer.write(piece))
         file.write(writer.end())
-
-
-def megabytes(agent: AgentProcess, what: str) -> float:
-    """``what``: VmRSS (now) or VmHWM (the most since the start)."""
-    lines = Path(f"/proc/{agent.pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) / 1024 for line in lines if line.startswith(what))
 
 
 def ask(agent: AgentProcess, method: str, path: str, over: threading.Event, waits_ms: list[float]) -> None:
@@ -93,9 +87,9 @@ def test_a_million_keys_need_little_memory_beyond_the_state(tmp_path: Path) -> N
             with others_wait(server, command):
                 done = run_command("snapshot", command, str(file), address=client.address, deadline_s=900)
                 assert done.returncode == 0, done.stderr
-        most = megabytes(server, "VmHWM")
+        most = memory_bytes(server, "VmHWM") / 2**20
         server.restart()
         wait_for("the whole state", lambda: server.kv_get(f"k/{KEYS:07}", "consistent"), 300)
-        state = megabytes(server, "VmRSS")
+        state = memory_bytes(server) / 2**20
         print(f"the state: {state:.0f} MB; the most before: {most:.0f} MB")
         assert most - state <= BEYOND_MB_MAX

@@ -21,13 +21,24 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AgentProcess, Response, closing_agents, request, wait_for
-from tests.support import acl_cluster, history, stream_history
+from tests.kit.processes import (
+    HTTP_PORT,
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    Response,
+    acl_flags,
+    closing_agents,
+    request,
+    wait_for,
+)
+from tests.support import history, stream_history
 from tests.support.load import last_reads, reads, under_load
 from tests.support.netns import ADDRESSES, in_namespace, reason_against, three_hosts
 from tests.support.stream_load import Address, StreamLoad
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "60"))
+ACL_FLAGS = ("-log-level=trace", *acl_flags())
 GUARDED = bool(os.environ.get("NEMESIS_ACCESS"))
 SEED = int(os.environ.get("NEMESIS_SEED", "1"))
 CLIENTS = 6
@@ -61,8 +72,8 @@ class NamespaceAgent(AgentProcess):
         self.arguments = ["-server", "-bootstrap-expect", "3", "-data-dir", str(self.data_dir), "-node", self.name]
         self.arguments += ["-bind", address, "-client", "0.0.0.0"]
         if GUARDED:
-            self.arguments += acl_cluster.FLAGS
-            self.token = acl_cluster.MANAGEMENT
+            self.arguments += ACL_FLAGS
+            self.token = MANAGEMENT
         for other in ADDRESSES:
             if other != address:
                 self.arguments += ["-retry-join", other]
@@ -252,7 +263,7 @@ def followed(agents: list[NamespaceAgent], folder: Path) -> Iterator[StreamLoad]
     first = agents[0]
     flags = ["-node", "client", "-data-dir", str(folder / "client-data"), "-bind", first.address, "-client", "0.0.0.0"]
     flags += [f"-http-port={CLIENT_AGENT_PORT}", "-dns-port=-1", "-serf-lan-port=8311"]
-    flags += [*(f"-retry-join={address}:8301" for address in ADDRESSES), *(acl_cluster.FLAGS if GUARDED else ())]
+    flags += [*(f"-retry-join={address}:8301" for address in ADDRESSES), *(ACL_FLAGS if GUARDED else ())]
     client = AgentProcess("client", first.address, folder, flags, prefix=in_namespace(first.host))
     servers = [Address(agent.name, agent.door, HTTP_PORT) for agent in agents]
     streams = StreamLoad(servers, Address(None, first.door, CLIENT_AGENT_PORT), first.token, SEED)
@@ -280,7 +291,7 @@ def judge_streams(folder: Path) -> dict[str, Counter[str]]:
 
 
 @pytest.mark.slow
-def test_histories_under_faults_have_an_explanation(tmp_path: Path) -> None:
+def test_histories_under_faults_are_linearizable(tmp_path: Path) -> None:
     chance = random.Random(SEED)
     book = history.Book()
     with three_agents(tmp_path) as agents:

@@ -22,7 +22,6 @@ import pytest
 from pyconsul.client.http.settings import Settings
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.testing.memory_server import server
-from pyconsul.testing.processes import wait_for
 from pyconsul_cli.docker_network.daemon import Daemon, Options
 from pyconsul_cli.docker_network.data_plane import DataPlane
 from pyconsul_cli.docker_network.dns_probe import Sandbox, find_dns_problems
@@ -33,6 +32,7 @@ from pyconsul_cli.docker_network.name_servers import NameServers
 from pyconsul_cli.docker_network.overlay.records import HOSTS_VNI
 from pyconsul_cli.docker_network.overlay.view import View
 from pyconsul_cli.docker_network.segments import Segments
+from tests.kit.processes import wait_for
 from tests.support import netns
 from tests.support.paths import ROOT
 
@@ -272,7 +272,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
     ],
     ids=lambda scenario: scenario.__name__,
 )
-def test_alone(scenario: Scenario) -> None:
+def test_the_plugin_in_an_isolated_network_namespace(scenario: Scenario) -> None:
     reason = netns.reason_against("vxlan id 1 dstport 4789")
     if reason:
         pytest.skip(reason)

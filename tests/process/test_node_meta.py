@@ -7,17 +7,15 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for, whole_cluster
 from pyconsul.version import CONSUL_API_VERSION
+from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for, whole_cluster
 
 OWN = {"consul-network-segment": "", "consul-version": CONSUL_API_VERSION}
 
 
 def nodes(agent: AgentProcess, query: str = "") -> dict[str, dict[str, Any]]:
     """The nodes of the catalog by name, as ``agent`` lists them."""
-    answer = agent.request("GET", f"/v1/catalog/nodes{query}")
-    assert answer.status == 200, answer
-    return {node["Node"]: node for node in answer.json()}
+    return {node["Node"]: node for node in call_api(agent, "GET", f"/v1/catalog/nodes{query}")}
 
 
 def meta(agent: AgentProcess) -> dict[str, dict[str, str]]:

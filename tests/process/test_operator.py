@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, Response, run_command, wait_for
+from tests.kit.processes import AgentProcess, Cluster, Response, call_api, run_command, wait_for
 
 CONFIGURATION = "/v1/operator/autopilot/configuration"
 HEALTH = "/v1/operator/autopilot/health"
@@ -21,9 +21,7 @@ TRANSFER = "/v1/operator/raft/transfer-leader"
 
 def servers(agent: AgentProcess) -> dict[str, dict[str, Any]]:
     """The Raft configuration by node name."""
-    answer = agent.request("GET", "/v1/operator/raft/configuration")
-    assert answer.status == 200, answer
-    return {server["Node"]: server for server in answer.json()["Servers"]}
+    return {server["Node"]: server for server in call_api(agent, "GET", "/v1/operator/raft/configuration")["Servers"]}
 
 
 def health(agent: AgentProcess) -> dict[str, Any] | None:
@@ -40,7 +38,7 @@ def healthy(agent: AgentProcess, count: int) -> bool:
 
 
 class TestAutopilot:
-    def test_configuration_written_at_one_is_read_at_all(self, shared_servers: Cluster) -> None:
+    def test_configuration_written_at_one_server_is_read_at_every_server(self, shared_servers: Cluster) -> None:
         first, *others = shared_servers.agents
         before = first.request("GET", CONFIGURATION).json()
         assert before["CleanupDeadServers"] is True
@@ -57,7 +55,7 @@ class TestAutopilot:
         back = {name: value for name, value in before.items() if not name.endswith("Index")}
         assert first.request("PUT", CONFIGURATION, json.dumps(back).encode()).body.strip() == b"true"
 
-    def test_health_and_state_are_the_leaders_at_all(self, shared_servers: Cluster) -> None:
+    def test_every_server_reports_the_leaders_health_and_state(self, shared_servers: Cluster) -> None:
         leader = shared_servers.leader()
         for agent in shared_servers.agents:
             wait_for(f"{agent.name} calls all healthy", lambda agent=agent: healthy(agent, 3))  # type: ignore[misc]
@@ -72,7 +70,7 @@ class TestAutopilot:
             assert statuses == ["leader", "voter", "voter"]
             assert {each["Meta"]["consul-network-segment"] for each in state["Servers"].values()} == {""}
 
-    def test_commands(self, shared_servers: Cluster) -> None:
+    def test_commands_set_the_configuration_and_show_the_state(self, shared_servers: Cluster) -> None:
         address = shared_servers.agents[1].address
         done = run_command("operator", "autopilot", "set-config", "-min-quorum=3", address=address)
         assert (done.returncode, done.stdout) == (0, "Configuration updated!\n"), done
@@ -121,7 +119,7 @@ class TestAutopilot:
 
 
 class TestRaftPeers:
-    def test_refusals(self, shared_servers: Cluster) -> None:
+    def test_removal_of_or_transfer_to_an_unknown_peer_is_refused(self, shared_servers: Cluster) -> None:
         leader, follower = shared_servers.leader(), shared_servers.followers()[0]
         unknown = 'address "127.0.0.1:1" was not found in the Raft configuration'
         for agent, text in ((leader, unknown), (follower, "rpc error making call: " + unknown)):
@@ -147,7 +145,7 @@ class TestRaftPeers:
 
 
 class TestLeadership:
-    def test_transfer(self, shared_servers: Cluster) -> None:
+    def test_leadership_is_transferred_to_any_or_a_named_server(self, shared_servers: Cluster) -> None:
         """A busy machine may need more than the time that a leader gives its successor, who still may win later."""
         old, asked = shared_servers.leader(), shared_servers.followers()[0]
 

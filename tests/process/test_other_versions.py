@@ -10,15 +10,14 @@ import pytest
 
 import pyconsul
 from pyconsul.formats import FORMAT_3
-from pyconsul.testing.processes import PYCONSUL, Cluster, sees, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, acl_flags, create_certificates, sees, wait_for
 from tests.process.forwarded_requests import Everything
 from tests.releases.released import RELEASES, Release, each_release
-from tests.support import acl_cluster
-from tests.support.rpc_tls import flags_with_certificates_from_servers, make_files
+from tests.support.rpc_tls import flags_with_certificates_from_servers
 
 pytestmark = pytest.mark.slow
 
-GUARDED = [*acl_cluster.FLAGS, "-hcl", f'acl {{ tokens {{ default = "{acl_cluster.MANAGEMENT}" }} }}']
+GUARDED = ["-log-level=trace", *acl_flags(), "-hcl", f'acl {{ tokens {{ default = "{MANAGEMENT}" }} }}']
 """Names are asked for without a token."""
 
 PLAIN = RELEASES[0]
@@ -27,11 +26,11 @@ PLAIN = RELEASES[0]
 
 @pytest.mark.parametrize("newer", ["server", "client"])
 @each_release
-def test_a_client_agent(tmp_path: Path, release: Release, newer: str) -> None:
+def test_a_client_agent_works_with_a_server_of_another_version(tmp_path: Path, release: Release, newer: str) -> None:
     older = release.program(tmp_path / "release")
     plain = release is PLAIN
-    flags = flags_with_certificates_from_servers(make_files(tmp_path / "tls"))
-    with Cluster(tmp_path, 1, () if plain else GUARDED, token="" if plain else acl_cluster.MANAGEMENT) as cluster:
+    flags = flags_with_certificates_from_servers(create_certificates(tmp_path / "tls"))
+    with Cluster(tmp_path, 1, () if plain else GUARDED, token="" if plain else MANAGEMENT) as cluster:
         [server] = cluster.agents
         client = cluster.new_client(9)
         for agent, kind in ((server, "server"), (client, "client")):

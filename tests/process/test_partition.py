@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, closing_agents, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, closing_agents, run_command, wait_for
 from tests.support import netns
 
 NAMES = ("docker1", "docker2", "docker3")

@@ -23,10 +23,17 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from pyconsul.config import schema
 from pyconsul.config.deprecated import MOVED
 from pyconsul.formats import FORMAT_2, FORMAT_3
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    Cluster,
+    call_api,
+    create_certificates,
+    new_token,
+    wait_for,
+)
 from tests.releases.released import RELEASES, Release, each_release
-from tests.support.acl_cluster import MANAGEMENT, asked, new_token
-from tests.support.rpc_tls import make_files
 
 pytestmark = pytest.mark.slow
 
@@ -60,7 +67,7 @@ BY_KIND: dict[str, Any] = {
 
 def particular_values(release: Release, address: str, folder: Path) -> dict[str, Any]:
     """For keys that do not take any value of their kind; the first pattern that fits counts."""
-    tls = make_files(folder / "tls")
+    tls = create_certificates(folder / "tls")
     (folder / "authorities").mkdir()
     (folder / "authorities" / "ca.pem").write_bytes((tls / "consul-agent-ca.pem").read_bytes())
     key = load_pem_private_key((tls / "consul-agent-ca-key.pem").read_bytes(), None).public_key()
@@ -138,19 +145,19 @@ def configuration(release: Release, sources: Path, values: dict[str, Any], old_n
 def store(server: AgentProcess, release: Release) -> list[str]:
     """Writes one of each kind of data, and returns the paths that read them."""
     node = {"Node": "db1", "Address": "127.0.0.1", "Service": {"Service": "db", "Port": 5432}}
-    asked(server, "PUT", "/v1/catalog/register", node)
-    asked(server, "PUT", "/v1/agent/service/register", {"Name": "own", "Port": 80})
-    session = asked(server, "PUT", "/v1/session/create", {"Node": "db1", "NodeChecks": [], "Checks": []})["ID"]
-    assert asked(server, "PUT", f"/v1/kv/app/dsn?acquire={session}", "locked")
-    assert asked(server, "PUT", "/v1/kv/secret", "hidden")
+    call_api(server, "PUT", "/v1/catalog/register", node)
+    call_api(server, "PUT", "/v1/agent/service/register", {"Name": "own", "Port": 80})
+    session = call_api(server, "PUT", "/v1/session/create", {"Node": "db1", "NodeChecks": [], "Checks": []})["ID"]
+    assert call_api(server, "PUT", f"/v1/kv/app/dsn?acquire={session}", "locked")
+    assert call_api(server, "PUT", "/v1/kv/secret", "hidden")
     paths = ["/v1/kv/?recurse", "/v1/session/list", "/v1/catalog/service/db", "/v1/agent/services"]
     if release.format < FORMAT_2:
         return paths
-    asked(server, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "db", "Protocol": "http"})
-    asked(server, "PUT", "/v1/connect/intentions/exact?source=*&destination=db", {"Action": "deny"})
-    asked(server, "POST", "/v1/query", {"Name": "nearest", "Service": {"Service": "db"}})
-    asked(server, "PUT", "/v1/acl/role", {"Name": "db", "ServiceIdentities": [{"ServiceName": "db"}]})
-    wait_for("there is a root certificate", lambda: asked(server, "GET", "/v1/connect/ca/roots")["Roots"])
+    call_api(server, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "db", "Protocol": "http"})
+    call_api(server, "PUT", "/v1/connect/intentions/exact?source=*&destination=db", {"Action": "deny"})
+    call_api(server, "POST", "/v1/query", {"Name": "nearest", "Service": {"Service": "db"}})
+    call_api(server, "PUT", "/v1/acl/role", {"Name": "db", "ServiceIdentities": [{"ServiceName": "db"}]})
+    wait_for("there is a root certificate", lambda: call_api(server, "GET", "/v1/connect/ca/roots")["Roots"])
     paths += ["/v1/config/service-defaults/db", "/v1/connect/intentions", "/v1/query", "/v1/connect/ca/roots"]
     return [*paths, "/v1/acl/tokens", "/v1/acl/policies", "/v1/acl/roles"]
 
@@ -171,15 +178,15 @@ def assert_contains(now: Any, before: Any, where: str) -> None:
 def start(server: AgentProcess, program: Sequence[str]) -> None:
     server.command = [*program, "agent"]
     server.start()
-    wait_for("the management token works", lambda: asked(server, "GET", "/v1/catalog/nodes?consistent"))
+    wait_for("the management token works", lambda: call_api(server, "GET", "/v1/catalog/nodes?consistent"))
 
 
 @each_release
-def test_every_key(tmp_path: Path, release: Release) -> None:
+def test_an_upgrade_works_with_every_released_configuration_key(tmp_path: Path, release: Release) -> None:
     upgrade(tmp_path, release, old_names=False)
 
 
-def test_deprecated_names_alone(tmp_path: Path) -> None:
+def test_an_upgrade_works_with_only_the_deprecated_key_names(tmp_path: Path) -> None:
     """This release knew nearly all keys by both names, and ignored ``acl_datacenter``."""
     upgrade(tmp_path, next(each for each in RELEASES if each.format == FORMAT_2), old_names=True)
 
@@ -193,16 +200,16 @@ def upgrade(tmp_path: Path, release: Release, *, old_names: bool) -> None:
         (tmp_path / "all.json").write_text(json.dumps(keys))
         start(server, program)
         token = new_token(server, "app", RULES) if release.format >= FORMAT_2 else ""
-        before = {path: asked(server, "GET", path) for path in store(server, release)}
+        before = {path: call_api(server, "GET", path) for path in store(server, release)}
         assert all(before.values())
         server.kill9()
 
         start(server, PYCONSUL)
         for path, answer in before.items():
-            assert_contains(asked(server, "GET", path), answer, path)
+            assert_contains(call_api(server, "GET", path), answer, path)
         token = token or new_token(server, "app", RULES)
-        assert asked(server, "GET", "/v1/kv/app/dsn?raw", token=token) == "locked"
+        assert call_api(server, "GET", "/v1/kv/app/dsn?raw", token=token) == "locked"
         assert server.request("GET", "/v1/kv/secret", token=token).status == 403
-        assert asked(server, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "later"})
-        assert wait_for("a certificate is signed", lambda: asked(server, "GET", "/v1/agent/connect/ca/leaf/db"))
+        assert call_api(server, "PUT", "/v1/config", {"Kind": "service-defaults", "Name": "later"})
+        assert wait_for("a certificate is signed", lambda: call_api(server, "GET", "/v1/agent/connect/ca/leaf/db"))
     cluster.assert_no_tracebacks()

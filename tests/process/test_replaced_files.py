@@ -1,20 +1,17 @@
 """Long-running processes go on when an upgrade replaces their files."""
 
 import json
-import subprocess
-from contextlib import contextmanager
 
 import pytest
 
 import pyconsul
-from pyconsul.testing.processes import PYCONSUL, Cluster, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, running, wait_for
 from tests.process.installation import Installation
 from tests.support import netns
 
 pytestmark = pytest.mark.slow
 
-TOKEN = "11111111-2222-3333-4444-555555555555"
-ACLS = f'acl {{ enabled = true  tokens {{ initial_management = "{TOKEN}" }} }}'
+ACLS = f'acl {{ enabled = true  tokens {{ initial_management = "{MANAGEMENT}" }} }}'
 PRELOADED = "All modules are loaded"
 
 FOR_TERMINALS = {
@@ -43,16 +40,6 @@ def installation(tmp_path):
     return Installation(tmp_path / "installation")
 
 
-@contextmanager
-def running(command, log):
-    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-            print(log.read_text())
-
-
 def first_uses(agent):
     check = {"HTTP": f"{agent.http_url}/v1/status/leader", "Interval": "1s"}
     intention = {"SourceName": agent.name, "DestinationName": "db", "Action": "allow"}
@@ -76,7 +63,7 @@ def first_uses(agent):
 def test_agents_serve_features_that_they_have_not_used_before(tmp_path, installation):
     (folder := tmp_path / "conf.d").mkdir()
     flags = ["-ui", "-log-level=debug", "-enable-local-script-checks", f"-config-dir={folder}", "-hcl", ACLS]
-    with Cluster(tmp_path, 1, flags, token=TOKEN) as cluster:
+    with Cluster(tmp_path, 1, flags, token=MANAGEMENT) as cluster:
         server, client = agents = cluster.agents[0], cluster.new_client(9)
         for agent in agents:
             agent.command = [*installation.program, "agent"]

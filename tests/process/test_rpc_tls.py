@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
-from tests.support.rpc_tls import SETTINGS, flags_with_certificates_from_servers, make_files
+from tests.kit.processes import AgentProcess, Cluster, create_certificates, wait_for
+from tests.support.rpc_tls import SETTINGS, flags_with_certificates_from_servers
 
 HTTPS_PORT = 8501
 """Each agent has an address of its own."""
@@ -28,7 +28,7 @@ STEPS = [
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    return make_files(tmp_path / "tls")
+    return create_certificates(tmp_path / "tls")
 
 
 @pytest.mark.slow

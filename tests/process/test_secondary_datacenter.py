@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AddressBlock, AgentProcess, closing_agents, wait_for
+from tests.kit.processes import MANAGEMENT, AddressBlock, AgentProcess, agent_at, closing_agents, wait_for
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 SETTINGS = """
 primary_datacenter = "dc1"
 acl {{
@@ -27,19 +26,14 @@ def datacenters(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list
     settings = SETTINGS.format(token=MANAGEMENT, copies=str(request.param).lower())
     for number in (1, 2):
         address, name = block.address(number), f"dc{number}"
-        arguments = [
-            "-server", "-bootstrap", f"-datacenter={name}", f"-node={name}", f"-data-dir={tmp_path / name}",
-            f"-bind={address}", f"-client={address}", "-hcl", settings, f"-retry-join-wan={block.address(1)}",
-        ]  # fmt: skip
-        agents.append(AgentProcess(name, address, tmp_path, arguments))
-        agents[-1].token = MANAGEMENT
-    with closing_agents(agents):
+        flags = ["-server", "-bootstrap", f"-datacenter={name}", f"-retry-join-wan={block.address(1)}"]
+        agents.append(agent_at(name, address, tmp_path, *flags, "-hcl", settings, token=MANAGEMENT))
+    with block, closing_agents(agents):
         for agent in agents:
             agent.start(wait=False)
         for agent in agents:
             agent.wait_until_serving()
         yield agents
-    block.release()
 
 
 def test_rights_of_the_primary_hold_in_the_secondary(datacenters: list[AgentProcess]) -> None:

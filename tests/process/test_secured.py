@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, closing_agents, wait_for
+from tests.kit.processes import AgentProcess, closing_agents, wait_for
 from tests.support import netns
 from tests.support.paths import ROOT
 from tests.support.tutorial import NODES, console_script
@@ -136,7 +136,7 @@ def agents_of(operator: Operator, namespaces: Sequence[str]) -> list[AgentProces
 
 
 @pytest.mark.slow
-def test_readme_and_renewal_under_load(tmp_path: Path) -> None:
+def test_a_cluster_secured_as_documented_renews_its_certificates_under_load(tmp_path: Path) -> None:
     if reason := netns.reason_against():
         pytest.skip(reason)
     section = README.read_text().partition("\n## Secured\n")[2].partition("\n## ")[0]

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
 from pyconsul_cli.signals import HARMLESS
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
@@ -39,7 +39,7 @@ def has_dumped(agent: AgentProcess) -> bool:
     return " UTC][G] 'consul.runtime." in agent.log()
 
 
-def test_agents_commands_and_their_children(tmp_path: Path) -> None:
+def test_agents_and_commands_survive_harmless_signals_that_children_do_not_ignore(tmp_path: Path) -> None:
     def note(name: str) -> str:
         return f"cat /proc/self/status > {tmp_path}/{name}.new; mv {tmp_path}/{name}.new {tmp_path}/{name}"
 

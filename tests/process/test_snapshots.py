@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.system.clock import seeded_random
-from pyconsul.testing.processes import AgentProcess, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, wait_for, whole_cluster
 
 KEYS = 40
 RESTORES = 20

@@ -7,10 +7,10 @@ import signal
 import socket
 from pathlib import Path
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster
 
 
-def test_states_watchdog_and_levels(tmp_path: Path) -> None:
+def test_systemd_gets_state_notifications_watchdog_pings_and_log_priorities(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd, Cluster(tmp_path, size=1) as cluster:
         systemd.bind(str(tmp_path / "notify"))
         systemd.settimeout(60)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AddressBlock, closing_agents, wait_for
+from tests.kit.processes import AddressBlock, closing_agents, wait_for
 from tests.support import netns, tutorial
 from tests.support.tutorial import NODES, Host
 
@@ -17,16 +17,15 @@ FLAGS = "3304740253564472344"
 
 @pytest.fixture
 def loopback_hosts(tmp_path: Path) -> Iterator[list[Host]]:
-    block = AddressBlock()
-    hosts = []
-    for number, name in enumerate(NODES, 1):
-        address = block.address(number)
-        hosts.append(Host(name, address, (), address, tutorial.tutorial_agent(name, address, address, tmp_path, ())))
-    try:
+    with AddressBlock() as block:
+        hosts = []
+        for number, name in enumerate(NODES, 1):
+            address = block.address(number)
+            hosts.append(
+                Host(name, address, (), address, tutorial.tutorial_agent(name, address, address, tmp_path, ()))
+            )
         with closing_agents([host.agent for host in hosts]):
             yield hosts
-    finally:
-        block.release()
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pyconsul.testing.processes import Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
 
 
 def test_keys_without_effect_are_named_at_the_start(tmp_path: Path) -> None:
@@ -18,7 +18,7 @@ def test_keys_without_effect_are_named_at_the_start(tmp_path: Path) -> None:
     assert f'[WARN]  agent: Configuration keys without effect in this version: keys="{keys}"\n' in log
 
 
-def test_a_configuration_that_is_written_anew_is_taken_over(tmp_path: Path) -> None:
+def test_a_changed_configuration_file_is_reloaded_automatically(tmp_path: Path) -> None:
     file = tmp_path / "services.hcl"
     file.write_text('service { name = "first" }')
     with whole_cluster(tmp_path, 1, [f"-config-file={file}", "-auto-reload-config"]) as cluster:
@@ -48,14 +48,15 @@ def test_a_second_agent_leaves_the_pid_file_of_the_first(tmp_path: Path) -> None
     with whole_cluster(tmp_path, 1, [f"-pid-file={pid}"]) as cluster:
         agent = cluster.agents[0]
         wait_for("the file", pid.exists)
-        second = subprocess.run([*agent.command, *agent.arguments], capture_output=True, text=True, check=False)
-        assert second.returncode == 1
+        second = cluster.add(AgentProcess("second", agent.address, tmp_path, agent.arguments))
+        second.start(wait=False)
+        assert second.wait_exit() == 1
         assert pid.read_text() == str(agent.pid)
         agent.terminate()
         assert not pid.exists()
 
 
-def test_an_agent_without_such_keys_names_none(one_server: Cluster) -> None:
+def test_a_default_agent_logs_no_keys_without_effect(one_server: Cluster) -> None:
     assert "without effect" not in one_server.agents[0].log()
 
 

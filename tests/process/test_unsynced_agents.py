@@ -7,11 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, run_command, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, acl_flags, run_command, wait_for
 
 pytestmark = pytest.mark.slow
 
-MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 PROMETHEUS = 'telemetry { prometheus_retention_time = "1m", disable_hostname = true }'
 WEB = json.dumps({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).encode()
 
@@ -39,9 +38,7 @@ def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path
 
 
 def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Path) -> None:
-    tokens = f'tokens {{ initial_management = "{MANAGEMENT}", agent = "{MANAGEMENT}" }}'
-    acl = f'acl {{ enabled = true, default_policy = "deny", {tokens} }}'
-    with Cluster(tmp_path, size=1, extra=["-hcl", acl], token=MANAGEMENT) as cluster:
+    with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
         server, client = cluster.agents[0], cluster.new_client(2, ["-hcl", PROMETHEUS])
         client.start()

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.formats import FORMAT
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
 from tests.process.client_programs import Programs
 from tests.process.forwarded_requests import Everything
 from tests.releases.released import Release, each_release
@@ -93,7 +93,7 @@ def state(agent: AgentProcess) -> bytes:
 
 
 @each_release
-def test_rolling(tmp_path: Path, release: Release) -> None:
+def test_a_rolling_upgrade_keeps_the_cluster_serving(tmp_path: Path, release: Release) -> None:
     program = release.program(tmp_path / "release")
     book = history.Book()
     errors: list[str] = []
@@ -131,7 +131,7 @@ def test_rolling(tmp_path: Path, release: Release) -> None:
 
 
 @each_release
-def test_the_way_back(tmp_path: Path, release: Release) -> None:
+def test_an_upgraded_cluster_can_be_downgraded(tmp_path: Path, release: Release) -> None:
     """As long as nothing is stored that the release does not know, it goes on with the data of this version."""
     program = release.program(tmp_path / "release")
     with Cluster(tmp_path, 1) as cluster:

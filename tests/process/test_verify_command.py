@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, run_command, wait_for
+from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, run_command, wait_for
 from tests.process import key_dropping_agent
 
 pytestmark = pytest.mark.slow
 
-ROOT = "11111111-2222-3333-4444-555555555555"
 PATH = "/v1/operator/raft/verify"
 METRICS = "/v1/agent/metrics"
 NO_TIME = ["-hcl", 'limits { rpc_client_timeout = "5ms" }']
@@ -23,11 +22,10 @@ verify = partial(run_command, "operator", "raft", "verify")
 
 
 def test_a_difference_is_reported_at_every_agent(tmp_path: Path) -> None:
-    acl = {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": ROOT, "agent": ROOT}}
     settings = tmp_path / "settings.json"
-    settings.write_text(json.dumps({"acl": acl, "raft_verification": {"interval": "0s", "repair": False}}))
-    token = f"-token={ROOT}"
-    with Cluster(tmp_path, size=3, extra=[f"-config-file={settings}"], token=ROOT) as cluster:
+    settings.write_text(json.dumps({"raft_verification": {"interval": "0s", "repair": False}}))
+    token = f"-token={MANAGEMENT}"
+    with Cluster(tmp_path, size=3, extra=[f"-config-file={settings}", *acl_flags()], token=MANAGEMENT) as cluster:
         good, other, faulty = cluster.agents
         faulty.command = list(key_dropping_agent.COMMAND)
         cluster.start()

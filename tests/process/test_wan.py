@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Response, wait_for
+from tests.kit.processes import AgentProcess, Response, agent_at, wait_for
 from tests.support import history
 from tests.support.load import last_reads, under_load
 from tests.support.netns import in_namespace, reason_against
-from tests.support.wan import TUN, Site, WideNetwork
+from tests.support.wan import TUN, LocalNetwork, WideNetwork
 
 DELAY_S, LOSS = 0.04, 0.02
 SECONDS_CUT_OFF = 12.0
@@ -43,16 +43,17 @@ def found(agent: AgentProcess, datacenter: str) -> bool:
     return Through(agent, datacenter).request("GET", "/v1/kv/anything?consistent").status == 404
 
 
-def servers(stack: ExitStack, folder: Path, site: Site, datacenter: str, count: int, wan: str) -> list[AgentProcess]:
+def servers(
+    stack: ExitStack, folder: Path, site: LocalNetwork, datacenter: str, count: int, wan: str
+) -> list[AgentProcess]:
     """``wan``: the address of a server of another datacenter, if there is one."""
     started: list[AgentProcess] = []
     for number in range(1, count + 1):
         host, address = site.new_host()
-        agent = AgentProcess(f"{datacenter}-{number}", address, folder, [], in_namespace(host))
+        agent = agent_at(f"{datacenter}-{number}", address, folder, prefix=in_namespace(host))
         first = started[0].address if started else address
-        agent.arguments = [
-            "-server", f"-bootstrap-expect={count}", f"-data-dir={agent.data_dir}", f"-node={agent.name}",
-            f"-datacenter={datacenter}", f"-bind={address}", f"-client={address}", f"-retry-join={first}",
+        agent.arguments += [
+            "-server", f"-bootstrap-expect={count}", f"-datacenter={datacenter}", f"-retry-join={first}",
             f"-retry-join-wan={wan or first}", "-retry-interval=1s", "-retry-interval-wan=1s",
         ]  # fmt: skip
         stack.callback(agent.show_log)

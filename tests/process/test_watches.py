@@ -6,10 +6,9 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pyconsul.testing.processes import AgentProcess, Cluster, sees, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, sees, wait_for
 
-SECRET = "11111111-2222-3333-4444-555555555555"
-ACL = {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": SECRET, "default": SECRET}}
+ACL = {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": MANAGEMENT, "default": MANAGEMENT}}
 
 
 def write(agent: AgentProcess, *keys: str) -> None:
@@ -32,9 +31,9 @@ def values(agent: AgentProcess, key: str) -> list[Any]:
     return [entry and entry["Value"] for entry in found]
 
 
-def test_a_server_and_a_client_agent(tmp_path: Path) -> None:
+def test_configured_watches_run_on_a_server_and_a_client_agent(tmp_path: Path) -> None:
     """They ask with their default token."""
-    with Cluster(tmp_path, 1, token=SECRET) as cluster:
+    with Cluster(tmp_path, 1, token=MANAGEMENT) as cluster:
         server = cluster.agents[0]
         write(server, "a")
         cluster.start()

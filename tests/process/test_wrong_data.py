@@ -17,10 +17,21 @@ import dns.query
 import dns.rcode
 import pytest
 
-from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AgentProcess, Cluster, run_command, wait_for
+from tests.kit.processes import (
+    HTTP_PORT,
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    call_api,
+    run_command,
+    wait_for,
+)
 from tests.releases.released import RELEASES
 from tests.support import event_stream
-from tests.support.acl_cluster import FLAGS, MANAGEMENT, asked
+
+FLAGS = ("-log-level=trace", *acl_flags())
 
 pytestmark = pytest.mark.slow
 
@@ -44,9 +55,9 @@ def verify(agent: AgentProcess) -> tuple[int, str]:
 
 def catch_up(cluster: Cluster, agent: AgentProcess) -> None:
     """By a transaction, which a forgetful server applies."""
-    written = asked(cluster.leader(), "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "mark", "Value": "MQ=="}}])
+    written = call_api(cluster.leader(), "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": "mark", "Value": "MQ=="}}])
     index = written["Results"][0]["KV"]["ModifyIndex"]
-    wait_for("it has caught up", lambda: asked(agent, "GET", "/v1/kv/mark?stale")[0]["ModifyIndex"] >= index)
+    wait_for("it has caught up", lambda: call_api(agent, "GET", "/v1/kv/mark?stale")[0]["ModifyIndex"] >= index)
 
 
 def start(agents: list[AgentProcess], *arguments: str) -> None:
@@ -95,7 +106,7 @@ def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_
         cluster.wait_until_whole()
         for agent in agents:
             wait_for(f"{agent.name} serves", lambda at=agent: at.kv_get("after") == b"2")
-            assert asked(agent, "GET", "/v1/kv/?keys&consistent") == ["after", "before"]
+            assert call_api(agent, "GET", "/v1/kv/?keys&consistent") == ["after", "before"]
         assert verify(agents[0])[0] == 0
 
 
@@ -108,11 +119,11 @@ def test_a_follower_without_memory_stops_and_recovers_every_write(tmp_path: Path
         while follower.running:
             assert written < 100_000, "the follower runs on without memory"
             keys = [f"k/{written + number}" for number in range(64)]
-            asked(leader, "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": key, "Value": "MQ=="}} for key in keys])
+            call_api(leader, "PUT", "/v1/txn", [{"KV": {"Verb": "set", "Key": key, "Value": "MQ=="}} for key in keys])
             written += len(keys)
         assert follower.exit_code() != 0
         follower.start()
-        wait_for("it has every key", lambda: len(asked(follower, "GET", "/v1/kv/k/?keys&consistent")) == written)
+        wait_for("it has every key", lambda: len(call_api(follower, "GET", "/v1/kv/k/?keys&consistent")) == written)
         assert verify(follower)[0] == 0
 
 
@@ -125,9 +136,9 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
             with_bugs(agent, f"PYTHONPATH={tmp_path / 'release'}")
         cluster.start()
         leader, [follower, _] = cluster.leader(), cluster.followers()
-        token = asked(leader, "PUT", "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})
+        token = call_api(leader, "PUT", "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})
         forgetful(follower).touch()
-        asked(leader, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
+        call_api(leader, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
         for number in range(100):
             leader.kv_put(f"lost/{number}", b"acknowledged")
         catch_up(cluster, follower)
@@ -140,7 +151,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
             cluster.wait_until_whole()
         wait_for("it is repaired by itself", lambda: "state was replaced by the majority's" in follower.log(), 120)
         assert re.search(r"tables=\S*acl-tokens\S*keys", follower.log())
-        assert len(asked(follower, "GET", "/v1/kv/lost/?keys&consistent")) == 100
+        assert len(call_api(follower, "GET", "/v1/kv/lost/?keys&consistent")) == 100
         assert follower.request("GET", "/v1/kv/lost/0", token=token["SecretID"]).status == 403
         assert verify(follower)[0] == 0
         [copy] = (follower.data_dir / "raft" / "diverged").iterdir()

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess
+from tests.kit.processes import AgentProcess
 
 EXIT_TIMEOUT_S = 30.0
 

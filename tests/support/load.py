@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Protocol
 
-from pyconsul.testing.processes import Response
+from tests.kit.processes import Response
 from tests.support import history
 
 OPERATIONS_PER_KEY = 150

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
-
-from pyconsul.testing.processes import PYCONSUL
 
 SETTINGS = """
 tls {{
@@ -30,11 +27,3 @@ def flags_with_certificates_from_servers(folder: Path) -> dict[str, list[str]]:
     """For agents of the kind ``server``, and for those of the kind ``client``, which have no files of their own."""
     server = ["-hcl", SETTINGS.format(folder=folder, kind="server"), "-hcl", "auto_encrypt { allow_tls = true }"]
     return {"server": server, "client": ["-hcl", AUTO_ENCRYPT.format(folder=folder)]}
-
-
-def make_files(folder: Path) -> Path:
-    """The files of an authority, a server and a client, in a new folder."""
-    folder.mkdir()
-    for command in (["ca", "create"], ["cert", "create", "-server"], ["cert", "create", "-client"]):
-        subprocess.run([*PYCONSUL, "tls", *command], cwd=folder, check=True, capture_output=True)
-    return folder

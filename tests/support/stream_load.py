@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 from pyconsul import Client
 from pyconsul.client.streams import StreamEvent
-from pyconsul.testing.processes import Response, request, wait_for
+from tests.kit.processes import Response, request, wait_for
 from tests.support import history
 from tests.support.event_stream import Event, events
 from tests.support.stream_history import MARKERS, Line, View

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, closing_agents, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, closing_agents, run_command, wait_for
 from tests.support import netns
 
 NODES = ("docker1", "docker2", "docker3")

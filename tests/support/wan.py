@@ -16,7 +16,7 @@ from collections import deque
 from contextlib import ExitStack
 from ipaddress import IPv4Address
 
-from pyconsul.testing.processes import CLOCK
+from tests.kit.processes import CLOCK
 from tests.support.netns import RUNS, remove_abandoned, run_ip
 
 TUN = "/dev/net/tun"
@@ -27,7 +27,7 @@ DESTINATION = slice(16, 20)
 """In a packet of IPv4."""
 
 
-class Site:
+class LocalNetwork:
     """One of up to four, by ``number``. It is removed when ``stack`` is closed."""
 
     def __init__(self, stack: ExitStack, number: int = 0) -> None:
@@ -75,7 +75,7 @@ class WideNetwork:
     sites from which and to which none comes."""
 
     def __init__(self, stack: ExitStack, count: int, delay_s: float, loss: float) -> None:
-        self.sites = [Site(stack, number) for number in range(count)]
+        self.sites = [LocalNetwork(stack, number) for number in range(count)]
         self.cut_off: set[int] = set()
         self.carried = self.lost = 0
         self._delay_s, self._loss = delay_s, loss
@@ -87,7 +87,7 @@ class WideNetwork:
         stack.callback(carrier.join)
         stack.callback(self._stop.set)
 
-    def _end_in(self, stack: ExitStack, site: Site) -> int:
+    def _end_in(self, stack: ExitStack, site: LocalNetwork) -> int:
         """A descriptor with the packets that the site has for others."""
         end, link = os.open(TUN, os.O_RDWR), f"w{os.getpid()}"
         stack.callback(os.close, end)
@@ -113,3 +113,7 @@ class WideNetwork:
             while on_the_way and on_the_way[0][0] <= CLOCK.monotonic():
                 os.write(*on_the_way.popleft()[1:])
                 self.carried += 1
+
+
+Site = LocalNetwork
+"""The name by which compat/sick_servers imports it."""

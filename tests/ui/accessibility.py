@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from tests.ui.site_under_test import BrowserTab
+
 AXE = (Path(__file__).parent / "data" / "axe-4.14.1.min.js").read_text()
 RULES = {"type": "tag", "values": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]}
 OF_COLOURS = {"type": "rule", "values": ["color-contrast"]}
@@ -20,3 +22,11 @@ def violations(page: Any, rules: dict[str, Any] = RULES) -> list[str]:
         for each in found["violations"]
         for node in each["nodes"]
     ]
+
+
+def look_at(site: BrowserTab, folder: Path, name: str) -> None:
+    """Checks all looks, and leaves their screenshots in the folder."""
+    for look in site.looks():
+        assert site.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), look
+        assert violations(site.page, OF_COLOURS if "dark" in look else RULES) == [], look
+        site.page.screenshot(path=folder / f"{name}-{look}.png", full_page=True)

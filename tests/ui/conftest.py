@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster
 from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.seeding import seed_docker, seed_examples
-from tests.ui.site_under_test import WAIT_MS, Site
+from tests.ui.site_under_test import WAIT_MS, BrowserTab
 
 
 @pytest.fixture(scope="module")
@@ -52,13 +52,13 @@ def fresh(tmp_path: Path) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def site(browser: object, seeded: Cluster) -> Iterator[Site]:
+def site(browser: object, seeded: Cluster) -> Iterator[BrowserTab]:
     """The page of the first server, at a desktop's width."""
-    with Site(browser, seeded.agents[0].http_url, DESKTOP) as opened:
+    with BrowserTab(browser, seeded.agents[0].http_url, DESKTOP) as opened:
         yield opened
 
 
 @pytest.fixture
-def phone(browser: object, seeded: Cluster) -> Iterator[Site]:
-    with Site(browser, seeded.agents[0].http_url, PHONE) as opened:
+def phone(browser: object, seeded: Cluster) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, seeded.agents[0].http_url, PHONE) as opened:
         yield opened

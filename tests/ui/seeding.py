@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.kit.processes import AgentProcess, Cluster, call_api, json_or_none
 
 LOCK_FLAGS = 3304740253564472344
 ENGINES = ("192.168.10.80:2375", "192.168.10.81:2375", "192.168.10.82:2375")
@@ -20,46 +20,34 @@ DN = "docker/network/v1.0/"
 BATCH = 64
 
 
-def call(agent: AgentProcess, method: str, path: str, body: bytes = b"") -> Any:
-    """The decoded answer. Raises AssertionError unless it is 200."""
-    answer = agent.request(method, path, body)
-    assert answer.status == 200, f"{method} {path}: {answer}"
-    return json.loads(answer.body) if answer.body else None
-
-
 def put(agent: AgentProcess, key: str, value: bytes, query: str = "") -> None:
     """Writes a key, whatever its name."""
     if "//" in key or key.startswith("/"):
         text = base64.b64encode(value).decode()
         put_many(agent, [{"Verb": "set", "Key": key, "Value": text}])
         return
-    assert call(agent, "PUT", f"/v1/kv/{quote(key)}{query}", value) is True
+    assert call_api(agent, "PUT", f"/v1/kv/{quote(key)}{query}", value) is True
 
 
 def put_many(agent: AgentProcess, operations: list[dict[str, Any]]) -> None:
     for at in range(0, len(operations), BATCH):
         body = json.dumps([{"KV": each} for each in operations[at : at + BATCH]]).encode()
-        call(agent, "PUT", "/v1/txn", body)
+        call_api(agent, "PUT", "/v1/txn", body)
 
 
 def get(agent: AgentProcess, key: str) -> dict[str, Any] | None:
     """The entry of a key, its value as bytes."""
     listed = "" if key.startswith("/") else quote(key.split("//")[0])
-    for entry in call_or_none(agent, f"/v1/kv/{listed}?recurse") or []:
+    for entry in json_or_none(agent, f"/v1/kv/{listed}?recurse") or []:
         if entry["Key"] == key:
             entry["Value"] = base64.b64decode(entry["Value"] or "")
             return dict(entry)
     return None
 
 
-def call_or_none(agent: AgentProcess, path: str) -> Any:
-    answer = agent.request("GET", path)
-    return json.loads(answer.body) if answer.status == 200 else None
-
-
 def session(agent: AgentProcess, ttl: str = "1h", behavior: str = "delete", name: str = "") -> str:
     body = json.dumps({"TTL": ttl, "Behavior": behavior, "LockDelay": "1ms", "Name": name}).encode()
-    return str(call(agent, "PUT", "/v1/session/create", body)["ID"])
+    return str(call_api(agent, "PUT", "/v1/session/create", body)["ID"])
 
 
 def register_engine(agent: AgentProcess, address: str, ttl: str = "1h") -> str:
@@ -122,7 +110,7 @@ def seed_examples(agent: AgentProcess) -> None:
     register_service(agent, "web", "passing", ["v1", "blue"])
     register_service(agent, "db", "critical", ["primary"])
     register_service(agent, "cache", "warning", [])
-    call(agent, "PUT", "/v1/event/fire/deploy", b"v1.2.3")
+    call_api(agent, "PUT", "/v1/event/fire/deploy", b"v1.2.3")
 
 
 def register_service(agent: AgentProcess, service: str, status: str, tags: list[str]) -> None:
@@ -137,7 +125,7 @@ def register_service(agent: AgentProcess, service: str, status: str, tags: list[
         "Service": {"Service": service, "ID": service, "Port": 80, "Tags": tags},
         "Check": {**check, "Output": output},
     }
-    call(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
+    call_api(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
 
 
 LONG_TAG = "traefik.http.routers.shop.rule=" + "||".join(f"Host(`shop{number}.example.com`)" for number in range(7))
@@ -153,7 +141,7 @@ def register(agent: AgentProcess, node: str, service: dict[str, Any] | None = No
     of = {"ServiceID": service.get("ID", service["Service"])} if service else {}
     address = f"10.2.0.{zlib.crc32(node.encode()) % 250 + 1}"
     body = {"Node": node, "Address": address, "Service": service, "Checks": [check | of for check in checks]}
-    call(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
+    call_api(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
 
 
 def check(check_id: str, status: str = "passing", output: str = "") -> dict[str, str]:

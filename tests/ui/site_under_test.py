@@ -17,7 +17,7 @@ BROWSERS_OWN = ("Failed to load resource", "The Cross-Origin-Opener-Policy heade
 ASKED = "/v1/internal/acl/authorize"  # a question, though it is a POST
 
 
-class Site:
+class BrowserTab:
     """``open`` shows a path below the content path. Leaving the context fails on errors in the console, on reports of
     the security policy, on requests to another origin, and on a script of a stored value that ran."""
 
@@ -84,7 +84,7 @@ class Site:
     def main_text(self) -> str:
         return str(self.page.locator("main").inner_text())
 
-    def __enter__(self) -> Site:
+    def __enter__(self) -> BrowserTab:
         return self
 
     def __exit__(

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import HTTP_PORT, AgentProcess, Cluster, request, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, acl_flags, call_api, wait_for
 from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import violations
-from tests.ui.site_under_test import Site
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
-ROOT = "11111111-2222-3333-4444-555555555555"
 UNKNOWN = "99999999-2222-3333-4444-555555555555"
 STORED = "JSON.stringify({ ...localStorage, ...sessionStorage })"
 READER = "22222222-2222-3333-4444-555555555555"
@@ -31,19 +29,13 @@ PAGES = ("overview", "docker", "kv", "nodes", "sessions", "services", "events", 
 
 
 def ask(agent: AgentProcess, method: str, path: str, body: Any = None) -> Any:
-    sent = body if isinstance(body, bytes) else json.dumps(body).encode()
-    answer = request(agent.address, method, f"{path}?token={ROOT}", sent, port=HTTP_PORT)
-    assert answer.status == 200, f"{method} {path}: {answer}"
-    return answer.json()
+    return call_api(agent, method, path, body, MANAGEMENT)
 
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     folder = tmp_path_factory.mktemp("guarded")
-    file = folder / "acl.json"
-    tokens = {"initial_management": ROOT, "agent": ROOT}
-    file.write_text(json.dumps({"acl": {"enabled": True, "default_policy": "deny", "tokens": tokens}}))
-    with Cluster(folder, size=1, extra=["-ui", f"-config-file={file}"]) as cluster:
+    with Cluster(folder, size=1, extra=["-ui", *acl_flags()]) as cluster:
         agent = cluster.agents[0]
         agent.start(wait=False)
         wait_for("the first token works", lambda: ask(agent, "GET", "/v1/acl/tokens"))
@@ -59,25 +51,25 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 
 
 @pytest.fixture
-def site(browser: object, guarded: AgentProcess) -> Iterator[Site]:
-    with Site(browser, guarded.http_url, DESKTOP) as opened:
+def site(browser: object, guarded: AgentProcess) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, guarded.http_url, DESKTOP) as opened:
         yield opened
 
 
-def use(site: Site, secret: str) -> None:
+def use(site: BrowserTab, secret: str) -> None:
     """As if somebody had logged in with it in this tab."""
     site.page.add_init_script(f"sessionStorage.setItem('pyconsul:token', '{secret}')")
 
 
-def log_in(site: Site, secret: str) -> None:
+def log_in(site: BrowserTab, secret: str) -> None:
     site.page.get_by_role("banner").get_by_role("button", name="Log in").click()
     expect(site.page.get_by_role("dialog").get_by_label("Secret ID")).to_be_focused()
     site.page.keyboard.type(secret)
     site.page.keyboard.press("Enter")
 
 
-def test_the_header_fits_a_phone(site: Site) -> None:
-    use(site, ROOT)
+def test_the_header_fits_a_phone(site: BrowserTab) -> None:
+    use(site, MANAGEMENT)
     page = site.open("dc1/kv/app/")
     for width in (320, PHONE["width"]):
         page.set_viewport_size({"width": width, "height": 700})
@@ -86,8 +78,8 @@ def test_the_header_fits_a_phone(site: Site) -> None:
     assert violations(page) == []
 
 
-@pytest.mark.parametrize("secret", ["", READER, DOCKER, ROOT])
-def test_nothing_is_asked_that_is_refused(site: Site, secret: str) -> None:
+@pytest.mark.parametrize("secret", ["", READER, DOCKER, MANAGEMENT])
+def test_the_page_sends_no_request_that_acls_refuse(site: BrowserTab, secret: str) -> None:
     use(site, secret)
     for path in PAGES:
         page = site.open(f"dc1/{path}")
@@ -96,7 +88,7 @@ def test_nothing_is_asked_that_is_refused(site: Site, secret: str) -> None:
     assert site.failed == []
 
 
-def test_a_refused_page_stays_and_appears_after_logging_in(site: Site) -> None:
+def test_a_refused_page_stays_and_appears_after_logging_in(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     expect(page.get_by_text("You may not see this key")).to_be_visible()
     expect(page.get_by_text("This needs the permission key:read on app/motd")).to_be_visible()
@@ -118,15 +110,15 @@ def test_a_refused_page_stays_and_appears_after_logging_in(site: Site) -> None:
     assert READER not in page.evaluate(STORED)
 
 
-def test_a_token_that_was_revoked_is_said_to_be_unknown(site: Site) -> None:
+def test_a_token_that_was_revoked_is_said_to_be_unknown(site: BrowserTab) -> None:
     use(site, UNKNOWN)
     page = site.open("dc1/overview")
     expect(page.get_by_text("The agent does not know the token that this page uses")).to_be_visible()
-    log_in(site, ROOT)
+    log_in(site, MANAGEMENT)
     expect(page.locator("#verdict")).to_be_visible()
 
 
-def test_an_open_page_says_that_its_token_is_gone(site: Site, guarded: AgentProcess) -> None:
+def test_an_open_page_says_that_its_token_is_gone(site: BrowserTab, guarded: AgentProcess) -> None:
     policies = [{"Name": "readers"}]
     token = ask(guarded, "PUT", "/v1/acl/token", {"Description": "short", "Policies": policies})
     use(site, token["SecretID"])
@@ -136,9 +128,9 @@ def test_an_open_page_says_that_its_token_is_gone(site: Site, guarded: AgentProc
     expect(page.get_by_text("The agent does not know the token that")).to_be_visible()
 
 
-def test_logging_out_holds_for_all_tabs(site: Site) -> None:
+def test_logging_out_holds_for_all_tabs(site: BrowserTab) -> None:
     page = site.open("dc1/overview")
-    page.evaluate("token => localStorage.setItem('pyconsul:token', token)", ROOT)
+    page.evaluate("token => localStorage.setItem('pyconsul:token', token)", MANAGEMENT)
     page.reload()
     other = page.context.new_page()
     other.goto(page.url)
@@ -148,10 +140,10 @@ def test_logging_out_holds_for_all_tabs(site: Site) -> None:
     other.close()
 
 
-def test_two_who_edit_the_same_rules_are_asked(site: Site, guarded: AgentProcess) -> None:
+def test_concurrent_edits_of_a_policy_ask_before_overwriting(site: BrowserTab, guarded: AgentProcess) -> None:
     policy = ask(guarded, "PUT", "/v1/acl/policy", {"Name": "shared", "Rules": 'key "a" { policy = "read" }'})
     path = f"/v1/acl/policy/{policy['ID']}"
-    use(site, ROOT)
+    use(site, MANAGEMENT)
     page = site.open(f"dc1/acls/policies/{policy['ID']}")
     page.get_by_label("Rules").fill('key "mine" { policy = "read" }')
     ask(guarded, "PUT", path, {**policy, "Rules": 'key "theirs" { policy = "read" }'})
@@ -163,7 +155,7 @@ def test_two_who_edit_the_same_rules_are_asked(site: Site, guarded: AgentProcess
     assert "mine" in ask(guarded, "GET", path)["Rules"]
 
 
-def test_what_one_may_not_do_is_not_offered(site: Site) -> None:
+def test_what_one_may_not_do_is_not_offered(site: BrowserTab) -> None:
     use(site, DOCKER)
     page = site.open("dc1/kv/docker/nodes/")
     expect(page.get_by_role("button", name="Create", exact=True)).to_be_visible()
@@ -176,7 +168,7 @@ def test_what_one_may_not_do_is_not_offered(site: Site) -> None:
         expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)
 
 
-def test_a_limited_token_is_offered_what_it_may_do(site: Site, guarded: AgentProcess) -> None:
+def test_a_limited_token_is_offered_what_it_may_do(site: BrowserTab, guarded: AgentProcess) -> None:
     rules = 'key_prefix "own/" { policy = "write" } event "deploy" { policy = "write" }'
     rules += ' session_prefix "" { policy = "read" }'
     ask(guarded, "PUT", "/v1/acl/policy", {"Name": "limited", "Rules": rules})
@@ -199,8 +191,8 @@ def test_a_limited_token_is_offered_what_it_may_do(site: Site, guarded: AgentPro
     expect(page.get_by_role("table")).to_contain_text("deploy")
 
 
-def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: Site, guarded: AgentProcess) -> None:
-    use(site, ROOT)
+def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: BrowserTab, guarded: AgentProcess) -> None:
+    use(site, MANAGEMENT)
     page = site.open("dc1/acls/policies")
     page.get_by_role("button", name="Create a policy").click()
     page.get_by_label("Name").fill("web")
@@ -246,8 +238,8 @@ def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: Sit
     expect(page.get_by_role("link", name="the web servers")).to_have_count(0)
 
 
-def test_a_role_gives_its_policies(site: Site, guarded: AgentProcess) -> None:
-    use(site, ROOT)
+def test_a_role_gives_its_policies(site: BrowserTab, guarded: AgentProcess) -> None:
+    use(site, MANAGEMENT)
     page = site.open("dc1/acls/roles/create")
     page.get_by_label("Name", exact=True).fill("on-call")
     page.get_by_label("Policies").select_option("readers")
@@ -257,8 +249,8 @@ def test_a_role_gives_its_policies(site: Site, guarded: AgentProcess) -> None:
     expect(page.get_by_role("table", name="roles")).to_contain_text("readers")
 
 
-def test_changes_that_are_not_saved_are_not_lost_without_a_question(site: Site) -> None:
-    use(site, ROOT)
+def test_changes_that_are_not_saved_are_not_lost_without_a_question(site: BrowserTab) -> None:
+    use(site, MANAGEMENT)
     page = site.open("dc1/acls/roles/create")
     page.get_by_label("Name", exact=True).fill("half-made")
     page.get_by_role("link", name="Nodes").click()
@@ -267,10 +259,10 @@ def test_changes_that_are_not_saved_are_not_lost_without_a_question(site: Site) 
     expect(page.get_by_label("Name", exact=True)).to_have_value("half-made")
 
 
-def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: Site, guarded: AgentProcess) -> None:
+def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: BrowserTab, guarded: AgentProcess) -> None:
     token = {"Description": "shrinks", "Policies": [{"Name": "readers"}, {"Name": "docker"}]}
     path = f"/v1/acl/token/{ask(guarded, 'PUT', '/v1/acl/token', token)['AccessorID']}"
-    use(site, ROOT)
+    use(site, MANAGEMENT)
     page = site.open(f"dc1/acls/tokens/{path.rsplit('/', 1)[1]}")
     page.get_by_role("button", name="Live").click()
     page.get_by_role("button", name="docker (take away)").click()
@@ -288,12 +280,12 @@ def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: Site, gua
     assert stored["ServiceIdentities"] == [{"ServiceName": "shop"}]
 
 
-def test_two_windows_with_a_token_do_not_delay_each_other(site: Site, guarded: AgentProcess) -> None:
-    use(site, ROOT)
+def test_two_windows_with_a_token_do_not_delay_each_other(site: BrowserTab, guarded: AgentProcess) -> None:
+    use(site, MANAGEMENT)
     token = ask(guarded, "PUT", "/v1/acl/token", {"Description": "in two windows"})
     page = site.open(f"dc1/acls/tokens/{token['AccessorID']}")
     second = site.context.new_page()
-    second.add_init_script(f"sessionStorage.setItem('pyconsul:token', '{ROOT}')")
+    second.add_init_script(f"sessionStorage.setItem('pyconsul:token', '{MANAGEMENT}')")
     second.goto(page.url)
     for window in (page, second):
         expect(window.get_by_label("Policies").locator("option", has_text="readers")).to_have_count(1)
@@ -302,8 +294,8 @@ def test_two_windows_with_a_token_do_not_delay_each_other(site: Site, guarded: A
     expect(second.get_by_text("Saved", exact=True)).to_be_visible()
 
 
-def test_a_double_click_makes_one_token(site: Site, guarded: AgentProcess) -> None:
-    use(site, ROOT)
+def test_a_double_click_makes_one_token(site: BrowserTab, guarded: AgentProcess) -> None:
+    use(site, MANAGEMENT)
     page = site.open("dc1/acls/tokens/create")
     page.get_by_label("Description").fill("only one")
     page.get_by_role("button", name="Create", exact=True).dblclick()

@@ -14,12 +14,11 @@ from urllib.parse import quote
 
 import pytest
 
-from pyconsul.testing.processes import PYCONSUL, AgentProcess, Cluster, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, Cluster, call_api, wait_for
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import OF_COLOURS, violations
-from tests.ui.seeding import call
-from tests.ui.site_under_test import Site
-from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write
+from tests.ui.site_under_test import BrowserTab
+from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -54,9 +53,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def site(browser: object, cluster: Cluster) -> Iterator[Site]:
+def site(browser: object, cluster: Cluster) -> Iterator[BrowserTab]:
     """The web UI of the server."""
-    with Site(browser, cluster.agents[0].http_url, DESKTOP) as opened:
+    with BrowserTab(browser, cluster.agents[0].http_url, DESKTOP) as opened:
         yield opened
 
 
@@ -71,12 +70,12 @@ def register_external(agent: AgentProcess, status: str, port: int = 80) -> None:
 
 
 def instances(agent: AgentProcess, name: str = "web") -> set[tuple[str, str]]:
-    return {(each["Node"], each["ServiceID"]) for each in call(agent, "GET", f"/v1/catalog/service/{name}")}
+    return {(each["Node"], each["ServiceID"]) for each in call_api(agent, "GET", f"/v1/catalog/service/{name}")}
 
 
 def maintenance(agent: AgentProcess) -> dict[str, str]:
     """The reasons by service ID, which is empty for the node."""
-    checks = call(agent, "GET", "/v1/agent/checks").values()
+    checks = call_api(agent, "GET", "/v1/agent/checks").values()
     return {each["ServiceID"]: each["Notes"] for each in checks if "_maintenance" in each["CheckID"]}
 
 
@@ -84,7 +83,7 @@ def instance_path(node: str, service_id: str, name: str = "web") -> str:
     return f"dc1/services/{name}/instances/{node}/{quote(service_id, safe='')}/health-checks"
 
 
-def ask_for(site: Site, action: str, picture: str = "") -> Any:
+def ask_for(site: BrowserTab, action: str, picture: str = "") -> Any:
     """Opens a dialog. One with a ``picture`` is checked for accessibility, and saved if PYCONSUL_DIALOGS is set."""
     site.page.get_by_role("button", name=action, exact=True).click()
     dialog = site.page.get_by_role("dialog")
@@ -107,7 +106,7 @@ def confirm(dialog: Any) -> None:
 def run_command(dialog: Any, agent: AgentProcess) -> None:
     """Runs the command as it is displayed, in a shell."""
     command = dialog.locator(".command code").inner_text().replace("pyconsul", shlex.join(PYCONSUL), 1)
-    environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": ROOT}
+    environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_url, "CONSUL_HTTP_TOKEN": MANAGEMENT}
     subprocess.run(["sh", "-c", command], env=environment, check=True, timeout=60)
 
 
@@ -117,7 +116,9 @@ def wait_until_lost(cluster: Cluster) -> None:
 
 
 def gossiping(agent: AgentProcess) -> set[str]:
-    return {each["Node"] for each in call(agent, "GET", "/v1/health/state/passing") if each["CheckID"] == "serfHealth"}
+    return {
+        each["Node"] for each in call_api(agent, "GET", "/v1/health/state/passing") if each["CheckID"] == "serfHealth"
+    }
 
 
 @pytest.mark.parametrize("service_id", [ODD, ""], ids=["instance", "node"])
@@ -125,7 +126,7 @@ def test_maintenance_at_the_own_agent(browser: object, cluster: Cluster, service
     server, near = cluster.agents[0], cluster.clients[0]
     rule = 'service "web"' if service_id else 'node "near"'
     token = token_with(server, READ + rule + ' { policy = "write" }')
-    with Site(browser, near.http_url, DESKTOP) as site:
+    with BrowserTab(browser, near.http_url, DESKTOP) as site:
         open_as(site, token, instance_path("near", service_id) if service_id else "dc1/nodes/near")
         dialog = ask_for(site, "Start maintenance", "maintenance" if service_id else "")
         dialog.get_by_label("Reason").fill("new disk & <b>")
@@ -138,10 +139,10 @@ def test_maintenance_at_the_own_agent(browser: object, cluster: Cluster, service
         assert maintenance(near) == {}
 
 
-def test_only_the_own_agent_can_so_the_command_is_given(site: Site, cluster: Cluster) -> None:
+def test_an_action_for_another_agent_is_shown_as_a_command(site: BrowserTab, cluster: Cluster) -> None:
     """The server has an instance with the same ID."""
     server, near = cluster.agents[0], cluster.clients[0]
-    page = open_as(site, ROOT, instance_path("near", ODD))
+    page = open_as(site, MANAGEMENT, instance_path("near", ODD))
     dialog = ask_for(site, "Start maintenance", "command")
     expect(dialog).to_contain_text("Only the agent of near can do this")
     dialog.get_by_label("Reason").fill("it's $(late)")
@@ -159,16 +160,16 @@ def test_only_the_own_agent_can_so_the_command_is_given(site: Site, cluster: Clu
     register(near, ODD, "critical")
 
 
-def test_a_dead_instance_is_deregistered_at_its_own_agent(site: Site, cluster: Cluster) -> None:
+def test_a_dead_instance_is_deregistered_at_its_own_agent(site: BrowserTab, cluster: Cluster) -> None:
     server = cluster.agents[0]
     register(server, "dead/1", "critical")
-    page = open_as(site, ROOT, instance_path("docker1", "dead/1"))
+    page = open_as(site, MANAGEMENT, instance_path("docker1", "dead/1"))
     confirm(ask_for(site, "Deregister", "deregister"))
     expect(page.get_by_text("Deregistered dead/1 from docker1")).to_be_visible()
-    assert "dead/1" not in call(server, "GET", "/v1/agent/services")  # or anti-entropy would bring it back
+    assert "dead/1" not in call_api(server, "GET", "/v1/agent/services")  # or anti-entropy would bring it back
 
 
-def test_what_is_offered_depends_on_the_token_and_the_health(site: Site, cluster: Cluster) -> None:
+def test_what_is_offered_depends_on_the_token_and_the_health(site: BrowserTab, cluster: Cluster) -> None:
     server = cluster.agents[0]
     wait_until_lost(cluster)
     other = token_with(server, READ + 'service "db" { policy = "write" } node "near" { policy = "write" }')
@@ -180,7 +181,7 @@ def test_what_is_offered_depends_on_the_token_and_the_health(site: Site, cluster
         (nodes, instance_path("docker1", ODD), []),
         (nodes, instance_path("lost", ODD), ["Deregister"]),
         (nodes, "dc1/nodes/lost", ["Start maintenance"]),
-        (ROOT, instance_path("docker1", "web-1"), ["Start maintenance"]),
+        (MANAGEMENT, instance_path("docker1", "web-1"), ["Start maintenance"]),
     ):
         with site.page.expect_response(lambda response: ASKS_TO_WRITE.search(response.request.post_data or "")):
             page = open_as(site, token, path)
@@ -190,7 +191,7 @@ def test_what_is_offered_depends_on_the_token_and_the_health(site: Site, cluster
         assert "Read-only" not in site.main_text()
 
 
-def test_an_external_instance_is_deregistered_only_as_it_was_confirmed(site: Site, cluster: Cluster) -> None:
+def test_an_external_instance_is_deregistered_only_as_it_was_confirmed(site: BrowserTab, cluster: Cluster) -> None:
     server = cluster.agents[0]
     register_external(server, "critical")
     token = token_with(server, READ + 'service "outer" { policy = "write" }')
@@ -209,7 +210,7 @@ def test_an_external_instance_is_deregistered_only_as_it_was_confirmed(site: Sit
     assert instances(server, "outer") == set()
 
 
-def test_a_refusal_is_shown_in_the_dialog(site: Site, cluster: Cluster) -> None:
+def test_a_refusal_is_shown_in_the_dialog(site: BrowserTab, cluster: Cluster) -> None:
     server, near = cluster.agents[0], cluster.clients[0]
     token = token_with(server, READ + 'service "web" { policy = "write" }')
     page = open_as(site, token, instance_path("docker1", "web-1"))
@@ -229,10 +230,10 @@ def test_a_refusal_is_shown_in_the_dialog(site: Site, cluster: Cluster) -> None:
     assert maintenance(server) == maintenance(near) == {}
 
 
-def test_a_failed_server_is_named_and_left_alone_once_it_is_back(site: Site, cluster: Cluster) -> None:
-    failed = [{**each, "Status": FAILED} for each in call(cluster.agents[0], "GET", "/v1/agent/members")]
+def test_a_failed_server_is_named_and_left_alone_once_it_is_back(site: BrowserTab, cluster: Cluster) -> None:
+    failed = [{**each, "Status": FAILED} for each in call_api(cluster.agents[0], "GET", "/v1/agent/members")]
     site.page.route("**/v1/agent/members?*", lambda route: route.fulfill(body=json.dumps(failed)))  # the page's polls
-    open_as(site, ROOT, "dc1/nodes/docker1")
+    open_as(site, MANAGEMENT, "dc1/nodes/docker1")
     dialog = ask_for(site, "Force leave", "force-leave")
     expect(dialog).to_contain_text("The leader removes it from Raft")
     confirm(dialog)
@@ -244,8 +245,8 @@ def test_a_failed_node_loses_an_instance_leaves_and_is_pruned(browser: object, c
     """By the web UI of another client agent. It removes the node, so it is the last test."""
     server, near = cluster.agents[0], cluster.clients[0]
     wait_until_lost(cluster)
-    with Site(browser, near.http_url, DESKTOP) as site:
-        page = open_as(site, ROOT, instance_path("lost", "web-1"))
+    with BrowserTab(browser, near.http_url, DESKTOP) as site:
+        page = open_as(site, MANAGEMENT, instance_path("lost", "web-1"))
         expect(ask_for(site, "Start maintenance")).to_contain_text("It has failed, so this has to wait")
         page.keyboard.press("Escape")
         confirm(ask_for(site, "Deregister"))

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess
+from tests.kit.processes import MANAGEMENT, AgentProcess
 from tests.support.browser_settings import DESKTOP
 from tests.support.identity_provider import Issuer
 from tests.ui.accessibility import violations
-from tests.ui.site_under_test import Site
-from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write
+from tests.ui.site_under_test import BrowserTab
+from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -38,13 +38,13 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 
 
 @pytest.fixture
-def site(browser: object, agent: AgentProcess) -> Iterator[Site]:
-    with Site(browser, agent.http_url, DESKTOP) as opened:
+def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
         yield opened
 
 
-def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(site: Site) -> None:
-    page = open_as(site, ROOT, "dc1/acls/auth-methods")
+def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(site: BrowserTab) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/acls/auth-methods")
     expect(page.get_by_role("cell")).to_have_text(
         ["ci", "jwt", "<b>Builds</b>", "global", "1 h 30 min", "pods", "kubernetes", "", "local", "unlimited"]
     )
@@ -62,14 +62,14 @@ def test_auth_methods_are_shown_with_their_binding_rules_and_without_secrets(sit
     expect(page.get_by_text("sub → job")).to_be_visible()
 
 
-def test_auth_methods_need_the_permission_to_read_acls(site: Site, agent: AgentProcess) -> None:
+def test_auth_methods_need_the_permission_to_read_acls(site: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, 'service_prefix "" { policy = "read" }')
     for path in ("dc1/acls/auth-methods", "dc1/acls/auth-methods/pods"):
         expect(open_as(site, secret, path).get_by_text("You may not see")).to_be_visible()
     assert site.failed == []
 
 
-def test_tokens_are_filtered_by_locality(site: Site) -> None:
-    table = open_as(site, ROOT, "dc1/acls/tokens?kind=local").get_by_role("table")
+def test_tokens_are_filtered_by_locality(site: BrowserTab) -> None:
+    table = open_as(site, MANAGEMENT, "dc1/acls/tokens?kind=local").get_by_role("table")
     expect(table.get_by_role("link")).to_have_text(["only here"])
     expect(table.get_by_role("cell", name="local", exact=True)).to_be_visible()

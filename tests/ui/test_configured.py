@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, wait_for
+from tests.kit.processes import Cluster, wait_for
 from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import DN, put, seed_docker, session
-from tests.ui.site_under_test import Site
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -25,7 +25,7 @@ def test_another_content_path_and_a_dashboard(browser: Any, tmp_path: Path) -> N
         agent = cluster.agents[0]
         put(agent, "app/key", b"found")
         assert agent.request("GET", "/ui/").status == 404
-        with Site(browser, agent.http_url, DESKTOP) as site:
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.page
             page.goto(f"{site.base}/")
             expect(page).to_have_url(f"{site.base}/a/page/dc1/overview")
@@ -49,14 +49,14 @@ def test_without_ui_there_is_no_page(tmp_path: Path) -> None:
             assert agent.request("GET", path).status == 404
 
 
-def test_a_blocked_endpoint_is_said_to_be_until_it_is_open(browser: Any, tmp_path: Path) -> None:
+def test_a_blocked_endpoint_is_reported_until_it_is_unblocked(browser: Any, tmp_path: Path) -> None:
     refusing = tmp_path / "refusing.json"
     refusing.write_text(json.dumps({"http_config": {"block_endpoints": ["/v1/kv/secret/"]}}))
     with Cluster(tmp_path, size=1, extra=["-ui", f"-config-file={refusing}"]) as cluster:
         cluster.start()
         agent = cluster.agents[0]
         put(agent, "open/key", b"1")
-        with Site(browser, agent.http_url, DESKTOP) as site:
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/kv/secret/")
             expect(page.get_by_text("You may not see this folder")).to_be_visible()
             assert site.path == "dc1/kv/secret/"
@@ -71,7 +71,7 @@ def test_the_tree_of_folders(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
         cluster.start()
         seed_docker(cluster)
-        with Site(browser, cluster.agents[0].http_url, DESKTOP) as site:
+        with BrowserTab(browser, cluster.agents[0].http_url, DESKTOP) as site:
             page = site.open("dc1/kv")
             page.get_by_role("button", name="Tree").click()
             tree = page.get_by_role("navigation", name="Folders as a tree")
@@ -93,7 +93,7 @@ def test_a_client_agents_page_shows_the_cluster(browser: Any, tmp_path: Path) ->
         client.arguments += ["-ui", "-retry-join", cluster.agents[0].address]
         client.start()
         wait_for("the client finds a server", lambda: client.request("GET", "/v1/catalog/nodes").status == 200)
-        with Site(browser, client.http_url, DESKTOP) as site:
+        with BrowserTab(browser, client.http_url, DESKTOP) as site:
             page = site.open("dc1/overview")
             expect(page.locator(".card.leader")).to_contain_text(cluster.leader().name)
             expect(page.locator("#verdict")).to_contain_text("Healthy.")  # a member without Docker is no missing engine
@@ -114,7 +114,7 @@ def test_docker_keys_behind_a_path_are_found(browser: Any, tmp_path: Path) -> No
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
         agent = cluster.agents[0]
-        with Site(browser, agent.http_url, DESKTOP) as site:
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/docker")
             expect(page.get_by_text("No Docker engine has registered here yet")).to_be_visible()
             expect(page.get_by_text(f"--cluster-store=consul://{agent.address}:8500")).to_be_visible()
@@ -130,7 +130,7 @@ def test_docker_keys_behind_a_path_are_found(browser: Any, tmp_path: Path) -> No
 def test_a_hidden_tab_asks_for_nothing(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
-        with Site(browser, cluster.agents[0].http_url, DESKTOP) as site:
+        with BrowserTab(browser, cluster.agents[0].http_url, DESKTOP) as site:
             page = site.open("dc1/overview")
             expect(page.locator("#verdict")).to_be_visible()
             hide = """(state) => {

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster
 from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS
 from tests.ui.seeding import put
-from tests.ui.site_under_test import Site
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -50,10 +50,10 @@ def test_pages_of_others_are_refused_until_they_are_allowed(browser: Any, tmp_pa
         assert page.evaluate(WRITE, f"{mine}/v1/kv/secret")[0] == 403
         assert agent.request("GET", "/v1/kv/secret?raw").body == b"of the cluster"
 
-        with Site(every_name, f"http://docker1.lan:{port}", DESKTOP) as site:
+        with BrowserTab(every_name, f"http://docker1.lan:{port}", DESKTOP) as site:
             shown = site.open("dc1/kv/secret/edit")
             assert shown.evaluate(WRITE, "/v1/kv/own")[0] == 200
-        with Site(every_name, mine, DESKTOP) as site:
+        with BrowserTab(every_name, mine, DESKTOP) as site:
             expect(site.open("dc1/kv").get_by_text("http_config.allow_pages_from").first).to_be_visible()
 
         settings.write_text(json.dumps({"http_config": {"allow_pages_from": ["elsewhere.example"]}}))

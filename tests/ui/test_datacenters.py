@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, wait_for
+from tests.kit.processes import Cluster, call_api, wait_for
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
-from tests.ui.seeding import call, get, put, register_service
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import get, put, register_service
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -28,7 +28,10 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
         first.start()
         east = first.agents[0]
         joining = ["-datacenter=dc2", f"-retry-join-wan={east.address}"]
-        with Cluster(tmp_path / "two", size=1, extra=joining) as second, Site(browser, east.http_url, DESKTOP) as site:
+        with (
+            Cluster(tmp_path / "two", size=1, extra=joining) as second,
+            BrowserTab(browser, east.http_url, DESKTOP) as site,
+        ):
             second.start()
             west = second.agents[0]
             put(east, "app/here", b"east")
@@ -68,7 +71,7 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             assert get(west, "app/there") is None and get(east, "app/there") is not None
             assert west.request("GET", "/v1/history/app/there").json()["Changes"] == []
 
-            call(west, "DELETE", "/v1/kv/app/stays")
+            call_api(west, "DELETE", "/v1/kv/app/stays")
             page.get_by_role("button", name="Restore", exact=True).click()
             expect(page.get_by_role("link", name="stays")).to_be_visible()
             wait_for("the deleted key is back", lambda: west.kv_get("app/stays") == b"west")
@@ -109,7 +112,7 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             page.get_by_role("button", name="Deregister").click()
             page.get_by_role("dialog").get_by_role("button", name="Deregister").click()
             expect(page.get_by_text("Deregistered twin")).to_be_visible()
-            assert [len(call(agent, "GET", "/v1/catalog/service/twin")) for agent in (east, west)] == [1, 0]
+            assert [len(call_api(agent, "GET", "/v1/catalog/service/twin")) for agent in (east, west)] == [1, 0]
 
             for refusal in REFUSALS:
                 page.route("**/v1/history/**", lambda route, _, refusal=refusal: route.fulfill(**refusal))

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.kit.processes import AgentProcess, Cluster, json_or_none
 from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import violations
-from tests.ui.seeding import DN, LOCK_FLAGS, call_or_none, get, put, put_many
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import DN, LOCK_FLAGS, get, put, put_many
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -36,7 +36,7 @@ def damaged(seeded: Cluster) -> Iterator[AgentProcess]:
     put_many(agent, [{"Verb": "delete", "Key": key} for key in values])
 
 
-def test_a_cure_is_looked_at_and_made(site: Site, damaged: AgentProcess) -> None:
+def test_a_repair_is_previewed_and_applied(site: BrowserTab, damaged: AgentProcess) -> None:
     page = site.open("dc1/docker")
     region = page.get_by_role("region", name="Damaged")
     expect(region).to_contain_text("Network half was removed only halfway")
@@ -48,7 +48,7 @@ def test_a_cure_is_looked_at_and_made(site: Site, damaged: AgentProcess) -> None
     dialog.get_by_role("button", name="Make this change").click()
     expect(page.get_by_text("Cured: Network half was removed only halfway")).to_be_visible()
     expect(region).not_to_contain_text("half was removed")
-    assert call_or_none(damaged, f"/v1/kv/{NETWORK}") is None
+    assert json_or_none(damaged, f"/v1/kv/{NETWORK}") is None
     region.get_by_role("button", name="Look at the cure").click()
     dialog = page.get_by_role("dialog", name="Network idle has 0 endpoints, but Docker counts 1")
     expect(dialog.get_by_label(f"Change of {COUNT}")).to_contain_text('"Count": 0')
@@ -59,7 +59,7 @@ def test_a_cure_is_looked_at_and_made(site: Site, damaged: AgentProcess) -> None
     assert (count["Value"], count["Flags"]) == (b'{"Count":0}', LOCK_FLAGS)
 
 
-def test_a_cure_of_what_changed_meanwhile_does_nothing(site: Site, damaged: AgentProcess) -> None:
+def test_a_repair_of_keys_that_changed_meanwhile_does_nothing(site: BrowserTab, damaged: AgentProcess) -> None:
     page = site.open(f"dc1/docker/networks/{MISCOUNTED}")
     page.get_by_role("button", name="Look at the cure").click()
     put(damaged, COUNT, b'{"Count":2}')
@@ -71,10 +71,10 @@ def test_a_cure_of_what_changed_meanwhile_does_nothing(site: Site, damaged: Agen
 
 
 @pytest.mark.parametrize(("scheme", "size"), [("light", PHONE), ("dark", DESKTOP)])
-def test_damages_and_cures_break_no_rule(
+def test_damages_and_repairs_pass_the_accessibility_rules(
     browser: Any, damaged: AgentProcess, scheme: str, size: dict[str, int]
 ) -> None:
-    with Site(browser, damaged.http_url, size, scheme) as site:
+    with BrowserTab(browser, damaged.http_url, size, scheme) as site:
         page = site.open("dc1/docker")
         page.get_by_role("button", name="Cure all 2").click()
         page.get_by_text("Delete").first.click()

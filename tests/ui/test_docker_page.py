@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster, call_api
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
-from tests.ui.seeding import DN, ENGINES, call, put, register_engine, session
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import DN, ENGINES, put, register_engine, session
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -40,10 +40,10 @@ def second_network(seeded: Cluster) -> Iterator[Cluster]:
         put(agent, key, json.dumps(value).encode())
     yield seeded
     for key in values:
-        call(agent, "DELETE", f"/v1/kv/{key}")
+        call_api(agent, "DELETE", f"/v1/kv/{key}")
 
 
-def test_two_networks_four_endpoints_and_what_is_wrong(site: Site, second_network: Cluster) -> None:
+def test_two_networks_four_endpoints_and_what_is_wrong(site: BrowserTab, second_network: Cluster) -> None:
     agent = second_network.agents[0]
     page = site.open("dc1/docker")
     engines, networks = page.get_by_role("table", name="Engines"), page.get_by_role("table", name="Networks")
@@ -66,15 +66,15 @@ def test_two_networks_four_endpoints_and_what_is_wrong(site: Site, second_networ
     networks.get_by_role("row").filter(has_text=BROKEN[:6]).get_by_role("link").first.click()
     page.get_by_role("button", name="Show JSON").click()
     expect(page.locator("main")).to_contain_text("no json at all")
-    call(agent, "DELETE", f"/v1/kv/{DN}network/{BROKEN}/")
+    call_api(agent, "DELETE", f"/v1/kv/{DN}network/{BROKEN}/")
 
 
-def test_an_engine_that_goes_lowers_the_overviews_count(site: Site, seeded: Cluster) -> None:
+def test_an_engine_that_goes_lowers_the_overviews_count(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held_by = register_engine(agent, "10.9.9.8:2375")
     page = site.open("dc1/overview")
     expect(page.locator("main")).to_contain_text("4 engines")
-    call(agent, "PUT", f"/v1/session/destroy/{held_by}")
+    call_api(agent, "PUT", f"/v1/session/destroy/{held_by}")
     expect(page.locator("main")).to_contain_text("3 of 3 engines")
 
 
@@ -97,7 +97,7 @@ def focus_by_tab(page: Any, target: Any) -> None:
     raise AssertionError("Tab does not lead there")
 
 
-def test_the_docker_pages_by_keyboard_alone(site: Site, second_network: Cluster) -> None:
+def test_the_docker_pages_by_keyboard_alone(site: BrowserTab, second_network: Cluster) -> None:
     page = site.open("dc1/overview")
     expect(page.locator("#verdict")).to_be_visible()
     page.keyboard.press("g")
@@ -128,7 +128,7 @@ def test_the_docker_pages_by_keyboard_alone(site: Site, second_network: Cluster)
     expect(page.get_by_text("Copied the command")).to_be_visible()
 
 
-def test_a_step_by_keyboard_before_the_next_frame_is_kept(site: Site) -> None:
+def test_a_step_by_keyboard_before_the_next_frame_is_kept(site: BrowserTab) -> None:
     page = site.open("dc1/docker")
     link = page.get_by_role("link", name=ENGINES[0], exact=True)
     expect(link).to_be_visible()
@@ -163,7 +163,7 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
             held = f"?acquire={session(agent)}" if name != "h3" else ""
             host = {"address": "192.0.2.1", "reaches": reaches}
             put(agent, f"docker-network/hosts/{name}", json.dumps(host).encode(), held)
-        with Site(browser, agent.http_url, DESKTOP) as site:
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/docker")
             expect(page.get_by_role("table", name="Networks by the plugin")).to_contain_text("10.7.0.0/16fd07::/64")
             expect(

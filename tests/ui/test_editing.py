@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
-from tests.ui.seeding import LOCK_FLAGS, call, get, put, session
-from tests.ui.site_under_test import Site
+from tests.kit.processes import Cluster, call_api
+from tests.ui.seeding import LOCK_FLAGS, get, put, session
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
 
-def test_a_draft_stays_over_a_reload_and_still_notices_others(site: Site, seeded: Cluster) -> None:
+def test_a_draft_stays_over_a_reload_and_still_notices_others(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "draft/key", b"first\n")
     page = site.open("dc1/kv/draft/key/edit")
@@ -45,10 +45,10 @@ def test_a_draft_stays_over_a_reload_and_still_notices_others(site: Site, seeded
     page.get_by_role("dialog").get_by_role("button", name="Discard").click()
     expect(page.get_by_label("Value as text")).to_have_text("first\nmine\n")
     expect(page.get_by_text("A draft of this value")).to_have_count(0)
-    call(agent, "DELETE", "/v1/kv/draft/key")
+    call_api(agent, "DELETE", "/v1/kv/draft/key")
 
 
-def test_a_change_made_elsewhere_is_told_while_a_value_is_looked_at(site: Site, seeded: Cluster) -> None:
+def test_a_change_made_elsewhere_is_told_while_a_value_is_looked_at(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[1]
     put(agent, "seen/key", b"one\ntwo\n")
     page = site.open("dc1/kv/seen/key/edit")
@@ -67,10 +67,10 @@ def test_a_change_made_elsewhere_is_told_while_a_value_is_looked_at(site: Site, 
     page.keyboard.press("Control+Shift+S")
     expect(page.get_by_label("Value as text")).to_have_text("four")
     expect(page.get_by_text("This value was changed elsewhere")).to_have_count(0)
-    call(agent, "DELETE", "/v1/kv/seen/key")
+    call_api(agent, "DELETE", "/v1/kv/seen/key")
 
 
-def test_bookmarks_and_recent_keys(site: Site) -> None:
+def test_bookmarks_and_recent_keys(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Bookmark").click()
     site.open("dc1/kv/odd/")
@@ -92,7 +92,7 @@ def test_bookmarks_and_recent_keys(site: Site) -> None:
     expect(recent).to_have_count(0)
 
 
-def test_an_import_shows_each_difference_first(site: Site, seeded: Cluster, tmp_path: Path) -> None:
+def test_an_import_shows_each_difference_first(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
     agent = seeded.agents[0]
     put(agent, "in/differs", b"one\ntwo\n")
     put(agent, "in/same", b"same")
@@ -115,10 +115,10 @@ def test_an_import_shows_each_difference_first(site: Site, seeded: Cluster, tmp_
     expect(page.get_by_text("Imported 1 key")).to_be_visible()
     assert get(agent, "in/differs")["Value"] == b"one\ntwo\n"  # type: ignore[index]
     assert get(agent, "in/new")["Value"] == b"y"  # type: ignore[index]
-    call(agent, "DELETE", "/v1/kv/in/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/in/?recurse")
 
 
-def test_an_export_into_an_empty_store_gives_equal_keys(site: Site, seeded: Cluster, tmp_path: Path) -> None:
+def test_an_export_into_an_empty_store_gives_equal_keys(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
     agent = seeded.agents[0]
     values = {"whole/a": bytes(range(256)), "whole/b/": b"", "whole/b/c": "ünï\r\n".encode(), "whole/d": b"<script>"}
     for key, value in values.items():
@@ -127,7 +127,7 @@ def test_an_export_into_an_empty_store_gives_equal_keys(site: Site, seeded: Clus
     with page.expect_download() as download:
         page.get_by_role("button", name="Export", exact=True).click()
     download.value.save_as(tmp_path / "all.json")
-    call(agent, "DELETE", "/v1/kv/whole/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/whole/?recurse")
     expect(page.get_by_text("No key begins with whole/")).to_be_visible()
     page.get_by_role("button", name="Import").click()
     page.get_by_role("dialog").get_by_label("File").set_input_files(tmp_path / "all.json")
@@ -136,10 +136,10 @@ def test_an_export_into_an_empty_store_gives_equal_keys(site: Site, seeded: Clus
     for key, value in values.items():
         entry = get(agent, key)
         assert entry is not None and (entry["Flags"], entry["Value"]) == (LOCK_FLAGS, value)
-    call(agent, "DELETE", "/v1/kv/whole/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/whole/?recurse")
 
 
-def test_text_is_stored_byte_for_byte_and_runs_nothing(site: Site, seeded: Cluster) -> None:
+def test_text_is_stored_byte_for_byte_and_runs_nothing(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     text = "a\tb\n<script>window.hacked = 1</script>\n🦀 𝒳\n"
     page = site.open("dc1/kv/bytes/create")
@@ -149,21 +149,21 @@ def test_text_is_stored_byte_for_byte_and_runs_nothing(site: Site, seeded: Clust
     expect(page.get_by_label("Value as text")).to_have_text(text)
     assert get(agent, "bytes/text")["Value"] == text.encode()  # type: ignore[index]
     assert page.evaluate("document.querySelector('[aria-label=\"Value as text\"]').textContent") == text
-    call(agent, "DELETE", "/v1/kv/bytes/text")
+    call_api(agent, "DELETE", "/v1/kv/bytes/text")
 
 
-def test_a_folder_that_is_created_is_one_empty_key(site: Site, seeded: Cluster) -> None:
+def test_a_folder_that_is_created_is_one_empty_key(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     page = site.open("dc1/kv/only/create")
     page.get_by_label("Name").fill("a/")
     page.get_by_role("button", name="Create the folder").click()
     expect(page.get_by_role("heading", name="This folder is also a key")).to_be_visible()
-    [entry] = call(agent, "GET", "/v1/kv/only/?recurse")
+    [entry] = call_api(agent, "GET", "/v1/kv/only/?recurse")
     assert (entry["Key"], entry["Value"], entry["Flags"]) == ("only/a/", None, 0)
-    call(agent, "DELETE", "/v1/kv/only/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/only/?recurse")
 
 
-def test_a_lock_tells_its_node_ttl_behaviour_and_other_keys(site: Site, seeded: Cluster) -> None:
+def test_a_lock_tells_its_node_ttl_behaviour_and_other_keys(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held_by = session(agent, ttl="45m", behavior="release", name="two keys")
     for key in ("held/one", "held/two"):
@@ -178,10 +178,12 @@ def test_a_lock_tells_its_node_ttl_behaviour_and_other_keys(site: Site, seeded: 
     page.get_by_role("dialog").get_by_role("button", name="Invalidate").click()
     expect(lock).to_have_count(0)
     expect(page.get_by_label("Value as text")).to_have_text("x")
-    call(agent, "DELETE", "/v1/kv/held/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/held/?recurse")
 
 
-def test_a_value_too_long_for_a_transaction_is_moved_deleted_and_brought_back(site: Site, seeded: Cluster) -> None:
+def test_a_value_too_long_for_a_transaction_is_moved_deleted_and_brought_back(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     agent, value = seeded.agents[0], b"a" * 450_000
     put(agent, "long/one", value, "?flags=7")
     page = site.open("dc1/kv/long/one/edit")
@@ -197,10 +199,10 @@ def test_a_value_too_long_for_a_transaction_is_moved_deleted_and_brought_back(si
     expect(page.get_by_text("Restored long/two")).to_be_visible()
     entry = get(agent, "long/two")
     assert entry is not None and (entry["Value"], entry["Flags"]) == (value, 7)
-    call(agent, "DELETE", "/v1/kv/long/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/long/?recurse")
 
 
-def test_an_import_goes_where_the_box_says_though_an_older_check_ends_last(site: Site, seeded: Cluster) -> None:
+def test_an_import_goes_where_the_box_says_though_an_older_check_ends_last(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "restore/x", b"1")
     page = site.open("dc1/kv/restore/")
@@ -216,6 +218,6 @@ def test_an_import_goes_where_the_box_says_though_an_older_check_ends_last(site:
         held[0].continue_()
     dialog.get_by_role("button", name="Import 2 keys").click()
     expect(page.get_by_text("Imported 2 keys")).to_be_visible()
-    assert call(agent, "GET", "/v1/kv/restore/?keys") == ["restore/alpha", "restore/beta", "restore/x"]
+    assert call_api(agent, "GET", "/v1/kv/restore/?keys") == ["restore/alpha", "restore/beta", "restore/x"]
     assert get(agent, "alpha") is None
-    call(agent, "DELETE", "/v1/kv/restore/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/restore/?recurse")

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import whole_cluster
+from tests.kit.processes import whole_cluster
 from tests.support.paths import ROOT
 from tests.ui.site_under_test import WAIT_MS
 
@@ -27,7 +27,7 @@ FOLLOW = """() => {
 }"""
 
 
-def test_it_resumes_after_the_agent_has_restarted(browser: Any, tmp_path: Path) -> None:
+def test_an_event_source_resumes_after_the_agent_has_restarted(browser: Any, tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster, closing(browser.new_page()) as page:
         agent = cluster.agents[0]
         page.set_default_timeout(WAIT_MS)

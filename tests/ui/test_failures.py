@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, wait_for
+from tests.kit.processes import Cluster, call_api, wait_for
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import ENGINES, call, put, put_many, register_engine, register_service
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import ENGINES, put, put_many, register_engine, register_service
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: Any, fresh: Cluster) -> None:
     watched, leader = fresh.followers()[0], fresh.leader()
     register_service(watched, "db", "passing", [])
-    with Site(browser, watched.http_url, DESKTOP) as site:
+    with BrowserTab(browser, watched.http_url, DESKTOP) as site:
         page = site.open("dc1/overview")
         expect(page.locator(".card.leader")).to_contain_text(leader.name)
         expect(page.locator("#verdict")).to_contain_text("Healthy. All 3 servers are alive")
@@ -38,7 +38,7 @@ def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: 
 
 def test_without_a_leader_the_page_says_so_and_writes_are_off_until_one_is_back(browser: Any, fresh: Cluster) -> None:
     watched, second, third = fresh.agents
-    with Site(browser, watched.http_url, DESKTOP) as site:
+    with BrowserTab(browser, watched.http_url, DESKTOP) as site:
         page = site.open("dc1/kv/docker/nodes/")
         expect(page.get_by_role("link", name=ENGINES[0], exact=True)).to_be_visible()
         second.kill9()
@@ -74,7 +74,7 @@ def test_an_agent_that_is_gone_leaves_its_data_on_the_page_and_is_noticed_when_i
     browser: Any, fresh: Cluster
 ) -> None:
     watched = fresh.agents[0]
-    with Site(browser, watched.http_url, DESKTOP) as site:
+    with BrowserTab(browser, watched.http_url, DESKTOP) as site:
         page = site.open("dc1/docker")
         engines = page.get_by_role("table", name="Engines")
         expect(engines).to_contain_text(ENGINES[2])
@@ -92,16 +92,16 @@ def test_an_agent_that_is_gone_leaves_its_data_on_the_page_and_is_noticed_when_i
         expect(engines).to_contain_text("10.4.4.4:2375")
 
 
-def test_an_engine_that_stops_renewing_is_said_to(browser: Any, fresh: Cluster) -> None:
+def test_an_engine_that_stops_renewing_its_session_is_reported(browser: Any, fresh: Cluster) -> None:
     register_engine(fresh.agents[1], "10.5.5.5:2375", ttl="10s")
-    with Site(browser, fresh.followers()[0].http_url, DESKTOP) as site:
+    with BrowserTab(browser, fresh.followers()[0].http_url, DESKTOP) as site:
         page = site.open("dc1/docker")
         expect(page.locator("#docker-problems")).to_contain_text("Engine 10.5.5.5:2375 stopped renewing its session")
         expect(page.get_by_role("table", name="Engines")).not_to_contain_text("10.5.5.5:2375")
 
 
 def test_a_paused_page_stays_as_it_is(browser: Any, fresh: Cluster) -> None:
-    with Site(browser, fresh.agents[0].http_url, DESKTOP) as site:
+    with BrowserTab(browser, fresh.agents[0].http_url, DESKTOP) as site:
         page = site.open("dc1/kv/paused/")
         expect(page.get_by_text("No key begins with paused/")).to_be_visible()
         page.get_by_role("button", name="Live").click()
@@ -118,7 +118,7 @@ def test_a_paused_page_stays_as_it_is(browser: Any, fresh: Cluster) -> None:
 def test_two_windows_keep_few_requests_open_and_do_not_delay_a_save(browser: Any, fresh: Cluster) -> None:
     agent = fresh.agents[0]
     put(agent, "two/windows", b"1")
-    with Site(browser, agent.http_url, DESKTOP) as site:
+    with BrowserTab(browser, agent.http_url, DESKTOP) as site:
         waiting: set[Any] = set()
         second = site.context.new_page()
         for page in (site.page, second):
@@ -136,7 +136,7 @@ def test_two_windows_keep_few_requests_open_and_do_not_delay_a_save(browser: Any
 
 def test_a_frozen_agent_is_said_to_be_out_of_reach(browser: Any, fresh: Cluster) -> None:
     agent = fresh.agents[0]
-    with Site(browser, agent.http_url, DESKTOP) as site:
+    with BrowserTab(browser, agent.http_url, DESKTOP) as site:
         page = site.open("dc1/kv/docker/nodes/")
         expect(page.get_by_role("link", name=ENGINES[0], exact=True)).to_be_visible()
         agent.pause()
@@ -145,7 +145,7 @@ def test_a_frozen_agent_is_said_to_be_out_of_reach(browser: Any, fresh: Cluster)
         expect(page.get_by_role("button", name="Live")).to_be_visible()
 
 
-def test_a_page_can_be_left_while_nothing_can_be_written(site: Site) -> None:
+def test_a_page_can_be_left_while_nothing_can_be_written(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_role("textbox", name="Value of app/motd").fill("typed")
@@ -162,7 +162,7 @@ def test_keys_of_an_agent_that_starts_anew_disappear(browser: Any, tmp_path: Pat
         agent = cluster.agents[0]
         for number in range(50):  # so that the new store's index is lower for long
             put(agent, "gone/key", str(number).encode())
-        with Site(browser, agent.http_url, DESKTOP) as site:
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/kv")
             expect(page.get_by_role("link", name="gone/")).to_be_visible()
             agent.kill9()
@@ -171,7 +171,7 @@ def test_keys_of_an_agent_that_starts_anew_disappear(browser: Any, tmp_path: Pat
             expect(page.get_by_text("There are no keys yet")).to_be_visible()
 
 
-def test_a_deletion_that_loses_the_agent_can_be_undone(site: Site, seeded: Cluster) -> None:
+def test_a_deletion_that_loses_the_agent_can_be_undone(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     names = [f"cut/{number}" for number in range(300)]
     put_many(agent, [{"Verb": "set", "Key": name, "Value": "MQ=="} for name in names])
@@ -197,11 +197,11 @@ def test_a_deletion_that_loses_the_agent_can_be_undone(site: Site, seeded: Clust
     dialog.get_by_role("button", name="Close").last.click()
     page.get_by_role("button", name="Undo").click()
     expect(page.get_by_text("Restored 192 keys")).to_be_visible()
-    assert sorted(call(agent, "GET", "/v1/kv/cut/?keys")) == sorted(names)
-    call(agent, "DELETE", "/v1/kv/cut/?recurse")
+    assert sorted(call_api(agent, "GET", "/v1/kv/cut/?keys")) == sorted(names)
+    call_api(agent, "DELETE", "/v1/kv/cut/?recurse")
 
 
-def test_an_import_stops_when_it_is_cancelled(site: Site, seeded: Cluster) -> None:
+def test_an_import_stops_when_it_is_cancelled(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     page = site.open("dc1/kv")
     held: list[Any] = []
@@ -216,5 +216,5 @@ def test_an_import_stops_when_it_is_cancelled(site: Site, seeded: Cluster) -> No
     dialog.get_by_role("button", name="Cancel").click()
     held[0].continue_()
     expect(page.get_by_text("Imported 64 of 300 keys")).to_be_visible()
-    assert len(call(agent, "GET", "/v1/kv/half/?keys")) == 64
-    call(agent, "DELETE", "/v1/kv/half/?recurse")
+    assert len(call_api(agent, "GET", "/v1/kv/half/?keys")) == 64
+    call_api(agent, "DELETE", "/v1/kv/half/?recurse")

@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 
 import pyconsul
-from pyconsul.testing.processes import Cluster
-from tests.ui.seeding import call, get, put, put_many, session
-from tests.ui.site_under_test import Site
+from tests.kit.processes import Cluster, call_api
+from tests.ui.seeding import get, put, put_many, session
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
 
-def test_the_focus_of_a_dialog_is_in_its_field_or_on_the_harmless_button(site: Site, seeded: Cluster) -> None:
+def test_the_focus_of_a_dialog_is_in_its_field_or_on_the_harmless_button(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"typed/{number}", "Value": ""} for number in range(30)])
     put(agent, "typed-alone", b"1")
@@ -30,13 +30,13 @@ def test_the_focus_of_a_dialog_is_in_its_field_or_on_the_harmless_button(site: S
     expect(page.get_by_label("Type typed to confirm")).to_be_focused()  # though it appears after the dialog
     page.keyboard.press("Enter")
     page.keyboard.type("typed")
-    assert len(call(agent, "GET", "/v1/kv/typed/?keys")) == 30
+    assert len(call_api(agent, "GET", "/v1/kv/typed/?keys")) == 30
     page.keyboard.press("Enter")
     expect(page.get_by_text("Deleted 30 keys")).to_be_visible()
-    call(agent, "DELETE", "/v1/kv/typed-alone")
+    call_api(agent, "DELETE", "/v1/kv/typed-alone")
 
 
-def test_what_was_deleted_can_be_brought_back_after_its_message_is_gone(site: Site, seeded: Cluster) -> None:
+def test_what_was_deleted_can_be_brought_back_after_its_message_is_gone(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "undone/later", b"kept")
     page = site.open("dc1/kv/undone/later/edit")
@@ -50,10 +50,10 @@ def test_what_was_deleted_can_be_brought_back_after_its_message_is_gone(site: Si
     expect(page.get_by_text("Restored undone/later")).to_be_visible()
     expect(seen.get_by_role("button", name="Undo")).to_have_count(0)
     assert get(agent, "undone/later")["Value"] == b"kept"  # type: ignore[index]
-    call(agent, "DELETE", "/v1/kv/undone/later")
+    call_api(agent, "DELETE", "/v1/kv/undone/later")
 
 
-def test_a_whole_row_leads_where_its_name_does(site: Site) -> None:
+def test_a_whole_row_leads_where_its_name_does(site: BrowserTab) -> None:
     page = site.open("dc1/services")
     row = page.get_by_role("table", name="Services").get_by_role("row").filter(has_text="web")
     row.get_by_role("button", name="blue").click()  # which has a task of its own
@@ -65,7 +65,7 @@ def test_a_whole_row_leads_where_its_name_does(site: Site) -> None:
     expect(page).to_have_url(f"{site.base}/ui/dc1/services/web/instances")
 
 
-def test_a_search_finds_what_has_all_words(site: Site, seeded: Cluster) -> None:
+def test_a_search_finds_what_has_all_words(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "prod/billing/dsn", b"postgres://db")
     put(agent, "test/billing/dsn", b"postgres://db")
@@ -79,10 +79,10 @@ def test_a_search_finds_what_has_all_words(site: Site, seeded: Cluster) -> None:
     expect(keys).to_have_text(["prod/billing/dsn"])
     expect(page.get_by_role("table", name="Matching keys")).to_contain_text("postgres://db")
     for name in ("prod", "test"):
-        call(agent, "DELETE", f"/v1/kv/{name}/?recurse")
+        call_api(agent, "DELETE", f"/v1/kv/{name}/?recurse")
 
 
-def test_what_is_copied_is_for_pyconsul_and_works(site: Site, seeded: Cluster) -> None:
+def test_copied_commands_name_pyconsul_and_work(site: BrowserTab, seeded: Cluster) -> None:
     site.context.grant_permissions(["clipboard-read", "clipboard-write"])
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Copy as command").click()
@@ -98,7 +98,7 @@ def test_what_is_copied_is_for_pyconsul_and_works(site: Site, seeded: Cluster) -
     assert entry is not None and names["value"] == entry["Value"]
 
 
-def test_lines_are_numbered_where_they_begin(site: Site) -> None:
+def test_lines_are_numbered_where_they_begin(site: BrowserTab) -> None:
     """Also below a line that is wrapped: the numbers stand beside a copy of the text, which must be as high."""
     page = site.open("dc1/kv/app/motd/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
@@ -119,14 +119,14 @@ def test_lines_are_numbered_where_they_begin(site: Site) -> None:
     assert heights[0] == heights[1] > 150
 
 
-def test_few_rows_have_no_filters_and_durations_are_in_words(site: Site, seeded: Cluster) -> None:
+def test_few_rows_have_no_filters_and_durations_are_in_words(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held = session(agent, ttl="3600s", name="an hour")
     page = site.open("dc1/sessions")
     row = page.get_by_role("row").filter(has_text="an hour")
     expect(row.get_by_role("cell", name="1 h", exact=True)).to_be_visible()
     expect(page.get_by_role("searchbox", name="Filter sessions")).to_be_visible()
-    call(agent, "PUT", f"/v1/session/destroy/{held}")
+    call_api(agent, "PUT", f"/v1/session/destroy/{held}")
     site.open("dc1/nodes/docker1/health-checks")
     expect(page.locator(".checks .card")).to_have_count(1)
     expect(page.get_by_role("searchbox")).to_have_count(0)

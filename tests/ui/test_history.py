@@ -8,16 +8,16 @@ from urllib.parse import quote
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.kit.processes import AgentProcess, Cluster, call_api
 from tests.ui.accessibility import violations
-from tests.ui.seeding import call, get, put, put_many
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import get, put, put_many
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
 
-def test_a_key_tells_its_past_and_gets_an_old_value_back(site: Site, seeded: Cluster) -> None:
+def test_a_key_shows_its_history_and_reverts_to_an_old_value(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for value in (b'{"a":1,"b":2}', b'{"a":1,"b":3}', b"four\n"):
         put(agent, "past/key", value)
@@ -39,19 +39,19 @@ def test_a_key_tells_its_past_and_gets_an_old_value_back(site: Site, seeded: Clu
     page.get_by_role("button", name="Undo").click()
     expect(page.get_by_text("past/key is as it was")).to_be_visible()
     assert get(agent, "past/key")["Value"] == b"four\n"  # type: ignore[index]
-    call(agent, "DELETE", "/v1/kv/past/key")
+    call_api(agent, "DELETE", "/v1/kv/past/key")
     page.get_by_role("link", name="Value", exact=True).click()
     page.get_by_role("button", name="Restore it").click()
     expect(page.get_by_label("Value as text")).to_have_text("four\n")
-    call(agent, "DELETE", "/v1/kv/past/key")
+    call_api(agent, "DELETE", "/v1/kv/past/key")
 
 
-def test_deleted_keys_of_a_folder_come_back(site: Site, seeded: Cluster) -> None:
+def test_deleted_keys_of_a_folder_come_back(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("kept", "gone", "deep/gone"):
         put(agent, f"lost/{key}", key.encode(), "?flags=7")
     for key in ("gone", "deep/gone"):
-        call(agent, "DELETE", f"/v1/kv/lost/{key}")
+        call_api(agent, "DELETE", f"/v1/kv/lost/{key}")
     page = site.open("dc1/kv/lost/")
     page.get_by_role("button", name="Deleted keys").click()
     rows = page.get_by_role("table", name="Deleted keys").locator("[data-row]")
@@ -61,29 +61,29 @@ def test_deleted_keys_of_a_folder_come_back(site: Site, seeded: Cluster) -> None
     expect(rows).to_have_text(["deep/gone"])
     entry = get(agent, "lost/gone")
     assert entry is not None and (entry["Value"], entry["Flags"]) == (b"gone", 7)
-    call(agent, "DELETE", "/v1/kv/lost/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
     site.open("dc1/kv/lost/")
     expect(rows).to_have_count(3)  # a folder that is gone as a whole says so by itself
     page.get_by_role("button", name="Restore all").click()
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
-    assert sorted(call(agent, "GET", "/v1/kv/lost/?keys")) == ["lost/deep/gone", "lost/gone", "lost/kept"]
-    call(agent, "DELETE", "/v1/kv/lost/?recurse")
+    assert sorted(call_api(agent, "GET", "/v1/kv/lost/?keys")) == ["lost/deep/gone", "lost/gone", "lost/kept"]
+    call_api(agent, "DELETE", "/v1/kv/lost/?recurse")
 
 
-def test_more_deleted_keys_than_are_listed_come_back(site: Site, seeded: Cluster) -> None:
+def test_more_deleted_keys_than_are_listed_come_back(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"many-lost/{number:04}", "Value": "eA=="} for number in range(1003)])
-    call(agent, "DELETE", "/v1/kv/many-lost/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
     page = site.open("dc1/kv/many-lost/?deleted=1")
     page.get_by_role("button", name="Restore these").click()
     expect(page.get_by_role("heading", name="3 deleted keys")).to_be_visible()
     page.get_by_role("button", name="Restore all").click()
     expect(page.get_by_text("Restored 3 keys")).to_be_visible()
-    assert len(call(agent, "GET", "/v1/kv/many-lost/?keys")) == 1003
-    call(agent, "DELETE", "/v1/kv/many-lost/?recurse")
+    assert len(call_api(agent, "GET", "/v1/kv/many-lost/?keys")) == 1003
+    call_api(agent, "DELETE", "/v1/kv/many-lost/?recurse")
 
 
-def test_without_a_history_the_page_says_nothing_of_it(site: Site) -> None:
+def test_without_a_history_the_page_says_nothing_of_it(site: BrowserTab) -> None:
     page = site.page
     page.route("**/v1/history/**", lambda route: route.fulfill(status=404, body="there is no history of keys"))
     with page.expect_response("**/v1/history/**"):
@@ -99,7 +99,7 @@ FORGET = "Also forget all former values"
 
 
 def remembered(agent: AgentProcess, prefix: str) -> set[str]:
-    return {change["Key"] for change in call(agent, "GET", f"/v1/history/{prefix}?recurse&consistent")["Changes"]}
+    return {change["Key"] for change in call_api(agent, "GET", f"/v1/history/{prefix}?recurse&consistent")["Changes"]}
 
 
 def ask_to_forget(page: Any) -> Any:
@@ -111,7 +111,7 @@ def ask_to_forget(page: Any) -> Any:
     return page.get_by_role("dialog").get_by_role("button", name="Delete and forget")
 
 
-def test_a_forgotten_key_is_neither_shown_nor_offered_again(site: Site, seeded: Cluster) -> None:
+def test_a_forgotten_key_is_neither_shown_nor_offered_again(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("erased/key", "erased/key2"):
         put(agent, key, b"first secret")
@@ -133,14 +133,14 @@ def test_a_forgotten_key_is_neither_shown_nor_offered_again(site: Site, seeded: 
     page.get_by_role("link", name="Overview").click()
     expect(page.locator(".feed")).to_contain_text("Saved erased/key")
     expect(page.get_by_role("button", name="Undo")).to_have_count(0)
-    call(agent, "DELETE", "/v1/kv/erased/key2")
+    call_api(agent, "DELETE", "/v1/kv/erased/key2")
 
 
-def test_a_folder_is_forgotten_only_as_it_was_confirmed(site: Site, seeded: Cluster) -> None:
+def test_a_folder_is_forgotten_only_as_it_was_confirmed(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("wiped/earlier", "wiped/a//b", "wiped-not"):
         put(agent, key, b"secret")
-    call(agent, "DELETE", "/v1/kv/wiped/earlier")
+    call_api(agent, "DELETE", "/v1/kv/wiped/earlier")
     page = site.open("dc1/kv/wiped/")
     confirm = ask_to_forget(page)
     put(agent, "wiped/new", b"unseen")
@@ -150,14 +150,14 @@ def test_a_folder_is_forgotten_only_as_it_was_confirmed(site: Site, seeded: Clus
     page.get_by_role("button", name="Cancel").click()
     ask_to_forget(page).click()
     expect(page.get_by_text("Deleted and forgot 2 keys")).to_be_visible()
-    assert call(agent, "GET", "/v1/kv/wiped?keys") == ["wiped-not"]
+    assert call_api(agent, "GET", "/v1/kv/wiped?keys") == ["wiped-not"]
     assert remembered(agent, "wiped") == {"wiped-not"}
     page.get_by_role("button", name="Deleted keys").click()
     expect(page.get_by_text("No deletion is remembered here")).to_be_visible()
-    call(agent, "DELETE", "/v1/kv/wiped-not")
+    call_api(agent, "DELETE", "/v1/kv/wiped-not")
 
 
-def test_what_cannot_be_forgotten_is_not_deleted(site: Site, seeded: Cluster) -> None:
+def test_what_cannot_be_forgotten_is_not_deleted(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for key in ("stays/a//b", "stays/a/b"):
         put(agent, key, b"value")
@@ -174,30 +174,32 @@ def test_what_cannot_be_forgotten_is_not_deleted(site: Site, seeded: Cluster) ->
     put(agent, "stays/a/b", b"changed")
     confirm.click()
     expect(page.get_by_role("dialog")).to_contain_text("stays/a/b was changed meanwhile")
-    assert set(call(agent, "GET", "/v1/kv/stays/?keys")) == remembered(agent, "stays/") == {"stays/a//b", "stays/a/b"}
-    call(agent, "DELETE", "/v1/kv/stays/?recurse")
+    assert (
+        set(call_api(agent, "GET", "/v1/kv/stays/?keys")) == remembered(agent, "stays/") == {"stays/a//b", "stays/a/b"}
+    )
+    call_api(agent, "DELETE", "/v1/kv/stays/?recurse")
 
 
-def test_a_name_that_is_not_utf8_is_not_reported_as_deleted(site: Site, seeded: Cluster) -> None:
+def test_a_name_that_is_not_utf8_is_not_reported_as_deleted(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
-    call(agent, "PUT", "/v1/kv/not-utf8/%FF", b"value")
+    call_api(agent, "PUT", "/v1/kv/not-utf8/%FF", b"value")
     page = site.open("dc1/kv/not-utf8/")
     page.get_by_role("button", name="Delete", exact=True).click()
     page.get_by_role("button", name="Delete 1 key").click()
     expect(page.get_by_text("Deleted 0 keys, 1 failure")).to_be_visible()
-    call(agent, "DELETE", "/v1/kv/not-utf8/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/not-utf8/?recurse")
 
 
-def test_a_write_does_not_follow_a_redirect_to_another_name(site: Site, seeded: Cluster) -> None:
+def test_a_write_does_not_follow_a_redirect_to_another_name(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/events")
     page.get_by_role("button", name="Fire").first.click()
     page.get_by_role("dialog").get_by_label("Name").fill("not//this")
     page.get_by_role("dialog").get_by_role("button", name="Fire").click()
     expect(page.get_by_role("dialog")).to_contain_text("Nothing was done")
-    assert call(seeded.agents[0], "GET", "/v1/event/list?name=not/this") == []
+    assert call_api(seeded.agents[0], "GET", "/v1/event/list?name=not/this") == []
 
 
-def test_a_refused_or_busy_history_stays_on_for_the_page(site: Site) -> None:
+def test_a_refused_or_busy_history_stays_on_for_the_page(site: BrowserTab) -> None:
     page = site.page
     refusal = "Permission denied: anonymous token lacks permission 'key:write' on \"app/motd\""
     page.route("**/v1/history/app/motd?*", lambda route: route.fulfill(status=403, body=refusal))
@@ -209,7 +211,7 @@ def test_a_refused_or_busy_history_stays_on_for_the_page(site: Site) -> None:
     expect(page.get_by_role("row").filter(has_text="motd")).to_contain_text("by 127.0.0.1")
 
 
-def test_gaps_of_the_history_are_shown_as_text(site: Site) -> None:
+def test_gaps_of_the_history_are_shown_as_text(site: BrowserTab) -> None:
     page = site.page
     warning = '"app/<b>": is not recorded'
     head = {"X-Pyconsul-Warnings": json.dumps([warning])}
@@ -221,10 +223,10 @@ def test_gaps_of_the_history_are_shown_as_text(site: Site) -> None:
     expect(page.get_by_role("dialog")).to_contain_text(f"may not be able to restore what you delete{warning}")
 
 
-def test_the_history_of_a_deleted_key_is_forgotten_unless_it_exists_again(site: Site, seeded: Cluster) -> None:
+def test_the_history_of_a_deleted_key_is_forgotten_unless_it_exists_again(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "leaked/password", b"secret")
-    call(agent, "DELETE", "/v1/kv/leaked/password")
+    call_api(agent, "DELETE", "/v1/kv/leaked/password")
     page = site.open("dc1/kv/leaked/password/edit")
     page.get_by_role("button", name="Forget its history").click()
     assert violations(page) == []
@@ -237,8 +239,8 @@ def test_the_history_of_a_deleted_key_is_forgotten_unless_it_exists_again(site: 
     with page.expect_response("**/v1/erase/**"):
         page.get_by_role("button", name="Forget", exact=True).click()
     expect(page.get_by_label("Value as text")).to_have_text("new")
-    assert len(call(agent, "GET", "/v1/history/leaked/password")["Changes"]) == 3
-    call(agent, "DELETE", "/v1/kv/leaked/password")
+    assert len(call_api(agent, "GET", "/v1/history/leaked/password")["Changes"]) == 3
+    call_api(agent, "DELETE", "/v1/kv/leaked/password")
     site.open("dc1/kv/leaked/password/edit?view=history")
     page.get_by_role("button", name="Forget its history").click()
     page.get_by_role("button", name="Forget", exact=True).click()

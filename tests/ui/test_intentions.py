@@ -10,12 +10,11 @@ from urllib.parse import quote
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, wait_for
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.seeding import call
-from tests.ui.site_under_test import Site
-from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write
+from tests.ui.site_under_test import BrowserTab
+from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -38,7 +37,7 @@ def write_entry(agent: AgentProcess, destination: str, sources: dict[str, Any], 
 
 def stored(agent: AgentProcess, destination: str) -> dict[str, Any]:
     """The intentions of a destination, by source."""
-    found = call(agent, "GET", INTENTIONS)
+    found = call_api(agent, "GET", INTENTIONS)
     return {each["SourceName"]: each for each in found if each["DestinationName"] == destination}
 
 
@@ -64,8 +63,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 @pytest.fixture
 def agent(server: AgentProcess) -> AgentProcess:
     """Every test begins with the same intentions."""
-    for entry in call(server, "GET", ENTRIES):
-        call(server, "DELETE", f"{ENTRIES}/{quote(entry['Name'], safe='')}")
+    for entry in call_api(server, "GET", ENTRIES):
+        call_api(server, "DELETE", f"{ENTRIES}/{quote(entry['Name'], safe='')}")
     write_entry(server, "db", {"api": "allow", "*": "deny"})
     write_entry(server, "api", {"web": PERMISSIONS, "cron": "allow"}, **SHARED)
     write_entry(server, "*", {"monitor": "allow"})
@@ -73,8 +72,8 @@ def agent(server: AgentProcess) -> AgentProcess:
 
 
 @pytest.fixture
-def site(browser: object, agent: AgentProcess) -> Iterator[Site]:
-    with Site(browser, agent.http_url, DESKTOP) as opened:
+def site(browser: object, agent: AgentProcess) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
         yield opened
 
 
@@ -105,8 +104,8 @@ def delete(page: Any) -> None:
     button(page.get_by_role("dialog"), "Delete").click()
 
 
-def test_the_list_is_ordered_by_precedence_live_and_searchable(site: Site, agent: AgentProcess) -> None:
-    page = open_as(site, ROOT, "dc1/intentions")
+def test_the_list_is_ordered_by_precedence_live_and_searchable(site: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/intentions")
     order = ["api to db", "cron to api", "web to api", "All services (*) to db", "monitor to All services (*)"]
     expect(links(page)).to_have_text(order)
     expect(page.locator("main")).to_contain_text("the default policy denies it")
@@ -114,13 +113,13 @@ def test_the_list_is_ordered_by_precedence_live_and_searchable(site: Site, agent
     expect(links(page)).to_have_count(6)
     page.get_by_role("searchbox").fill("source:web")
     expect(links(page)).to_have_text(["web to api", "web to mail"])
-    open_as(site, ROOT, "dc1/intentions?access=app-aware")
+    open_as(site, MANAGEMENT, "dc1/intentions?access=app-aware")
     expect(links(page)).to_have_text(["web to api"])
     assert site.writes == []
 
 
-def test_checking_a_connection_gives_the_reason(site: Site, agent: AgentProcess) -> None:
-    page = open_as(site, ROOT, "dc1/intentions")
+def test_checking_a_connection_gives_the_reason(site: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/intentions")
     for source, destination, answer in (
         ("api", "DB", "Allowed by the intention api → db"),
         ("API", "db", "Denied by the intention All services (*) → db"),
@@ -132,14 +131,16 @@ def test_checking_a_connection_gives_the_reason(site: Site, agent: AgentProcess)
         ("db", "web", "Denied by the default policy"),
     ):
         expect(check(page, source, destination)).to_contain_text(answer)
-        allowed = call(agent, "GET", f"{INTENTIONS}/check?source={source}&destination={destination}")["Allowed"]
+        allowed = call_api(agent, "GET", f"{INTENTIONS}/check?source={source}&destination={destination}")["Allowed"]
         assert allowed == answer.startswith("Allowed")
     write_entry(agent, "web", {"db": "allow"})
     expect(page.get_by_role("form")).to_contain_text("Allowed by the intention db → web")
 
 
-def test_an_intention_is_created_changed_and_deleted_in_the_tab_of_a_service(site: Site, agent: AgentProcess) -> None:
-    page = open_as(site, ROOT, "dc1/services/db/instances")
+def test_an_intention_is_created_changed_and_deleted_in_the_tab_of_a_service(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/services/db/instances")
     page.locator("main").get_by_role("link", name="Intentions").click()
     incoming = page.get_by_role("table", name="Who may call db")
     expect(incoming.get_by_role("link")).to_have_count(3)
@@ -169,9 +170,9 @@ def test_an_intention_is_created_changed_and_deleted_in_the_tab_of_a_service(sit
     assert (site.path, list(stored(agent, "db"))) == ("dc1/services/db/intentions", ["api", "*"])
 
 
-def test_saving_keeps_permissions_jwt_and_metadata(site: Site, agent: AgentProcess) -> None:
-    expected = call(agent, "GET", f"{ENTRIES}/api")
-    page = open_as(site, ROOT, address("web", "api"))
+def test_saving_keeps_permissions_jwt_and_metadata(site: BrowserTab, agent: AgentProcess) -> None:
+    expected = call_api(agent, "GET", f"{ENTRIES}/api")
+    page = open_as(site, MANAGEMENT, address("web", "api"))
     expect(page.get_by_text("allow if method is GET or HEAD")).to_be_visible()
     expect(page.get_by_text("pyconsul config read -kind service-intentions -name 'api'")).to_be_visible()
     expect(page.get_by_role("radio")).to_have_count(0)
@@ -179,13 +180,13 @@ def test_saving_keeps_permissions_jwt_and_metadata(site: Site, agent: AgentProce
     button(page, "Save").click()
     expect(page.get_by_text("Saved web → api")).to_be_visible()
     expected["Sources"][0]["Description"] = "reads only"
-    assert call(agent, "GET", f"{ENTRIES}/api") | {"ModifyIndex": 0} == expected | {"ModifyIndex": 0}
+    assert call_api(agent, "GET", f"{ENTRIES}/api") | {"ModifyIndex": 0} == expected | {"ModifyIndex": 0}
 
 
-def test_legacy_intentions_keep_their_ids_and_metadata(site: Site, agent: AgentProcess) -> None:
+def test_legacy_intentions_keep_their_ids_and_metadata(site: BrowserTab, agent: AgentProcess) -> None:
     legacy = {"SourceName": "web", "DestinationName": "mail", "Action": "allow", "Meta": {"ticket": "17"}}
-    made = call(agent, "POST", INTENTIONS, json.dumps(legacy).encode())["ID"]
-    page = open_as(site, ROOT, f"dc1/intentions/{made}")
+    made = call_api(agent, "POST", INTENTIONS, json.dumps(legacy).encode())["ID"]
+    page = open_as(site, MANAGEMENT, f"dc1/intentions/{made}")
     page.get_by_label("Deny").check()
     button(page, "Save").click()
     button(page, "Create an intention").click()
@@ -198,8 +199,8 @@ def test_legacy_intentions_keep_their_ids_and_metadata(site: Site, agent: AgentP
     assert (left["ID"], left["Meta"], left["Action"]) == (made, {"ticket": "17"}, "deny")
 
 
-def test_nothing_that_others_have_written_is_overwritten_unseen(site: Site, agent: AgentProcess) -> None:
-    page = open_as(site, ROOT, "dc1/intentions/create")
+def test_nothing_that_others_have_written_is_overwritten_unseen(site: BrowserTab, agent: AgentProcess) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/intentions/create")
     fill(page, "api", "DB", "Deny")
     expect(page.get_by_text("This intention exists already")).to_be_visible()
     expect(button(page, "Create")).to_be_disabled()
@@ -226,15 +227,15 @@ def test_nothing_that_others_have_written_is_overwritten_unseen(site: Site, agen
     expect(page.get_by_role("dialog")).to_contain_text("It now says allow")
     button(page, "Cancel").click()
     page.get_by_label("Description").fill("again")
-    call(agent, "DELETE", f"{ENTRIES}/db")
+    call_api(agent, "DELETE", f"{ENTRIES}/db")
     button(page, "Save").click()
     expect(page.get_by_role("alert")).to_contain_text("somebody else has deleted this intention")
     assert len(site.writes) == 1
 
 
 @pytest.mark.parametrize("name", ["<img src=x onerror=window.hacked=1>", "a:b %41?#&ü", "default/db", ".."])
-def test_odd_names_stay_text_and_have_an_address(site: Site, agent: AgentProcess, name: str) -> None:
-    page = open_as(site, ROOT, "dc1/intentions/create")
+def test_odd_names_stay_text_and_have_an_address(site: BrowserTab, agent: AgentProcess, name: str) -> None:
+    page = open_as(site, MANAGEMENT, "dc1/intentions/create")
     fill(page, name, name, "Deny")
     button(page, "Create").click()
     links(page).filter(has_text=f"{name} to {name}").click()
@@ -246,28 +247,28 @@ def test_odd_names_stay_text_and_have_an_address(site: Site, agent: AgentProcess
     assert stored(agent, name) == {}
 
 
-def test_what_only_its_config_entry_can_name_is_not_written(site: Site, agent: AgentProcess) -> None:
+def test_what_only_its_config_entry_can_name_is_not_written(site: BrowserTab, agent: AgentProcess) -> None:
     """A query would take it for the service api in the namespace default."""
     write_entry(agent, "db", {"api": "allow", "default/api": "deny"})
-    page = open_as(site, ROOT, address("default%252Fapi", "db"))
+    page = open_as(site, MANAGEMENT, address("default%252Fapi", "db"))
     expect(page.get_by_text("can be changed in its config entry only")).to_be_visible()
     expect(page.get_by_label("Deny")).to_be_disabled()
     expect(button(page, "Delete")).to_have_count(0)
 
 
-def test_the_intention_of_a_peer_is_shown_but_decides_nothing_here(site: Site, agent: AgentProcess) -> None:
+def test_the_intention_of_a_peer_is_shown_but_decides_nothing_here(site: BrowserTab, agent: AgentProcess) -> None:
     """Only Consul makes such intentions, so the test adds one to the list."""
     peered = {"SourceName": "web", "SourcePeer": "east", "DestinationName": "db", "Action": "allow", "Precedence": 9}
-    listed = [peered, *call(agent, "GET", INTENTIONS)]
+    listed = [peered, *call_api(agent, "GET", INTENTIONS)]
     site.page.route(f"**{INTENTIONS}?*", lambda route: route.fulfill(json=listed))
-    page = open_as(site, ROOT, "dc1/intentions")
+    page = open_as(site, MANAGEMENT, "dc1/intentions")
     expect(check(page, "web", "db")).to_contain_text("Denied by the intention All services (*) → db")
     links(page).filter(has_text="web of peer east").click()
     expect(page.get_by_text("only Consul can change it")).to_be_visible()
     expect(button(page, "Delete")).to_have_count(0)
 
 
-def test_a_token_that_may_only_read_gets_no_buttons(site: Site, agent: AgentProcess) -> None:
+def test_a_token_that_may_only_read_gets_no_buttons(site: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, READS_ALL)
     for path, loaded in (
         ("dc1/intentions", "Read-only"),
@@ -284,7 +285,7 @@ def test_a_token_that_may_only_read_gets_no_buttons(site: Site, agent: AgentProc
     assert site.failed == []
 
 
-def test_the_permission_is_that_on_the_destination(site: Site, agent: AgentProcess) -> None:
+def test_the_permission_is_that_on_the_destination(site: BrowserTab, agent: AgentProcess) -> None:
     rules = (
         'service "db" { policy = "read" intentions = "write" } service "web" { policy = "read" intentions = "deny" }'
     )
@@ -306,22 +307,24 @@ def test_the_permission_is_that_on_the_destination(site: Site, agent: AgentProce
     assert site.failed == []
 
 
-def test_a_token_that_may_not_read_is_told_so(site: Site, agent: AgentProcess) -> None:
+def test_a_token_that_may_not_read_is_told_so(site: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, 'service_prefix "" { policy = "read" intentions = "deny" }')
     for path in ("dc1/intentions", "dc1/services/db/intentions", address("api", "db")):
         expect(open_as(site, secret, path).get_by_text("You may not see the intentions")).to_be_visible()
     assert site.failed == []
 
 
-def test_they_are_the_first_page_of_a_token_that_may_read_nothing_else(site: Site, agent: AgentProcess) -> None:
+def test_intentions_are_the_first_page_of_a_token_that_may_read_nothing_else(
+    site: BrowserTab, agent: AgentProcess
+) -> None:
     page = open_as(site, token_with(agent, 'service "db" { policy = "deny" intentions = "read" }'), "")
     expect(check(page, "api", "db")).to_contain_text("Allowed by the intention api → db")
 
 
-def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: Site) -> None:
+def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: BrowserTab) -> None:
     paths = ("dc1/intentions?from=web&to=api", "dc1/services/db/intentions", "dc1/intentions/create")
     for path in (*paths, address("web", "api")):
-        page = open_as(site, ROOT, path)
+        page = open_as(site, MANAGEMENT, path)
         expect(page.locator("main form")).to_be_visible()
         for look in site.looks():
             assert violations(page, OF_COLOURS if look.endswith("dark") else RULES) == [], (path, look)
@@ -331,10 +334,10 @@ def test_the_pages_break_no_rule_of_accessibility_and_fit_a_phone(site: Site) ->
     expect(page.get_by_role("navigation", name="Pages").get_by_role("link").nth(1)).to_have_text("Services")
 
 
-def test_five_thousand_intentions(site: Site, agent: AgentProcess) -> None:
+def test_five_thousand_intentions(site: BrowserTab, agent: AgentProcess) -> None:
     for destination in range(10):
         write_entry(agent, f"store-{destination}", {f"job-{source}": "allow" for source in range(500)})
-    page = open_as(site, ROOT, "dc1/intentions")
+    page = open_as(site, MANAGEMENT, "dc1/intentions")
     expect(page.get_by_role("table")).to_have_attribute("aria-rowcount", "5006")
     assert links(page).count() < 100
     page.get_by_role("searchbox").fill("job-499 store-7")
@@ -352,13 +355,13 @@ def test_a_secondary_datacenter_and_one_without_connect(browser: Any, tmp_path: 
             second.start()
             secondary = second.agents[0]
             wait_for("the primary is known", lambda: secondary.request("GET", f"{INTENTIONS}?dc=dc1").status == 200)
-            with Site(browser, secondary.http_url, DESKTOP) as site:
+            with BrowserTab(browser, secondary.http_url, DESKTOP) as site:
                 page = site.open("dc2/intentions/create")
                 expect(page.get_by_text("dc2 is a secondary datacenter")).to_contain_text("in the primary, dc1")
                 fill(page, "web", "db", "Deny")
                 button(page, "Create").click()
                 expect(links(page)).to_have_text(["web to db"])
-                assert [each["Action"] for each in call(primary, "GET", INTENTIONS)] == ["deny"]
+                assert [each["Action"] for each in call_api(primary, "GET", INTENTIONS)] == ["deny"]
                 expect(check(page, "api", "db")).to_contain_text("Allowed by the default policy")
                 write_entry(primary, "cache", {f"job-{number}": "allow" for number in range(1500)})
                 expect(site.open("dc1/intentions").get_by_role("table")).to_have_attribute("aria-rowcount", "1502")

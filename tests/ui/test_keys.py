@@ -10,10 +10,10 @@ from urllib.parse import quote
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster, call_api
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import DN, EXAMPLES, LOCK_FLAGS, NETWORK, call, get, put, put_many, session
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import DN, EXAMPLES, LOCK_FLAGS, NETWORK, get, put, put_many, session
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -36,19 +36,19 @@ pytestmark = pytest.mark.slow
         ("dc1/kv/gone/with/all/", "dc1/kv/gone/with/all/"),
     ],
 )
-def test_bookmarks_old_and_new_land(site: Site, typed: str, lands: str) -> None:
+def test_old_and_new_urls_open_the_right_page(site: BrowserTab, typed: str, lands: str) -> None:
     page = site.open(typed)
     expect(page).to_have_url(f"{site.base}/ui/{lands}")
     expect(page.locator("h1")).not_to_have_text("Not found")
 
 
-def test_an_unknown_datacenter_names_the_known_one(site: Site) -> None:
+def test_an_unknown_datacenter_names_the_known_one(site: BrowserTab) -> None:
     page = site.open("dc7/nodes")
     page.get_by_role("link", name="dc1", exact=True).click()
     expect(page).to_have_url(f"{site.base}/ui/dc1/overview")
 
 
-def test_a_missing_folder_says_so_and_leads_to_the_nearest(site: Site) -> None:
+def test_a_missing_folder_says_so_and_leads_to_the_nearest(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/sub/none/at/all/")
     expect(page.get_by_text("No key begins with app/sub/none/at/all/")).to_be_visible()
     page.get_by_role("link", name="app/sub/", exact=True).click()
@@ -59,7 +59,7 @@ ODD = ["odd/create", "odd/edit", "odd/a/edit", "/leading", "odd/a//b", "odd/50% 
 
 
 @pytest.mark.parametrize("key", ODD)
-def test_odd_names_are_opened_edited_and_deleted(site: Site, seeded: Cluster, key: str) -> None:
+def test_odd_names_are_opened_edited_and_deleted(site: BrowserTab, seeded: Cluster, key: str) -> None:
     agent = seeded.agents[0]
     page = site.open(f"dc1/kv?key={quote(key, safe='')}")
     expect(page.get_by_label("Value as text")).to_have_text(EXAMPLES[key].decode())
@@ -77,7 +77,7 @@ def test_odd_names_are_opened_edited_and_deleted(site: Site, seeded: Cluster, ke
     put(agent, key, EXAMPLES[key])
 
 
-def test_odd_names_are_found_by_clicking(site: Site) -> None:
+def test_odd_names_are_found_by_clicking(site: BrowserTab) -> None:
     page = site.open("dc1/kv")
     page.get_by_role("link", name="∅/").click()
     page.get_by_role("link", name="leading").click()
@@ -87,13 +87,13 @@ def test_odd_names_are_found_by_clicking(site: Site) -> None:
     expect(page.get_by_role("link", name="∅/")).to_be_visible()
 
 
-def test_a_folder_that_is_also_a_key_shows_its_value(site: Site) -> None:
+def test_a_folder_that_is_also_a_key_shows_its_value(site: BrowserTab) -> None:
     page = site.open("dc1/kv/odd/folder/")
     expect(page.get_by_role("heading", name="This folder is also a key")).to_be_visible()
     expect(page.get_by_label("Value as text")).to_have_text("a folder's own value")
 
 
-def test_a_networks_value_is_readable_from_its_folder(site: Site, seeded: Cluster) -> None:
+def test_a_networks_value_is_readable_from_its_folder(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open(f"dc1/kv/{DN}network/{NETWORK}/")
     shown = page.get_by_label("Value as JSON")
     expect(shown).to_contain_text('"name": "prod_net"')
@@ -103,7 +103,7 @@ def test_a_networks_value_is_readable_from_its_folder(site: Site, seeded: Cluste
     expect(page.get_by_role("dialog")).to_contain_text("This deletes the key")
 
 
-def test_creating_in_a_folder_after_a_reload(site: Site, seeded: Cluster) -> None:
+def test_creating_in_a_folder_after_a_reload(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/made//create")
     page.reload()
     page.get_by_label("Name").fill("x/y")
@@ -116,10 +116,10 @@ def test_creating_in_a_folder_after_a_reload(site: Site, seeded: Cluster) -> Non
     expect(page).to_have_url(f"{site.base}/ui/dc1/kv/made/alone/")
     entry = get(seeded.agents[0], "made/alone/")
     assert entry is not None and entry["Value"] == b""
-    call(seeded.agents[0], "DELETE", "/v1/kv/made/?recurse")
+    call_api(seeded.agents[0], "DELETE", "/v1/kv/made/?recurse")
 
 
-def test_creating_an_existing_key_overwrites_nothing(site: Site, seeded: Cluster) -> None:
+def test_creating_an_existing_key_overwrites_nothing(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/app/create")
     page.get_by_label("Name").fill("motd")
     expect(page.get_by_text("This key exists already")).to_be_visible()
@@ -130,7 +130,7 @@ def test_creating_an_existing_key_overwrites_nothing(site: Site, seeded: Cluster
     assert entry is not None and entry["Value"] == EXAMPLES["app/motd"]
 
 
-def test_flags_beyond_2_to_the_53_stay_exact(site: Site, seeded: Cluster) -> None:
+def test_flags_beyond_2_to_the_53_stay_exact(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "exact/flags", b"1", f"?flags={LOCK_FLAGS}")
     page = site.open("dc1/kv/exact/flags/edit")
@@ -145,10 +145,10 @@ def test_flags_beyond_2_to_the_53_stay_exact(site: Site, seeded: Cluster) -> Non
     expect(page.get_by_text("exact/flags is as it was")).to_be_visible()
     entry = get(agent, "exact/flags")
     assert entry is not None and (entry["Flags"], entry["Value"]) == (LOCK_FLAGS, b"1")
-    call(agent, "DELETE", "/v1/kv/exact/flags")
+    call_api(agent, "DELETE", "/v1/kv/exact/flags")
 
 
-def test_bytes_that_are_no_text_stay_equal(site: Site, seeded: Cluster, tmp_path: Path) -> None:
+def test_binary_values_stay_unchanged(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
     agent = seeded.agents[0]
     page = site.open("dc1/kv/app/binary/edit")
     expect(page.get_by_label("Value as hex")).to_contain_text("000000f0  f0 f1 f2")
@@ -173,7 +173,7 @@ def test_bytes_that_are_no_text_stay_equal(site: Site, seeded: Cluster, tmp_path
     assert entry is not None and entry["Value"] == EXAMPLES["app/binary"]
 
 
-def test_line_ends_are_kept(site: Site, seeded: Cluster) -> None:
+def test_line_ends_are_kept(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/app/windows/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_role("textbox", name="Value of app/windows").fill("one\ntwo\ttab 🦀\n")
@@ -185,7 +185,7 @@ def test_line_ends_are_kept(site: Site, seeded: Cluster) -> None:
 
 
 @pytest.mark.parametrize(("stored", "file"), [(b"a\r\nb\r\n", b"1\n2\n"), (b"a\nb\n", b"1\r\n2\r\n")])
-def test_a_file_brings_its_line_ends(site: Site, seeded: Cluster, stored: bytes, file: bytes) -> None:
+def test_a_file_brings_its_line_ends(site: BrowserTab, seeded: Cluster, stored: bytes, file: bytes) -> None:
     put(seeded.agents[0], "ends/key", stored)
     page = site.open("dc1/kv/ends/key/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
@@ -199,10 +199,10 @@ def test_a_file_brings_its_line_ends(site: Site, seeded: Cluster, stored: bytes,
     expect(page.get_by_text("Saved ends/key")).to_be_visible()
     entry = get(seeded.agents[0], "ends/key")
     assert entry is not None and entry["Value"] == file + b"x"
-    call(seeded.agents[0], "DELETE", "/v1/kv/ends/key")
+    call_api(seeded.agents[0], "DELETE", "/v1/kv/ends/key")
 
 
-def test_json_is_formatted_checked_and_saved_after_a_question(site: Site, seeded: Cluster) -> None:
+def test_json_is_formatted_checked_and_saved_after_a_question(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/app/config.json/edit")
     shown = page.get_by_label("Value as JSON")
     expect(shown).to_contain_text('"replicas": 3')
@@ -222,14 +222,14 @@ def test_json_is_formatted_checked_and_saved_after_a_question(site: Site, seeded
     expect(field).to_have_value('{"a":[1,{}]}')
 
 
-def test_an_address_is_no_invalid_json(site: Site) -> None:
+def test_an_address_is_no_invalid_json(site: BrowserTab) -> None:
     page = site.open("dc1/kv/docker/nodes/192.168.10.80:2375/edit")
     page.get_by_role("button", name="Edit", exact=True).click()
     page.get_by_role("textbox", name="Value of docker").fill("192.0.2.11:2376")
     expect(page.get_by_text("Not valid JSON")).to_have_count(0)
 
 
-def test_leaving_an_edited_value_asks_first(site: Site) -> None:
+def test_leaving_an_edited_value_asks_first(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")
     page.get_by_role("link", name="motd").click()
     page.get_by_role("button", name="Edit", exact=True).click()
@@ -252,7 +252,7 @@ def test_leaving_an_edited_value_asks_first(site: Site) -> None:
     expect(page).to_have_url(f"{site.base}/ui/dc1/nodes")
 
 
-def test_deleting_a_folder_counts_asks_and_spares_its_sibling(site: Site, seeded: Cluster) -> None:
+def test_deleting_a_folder_counts_asks_and_spares_its_sibling(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"bulk/{i:03}", "Value": "MQ==", "Flags": i} for i in range(150)])
     put(agent, "bulk.sibling", b"1")
@@ -270,10 +270,10 @@ def test_deleting_a_folder_counts_asks_and_spares_its_sibling(site: Site, seeded
     expect(page.get_by_text("Restored 150 keys")).to_be_visible()
     entry = get(agent, "bulk/149")
     assert entry is not None and (entry["Flags"], entry["Value"]) == (149, b"1")
-    call(agent, "DELETE", "/v1/kv/bulk?recurse")
+    call_api(agent, "DELETE", "/v1/kv/bulk?recurse")
 
 
-def test_moving_a_folder_and_selected_keys(site: Site, seeded: Cluster) -> None:
+def test_moving_a_folder_and_selected_keys(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"from/{i:03}", "Value": "MQ=="} for i in range(80)])
     put(agent, "to/001", b"in the way")
@@ -296,10 +296,10 @@ def test_moving_a_folder_and_selected_keys(site: Site, seeded: Cluster) -> None:
     expect(page).to_have_url(f"{site.base}/ui/dc1/kv/moved/here/")
     assert get(agent, "from/079") is None and get(agent, "moved/here/079") is not None
     for folder in ("from", "to", "moved"):
-        call(agent, "DELETE", f"/v1/kv/{folder}/?recurse")
+        call_api(agent, "DELETE", f"/v1/kv/{folder}/?recurse")
 
 
-def test_export_and_import_give_equal_keys(site: Site, seeded: Cluster, tmp_path: Path) -> None:
+def test_export_and_import_give_equal_keys(site: BrowserTab, seeded: Cluster, tmp_path: Path) -> None:
     agent = seeded.agents[0]
     put(agent, "out/exact", bytes(range(256)), f"?flags={LOCK_FLAGS}")
     put(agent, "out/folder/", b"")
@@ -312,7 +312,7 @@ def test_export_and_import_give_equal_keys(site: Site, seeded: Cluster, tmp_path
         {"key": "out/exact", "flags": LOCK_FLAGS, "value": base64.b64encode(bytes(range(256))).decode()},
         {"key": "out/folder/", "flags": 0, "value": ""},
     ]
-    call(agent, "DELETE", "/v1/kv/out/exact")
+    call_api(agent, "DELETE", "/v1/kv/out/exact")
     put(agent, "out/folder/", b"changed")
     page.get_by_role("button", name="Import").click()
     dialog = page.get_by_role("dialog")
@@ -324,10 +324,10 @@ def test_export_and_import_give_equal_keys(site: Site, seeded: Cluster, tmp_path
     entry, folder = get(agent, "out/exact"), get(agent, "out/folder/")
     assert entry is not None and (entry["Flags"], entry["Value"]) == (LOCK_FLAGS, bytes(range(256)))
     assert folder is not None and folder["Value"] == b""
-    call(agent, "DELETE", "/v1/kv/out/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/out/?recurse")
 
 
-def test_search_below_a_folder_in_names_and_values(site: Site) -> None:
+def test_search_below_a_folder_in_names_and_values(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")
     page.get_by_role("button", name="Search below").click()
     page.get_by_role("searchbox", name="Search all keys below app/").fill("NEEDLE")
@@ -342,7 +342,7 @@ def test_search_below_a_folder_in_names_and_values(site: Site) -> None:
     expect(page.get_by_role("link", name="sub/deep/needle")).to_be_visible()  # all keys in one list
 
 
-def test_invalidating_a_session_updates_the_open_key(site: Site, seeded: Cluster) -> None:
+def test_invalidating_a_session_updates_the_open_key(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     held_by = session(agent, name="short")
     put(agent, "locks/short", b"x", f"?acquire={held_by}")
@@ -355,12 +355,12 @@ def test_invalidating_a_session_updates_the_open_key(site: Site, seeded: Cluster
     expect(page.get_by_role("region", name="Lock")).to_have_count(0)
 
 
-def test_images_are_drawn(site: Site) -> None:
+def test_images_are_drawn(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/logo.png/edit")
     expect(page.get_by_role("img", name="Image 160 × 90")).to_be_visible()
 
 
-def test_a_thousand_keys_scroll_without_gaps(site: Site) -> None:
+def test_a_thousand_keys_scroll_without_gaps(site: BrowserTab) -> None:
     page = site.open("dc1/kv/many/")
     expect(page.get_by_role("link", name="key-0000")).to_be_visible()
     assert page.locator("[data-row]").count() < 100
@@ -378,15 +378,15 @@ def test_a_thousand_keys_scroll_without_gaps(site: Site) -> None:
     expect(page.get_by_text("90 of 1000")).to_be_visible()
 
 
-def test_a_long_value_opens_fast_and_fits(site: Site, seeded: Cluster) -> None:
+def test_a_long_value_opens_fast_and_fits(site: BrowserTab, seeded: Cluster) -> None:
     put(seeded.agents[0], "long/line", b"x" * 480_000)
     page = site.open("dc1/kv/long/line/edit")
     expect(page.get_by_label("Value as text")).to_be_visible()
     assert page.evaluate("document.documentElement.scrollWidth") <= DESKTOP["width"]
-    call(seeded.agents[0], "DELETE", "/v1/kv/long/line")
+    call_api(seeded.agents[0], "DELETE", "/v1/kv/long/line")
 
 
-def test_reading_all_pages_sends_no_write_and_leaves_the_console_empty(site: Site) -> None:
+def test_reading_all_pages_sends_no_write_and_leaves_the_console_empty(site: BrowserTab) -> None:
     for path in (
         "dc1/overview", "dc1/docker", "dc1/kv", "dc1/kv/app/", "dc1/kv/app/motd/edit", "dc1/kv/create", "dc1/nodes",
         "dc1/nodes/docker1", "dc1/sessions", "dc1/services", "dc1/services/web", "dc1/events", "dc1/search?q=app",

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.kit.processes import AgentProcess, Cluster, call_api
 from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import violations
-from tests.ui.seeding import call, put, put_many
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import put, put_many
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -40,8 +40,8 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 
 
 @pytest.fixture
-def site(browser: Any, agent: AgentProcess) -> Iterator[Site]:
-    with Site(browser, agent.http_url, DESKTOP) as opened:
+def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
         yield opened
 
 
@@ -68,7 +68,7 @@ def exported(page: Any, button: str) -> list[str]:
     return [each["key"] for each in json.loads(Path(download.value.path()).read_text())]
 
 
-def test_no_page_lists_a_whole_prefix(site: Site, agent: AgentProcess) -> None:
+def test_no_page_lists_a_whole_prefix(site: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "prod/docker/nodes/10.0.0.1:2376", b"10.0.0.1:2376")
     page, lists, searches = site.page, list[str](), list[str]()
     page.on("request", lambda request: lists.append(request.url) if LISTS.search(request.url) else None)
@@ -97,7 +97,7 @@ def test_no_page_lists_a_whole_prefix(site: Site, agent: AgentProcess) -> None:
     assert [each for each in lists if "page-size=" not in each] == []
 
 
-def test_a_large_folder_says_what_its_page_covers(site: Site) -> None:
+def test_a_large_folder_says_what_its_page_covers(site: BrowserTab) -> None:
     page = site.open("dc1/kv/huge/")
     expect(page.locator("h1")).to_contain_text("2 000 entries on this page")
     page.evaluate("window.scrollTo(0, 40 * 1777)")
@@ -112,7 +112,7 @@ def test_a_large_folder_says_what_its_page_covers(site: Site) -> None:
     expect(page.get_by_label("Select all on this page")).not_to_be_checked()
 
 
-def test_a_search_says_how_far_it_got_and_goes_on(site: Site) -> None:
+def test_a_search_says_how_far_it_got_and_goes_on(site: BrowserTab) -> None:
     page = site.open("dc1/kv/huge/?below=1&q=77777")
     expect(page.get_by_text("Only the first 10 000 keys were searched")).to_be_visible()
     expect(page.get_by_text("None of these keys matches")).to_be_visible()
@@ -127,7 +127,7 @@ def test_a_search_says_how_far_it_got_and_goes_on(site: Site) -> None:
     expect_rows(page, "103999")
 
 
-def test_a_job_of_too_many_keys_is_refused_and_an_export_can_be_cancelled(site: Site) -> None:
+def test_a_job_of_too_many_keys_is_refused_and_an_export_can_be_cancelled(site: BrowserTab) -> None:
     page = site.open("dc1/kv/huge/")
     dialog, downloads = page.get_by_role("dialog"), list[Any]()
     page.on("download", lambda download: downloads.append(download))
@@ -143,7 +143,7 @@ def test_a_job_of_too_many_keys_is_refused_and_an_export_can_be_cancelled(site: 
 
 
 @pytest.mark.parametrize("folder", ["mixed/", "mixed//odd/"])
-def test_pages_reach_every_key_and_jobs_cover_them_all(site: Site, agent: AgentProcess, folder: str) -> None:
+def test_pages_reach_every_key_and_jobs_cover_them_all(site: BrowserTab, agent: AgentProcess, folder: str) -> None:
     keys = [folder + name for name in MIXED]
     fill(agent, [*keys, "mixed//p", "mixed0"] if "//" in folder else keys)
     rewrite_page_size(site.page, "page-size=2")
@@ -170,12 +170,12 @@ def test_pages_reach_every_key_and_jobs_cover_them_all(site: Site, agent: AgentP
     press(page, "Delete")
     press(page, "Delete 11 keys")
     expect(page.get_by_text("Deleted 11 keys")).to_be_visible()
-    assert [key for key in call(agent, "GET", "/v1/kv/?keys&after=m&page-size=99") if key.startswith(folder)] == []
+    assert [key for key in call_api(agent, "GET", "/v1/kv/?keys&after=m&page-size=99") if key.startswith(folder)] == []
 
 
 @pytest.mark.parametrize("replacement", ["page-size=2", "ignored=1"], ids=["pages", "a server without pages"])
 def test_many_chosen_keys_are_read_without_the_folders_between(
-    site: Site, agent: AgentProcess, replacement: str
+    site: BrowserTab, agent: AgentProcess, replacement: str
 ) -> None:
     chosen = [f"chosen/{name}" for name in [*MIXED, *map(str, range(16))] if "/" not in name]
     fill(agent, [*chosen, *(f"chosen/c/{number}" for number in range(50))])

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster, call_api
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import call, put, register_service
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import put, register_service
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -25,7 +25,7 @@ WATCH_LIT = """() => {
 }"""
 
 
-def test_a_status_is_chosen_shown_as_a_chip_kept_and_removed(site: Site) -> None:
+def test_a_status_is_chosen_shown_as_a_chip_kept_and_removed(site: BrowserTab) -> None:
     page = site.open("dc1/services?unknown=1")
     rows = page.get_by_role("table", name="Services").get_by_role("row")
     expect(rows).to_have_count(5)
@@ -48,7 +48,7 @@ def test_a_status_is_chosen_shown_as_a_chip_kept_and_removed(site: Site) -> None
     expect(rows).to_have_count(5)
 
 
-def test_the_search_looks_only_at_the_properties_that_the_address_names(site: Site) -> None:
+def test_the_search_looks_only_at_the_properties_that_the_address_names(site: BrowserTab) -> None:
     page = site.open("dc1/services?filter=blue")
     expect(page.get_by_text("1 of 4")).to_be_visible()
     page.locator("summary", has_text="Search in").click()
@@ -63,7 +63,7 @@ def test_the_search_looks_only_at_the_properties_that_the_address_names(site: Si
     expect(page.get_by_text("No nodes match")).to_be_visible()
 
 
-def test_kinds_and_types_of_checks(site: Site) -> None:
+def test_kinds_and_types_of_checks(site: BrowserTab) -> None:
     page = site.open("dc1/nodes/outside/health-checks?status=critical")
     cards = page.locator(".checks .card")
     expect(cards).to_have_count(1)
@@ -80,12 +80,12 @@ def test_kinds_and_types_of_checks(site: Site) -> None:
     expect(page.get_by_role("button", name="Type: serf")).to_be_visible()
 
 
-def test_instances_by_source_and_in_maintenance(site: Site, seeded: Cluster) -> None:
+def test_instances_by_source_and_in_maintenance(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     check = {"CheckID": "_service_maintenance:batch", "Name": "Maintenance", "Status": "critical", "ServiceID": "batch"}
     service = {"Service": "batch", "ID": "batch", "Port": 81, "Meta": {"external-source": "nomad"}}
     body = {"Node": "outside", "Address": "10.1.1.1", "Service": service, "Check": check}
-    call(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
+    call_api(agent, "PUT", "/v1/catalog/register", json.dumps(body).encode())
     page = site.open("dc1/services/batch?source=nomad")
     table = page.get_by_role("table", name="Instances of batch")
     expect(table).to_contain_text("maintenance")
@@ -93,17 +93,17 @@ def test_instances_by_source_and_in_maintenance(site: Site, seeded: Cluster) -> 
     expect(table.get_by_role("row")).to_have_count(2)
     site.open("dc1/services/batch?source=kubernetes")
     expect(page.get_by_text("No instances match source kubernetes")).to_be_visible()
-    call(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "outside", "ServiceID": "batch"}).encode())
+    call_api(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "outside", "ServiceID": "batch"}).encode())
 
 
-def test_names_stand_as_people_count(site: Site, seeded: Cluster) -> None:
+def test_names_are_sorted_in_natural_order(site: BrowserTab, seeded: Cluster) -> None:
     for name in ("c1", "c10", "c2", "c2/inner"):
         put(seeded.agents[0], f"counted/{name}", b"1")
     rows = site.open("dc1/kv/counted/").locator("[data-row]")
     expect(rows).to_have_text(["c2/ (folder)", "c1", "c2", "c10"])
 
 
-def test_all_words_of_a_row_stand_on_one_line(site: Site) -> None:
+def test_all_words_of_a_row_stand_on_one_line(site: BrowserTab) -> None:
     page = site.open("dc1/services")
     expect(page.get_by_text("4 services")).to_be_visible()
     bottoms = page.locator(".table-body .table-row").evaluate_all(
@@ -118,7 +118,7 @@ def test_all_words_of_a_row_stand_on_one_line(site: Site) -> None:
         assert len(row) == 3 and max(row) - min(row) < 1, row
 
 
-def test_folders_and_keys_apart(site: Site) -> None:
+def test_folders_and_keys_apart(site: BrowserTab) -> None:
     page = site.open("dc1/kv?kind=folder")
     expect(page.get_by_role("link", name="app/")).to_be_visible()
     expect(page.get_by_role("link", name="app.other")).to_have_count(0)
@@ -126,7 +126,7 @@ def test_folders_and_keys_apart(site: Site) -> None:
     expect(page.get_by_role("link", name="app.other")).to_be_visible()
 
 
-def test_rows_that_appear_or_change_light_up_and_others_do_not(site: Site, seeded: Cluster) -> None:
+def test_rows_that_appear_or_change_light_up_and_others_do_not(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[1]
     put(agent, "lit/quiet", b"1")
     put(agent, "lit/value", b"1")
@@ -148,10 +148,10 @@ def test_rows_that_appear_or_change_light_up_and_others_do_not(site: Site, seede
     page.get_by_role("searchbox", name="Filter services").fill("")
     expect(page.get_by_role("link", name="web", exact=True)).to_be_visible()
     assert not any(re.match("web|db", text) for text in page.evaluate("window.lit"))
-    call(agent, "DELETE", "/v1/kv/lit/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/lit/?recurse")
 
 
-def test_long_values_of_a_busy_folder_are_not_read_again_for_every_change(site: Site, seeded: Cluster) -> None:
+def test_long_values_of_a_busy_folder_are_not_read_again_for_every_change(site: BrowserTab, seeded: Cluster) -> None:
     agent, rows, changes = seeded.agents[0], 12, 8
     for number in range(rows):
         put(agent, f"busy/{number:02}", b"z" * 200_000)
@@ -165,10 +165,10 @@ def test_long_values_of_a_busy_folder_are_not_read_again_for_every_change(site: 
             put(agent, "busy/00", str(number).encode())
     expect(sizes).to_have_count(rows - 1)
     assert len(reads) <= 3 * rows
-    call(agent, "DELETE", "/v1/kv/busy/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/busy/?recurse")
 
 
-def test_several_windows_do_not_use_up_the_connections_of_the_browser(site: Site) -> None:
+def test_several_windows_do_not_use_up_the_connections_of_the_browser(site: BrowserTab) -> None:
     page = site.open("dc1/nodes")
     for window in (page, *(page.context.new_page() for _ in range(3))):
         window.goto(page.url)
@@ -177,7 +177,7 @@ def test_several_windows_do_not_use_up_the_connections_of_the_browser(site: Site
 
 
 @pytest.mark.parametrize("path", ["dc1/nodes", "dc1/services", "dc1/docker", "dc1/sessions", "dc1/kv/app/"])
-def test_nothing_lights_up_while_a_page_loads(site: Site, path: str) -> None:
+def test_nothing_lights_up_while_a_page_loads(site: BrowserTab, path: str) -> None:
     site.page.add_init_script(f"document.addEventListener('DOMContentLoaded', {WATCH_LIT})")
     page = site.open(path)
     expect(page.get_by_role("row").nth(1)).to_be_visible()
@@ -188,16 +188,16 @@ def test_nothing_lights_up_while_a_page_loads(site: Site, path: str) -> None:
 
 def test_nothing_lights_up_with_reduced_motion(browser: Any, seeded: Cluster) -> None:
     agent = seeded.agents[0]
-    with Site(browser, agent.http_url, DESKTOP, reduced_motion="reduce") as site:
+    with BrowserTab(browser, agent.http_url, DESKTOP, reduced_motion="reduce") as site:
         page = site.open("dc1/kv/app/")
         expect(page.get_by_role("link", name="motd")).to_be_visible()
         put(agent, "app/calm", b"1")
         expect(page.get_by_role("link", name="calm")).to_be_visible()
         assert page.evaluate("document.getAnimations().length") == 0
-        call(agent, "DELETE", "/v1/kv/app/calm")
+        call_api(agent, "DELETE", "/v1/kv/app/calm")
 
 
-def test_back_and_forward_restore_position_and_search(site: Site) -> None:
+def test_back_and_forward_restore_position_and_search(site: BrowserTab) -> None:
     page = site.open("dc1/kv/many/?filter=key-0")
     expect(page.get_by_role("link", name="key-0000")).to_be_visible()
     page.evaluate("window.scrollTo(0, 40 * 600)")
@@ -215,19 +215,19 @@ def test_back_and_forward_restore_position_and_search(site: Site) -> None:
     expect(page.get_by_role("link", name="key-0600")).to_be_in_viewport()
 
 
-def test_one_leader_when_two_nodes_share_an_address(site: Site, seeded: Cluster) -> None:
+def test_one_leader_when_two_nodes_share_an_address(site: BrowserTab, seeded: Cluster) -> None:
     agent, leader = seeded.agents[0], seeded.leader()
     body = json.dumps({"Node": "double", "Address": leader.address}).encode()
-    call(agent, "PUT", "/v1/catalog/register", body)
+    call_api(agent, "PUT", "/v1/catalog/register", body)
     page = site.open("dc1/nodes")
     table = page.get_by_role("table", name="Nodes")
     expect(table).to_contain_text("double")
     expect(table.get_by_text("Leader", exact=True)).to_have_count(1)
     expect(table.get_by_role("row").filter(has_text=leader.name)).to_contain_text("Leader")
-    call(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "double"}).encode())
+    call_api(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "double"}).encode())
 
 
-def test_addresses_of_engines_stay_whole_in_the_list_of_sessions(site: Site) -> None:
+def test_addresses_of_engines_stay_whole_in_the_list_of_sessions(site: BrowserTab) -> None:
     page = site.open("dc1/sessions")
     links = page.get_by_role("table", name="Sessions").get_by_role("link", name="docker/nodes/192.168.10.")
     expect(links).to_have_count(3)
@@ -241,7 +241,7 @@ def test_addresses_of_engines_stay_whole_in_the_list_of_sessions(site: Site) -> 
     assert lines == [["192.168.10.", 1]] * 3
 
 
-def test_the_first_page_and_its_steps_can_be_chosen(site: Site, seeded: Cluster) -> None:
+def test_the_first_page_and_its_steps_can_be_chosen(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("settings")
     page.get_by_label("services, as in Consul").check()
     site.open("")

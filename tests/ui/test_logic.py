@@ -118,7 +118,7 @@ def test_every_folder_has_an_address_that_leads_to_it(logic: Any, prefix: str) -
         ("dc1/services/web/n1/web-1", "", "dc1/services/web/instances/n1/web-1/health-checks"),
     ],
 )
-def test_old_addresses(logic: Any, path: str, fragment: str, moved: str) -> None:
+def test_legacy_urls_are_mapped_to_routes(logic: Any, path: str, fragment: str, moved: str) -> None:
     assert route(logic, path, "", fragment)[1] == moved
 
 
@@ -188,7 +188,7 @@ def test_what_is_no_export_is_refused(logic: Any, entry: dict[str, str], text: s
     ("data", "text"),
     [(b"caf\xc3\xa9\r\n", "café\r\n"), (b"\xff", None), (b"\0", None), (b"\xef\xbb\xbfx", "\ufeffx"), (b"", "")],
 )
-def test_text_is_only_what_is_text(logic: Any, data: bytes, text: str | None) -> None:
+def test_binary_values_are_not_taken_for_text(logic: Any, data: bytes, text: str | None) -> None:
     script = "(b) => window.T.bytes.asText(window.T.bytes.fromBase64(b))"
     assert logic.page.evaluate(script, base64.b64encode(data).decode()) == text
 
@@ -227,7 +227,7 @@ def test_numbers_beyond_doubles_stay_exact(logic: Any) -> None:
         ("[1}", 1, 3),
     ],
 )
-def test_where_json_stops_being_json(logic: Any, text: str, line: int, column: int) -> None:
+def test_invalid_json_is_reported_with_its_position(logic: Any, text: str, line: int, column: int) -> None:
     with pytest.raises(json.JSONDecodeError):
         json.loads(text)
     problem = logic("json.jsonProblem", text)
@@ -257,14 +257,14 @@ def test_formatting_changes_only_blanks(logic: Any, text: str) -> None:
         ("\n\n", "\n"),
     ],
 )
-def test_a_difference_gives_both_sides_back(logic: Any, left: str, right: str) -> None:
+def test_both_texts_can_be_rebuilt_from_their_diff(logic: Any, left: str, right: str) -> None:
     lines = logic("diff.diffLines", left, right)
     assert "\n".join(each["text"] for each in lines if each["kind"] != "new") == left
     assert "\n".join(each["text"] for each in lines if each["kind"] != "gone") == right
     assert [each["left"] for each in lines if each["left"]] == list(range(1, left.count("\n") + 2))
 
 
-def test_search_words(logic: Any) -> None:
+def test_search_terms_match_the_text_and_fields_of_a_row(logic: Any) -> None:
     script = """([search, row]) => window.T.filter.matcher(search, ['tag', 'status'])(row)"""
     row = {"text": "web frontend two words", "fields": {"tag": ["v1", "blue"], "status": ["critical"]}}
     for search, hit in (

@@ -8,16 +8,15 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, wait_for
 from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.seeding import LONG_TAG, call, check, maintenance, register, seed_services
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import LONG_TAG, check, maintenance, register, seed_services
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
-ROOT = "11111111-2222-3333-4444-555555555555"
 CHANGES = "**/v1/internal/ui/catalog-changes*"
 FAILING = [
     "critical Node worker8 is unreachable with 2 instances of api, shop Agent not live or unreachable",
@@ -34,7 +33,7 @@ CUT_OFF = """[document.documentElement, ...document.querySelectorAll('.tags .bad
 def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     """A client agent. Without a token, everything is allowed."""
     folder = tmp_path_factory.mktemp("overview")
-    acl = {"enabled": True, "default_policy": "allow", "tokens": {"initial_management": ROOT}}
+    acl = {"enabled": True, "default_policy": "allow", "tokens": {"initial_management": MANAGEMENT}}
     (folder / "acl.json").write_text(json.dumps({"acl": acl}))
     with Cluster(folder, size=1, extra=["-ui", f"-config-file={folder / 'acl.json'}"]) as cluster:
         cluster.start()
@@ -46,11 +45,11 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 
 
 @pytest.fixture
-def site(browser: Any, agent: AgentProcess) -> Iterator[Site]:
-    with Site(browser, agent.http_url, DESKTOP) as opened:
+def site(browser: Any, agent: AgentProcess) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, agent.http_url, DESKTOP) as opened:
         yield opened
     for node in agent.catalog() - {"docker1", agent.name}:
-        call(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": node}).encode())
+        call_api(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": node}).encode())
 
 
 def row_of(page: Any, name: str) -> Any:
@@ -58,7 +57,7 @@ def row_of(page: Any, name: str) -> Any:
 
 
 @pytest.mark.parametrize("older", [False, True], ids=["changes", "servers without that endpoint"])
-def test_failing_checks_are_grouped_by_service_and_cause(site: Site, agent: AgentProcess, older: bool) -> None:
+def test_failing_checks_are_grouped_by_service_and_cause(site: BrowserTab, agent: AgentProcess, older: bool) -> None:
     seed_services(agent)
     if older:
         site.page.route(CHANGES, lambda route: route.fulfill(status=404))
@@ -71,7 +70,7 @@ def test_failing_checks_are_grouped_by_service_and_cause(site: Site, agent: Agen
     expect(page.locator(".planned .cause")).to_have_text(["Kernel upgrade until 14:00", "Moving to the new ledger"])
     expect(page.get_by_role("link", name="Services: 5")).to_be_visible()
     expect(page.get_by_role("link", name="Instances: 19")).to_be_visible()
-    call(agent, "PUT", "/v1/catalog/deregister", b'{"Node": "worker8"}')
+    call_api(agent, "PUT", "/v1/catalog/deregister", b'{"Node": "worker8"}')
     expect(lines.first).to_contain_text("4 of 7 instances")
     lines.first.get_by_role("link", name="api").click()
     expect(page.get_by_role("table", name="Instances of api").get_by_role("row")).to_have_count(1 + 5)
@@ -80,7 +79,7 @@ def test_failing_checks_are_grouped_by_service_and_cause(site: Site, agent: Agen
     expect(page.get_by_label("Output of api")).to_contain_text("no database")
 
 
-def test_different_checks_with_one_output_are_different_causes(site: Site, agent: AgentProcess) -> None:
+def test_different_checks_with_one_output_are_different_causes(site: BrowserTab, agent: AgentProcess) -> None:
     names = ("backup", "queue")
     for node, failing in zip("ab", names, strict=True):
         checks = [check(name, "critical" if name == failing else "passing", "TTL expired") for name in names]
@@ -88,10 +87,10 @@ def test_different_checks_with_one_output_are_different_causes(site: Site, agent
     expect(site.open("dc1/overview").locator(".alarms .cause")).to_have_text([f"{name}: TTL expired" for name in names])
 
 
-def test_maintenance_is_no_alarm_and_hides_no_failure(site: Site, agent: AgentProcess) -> None:
+def test_maintenance_is_no_alarm_and_hides_no_failure(site: BrowserTab, agent: AgentProcess) -> None:
     register(agent, "a", {"Service": "web"}, check("web"), maintenance("New release", "web"))
     register(agent, "b", {"Service": "web"}, check("web"))
-    call(agent, "PUT", "/v1/agent/maintenance?enable=true")
+    call_api(agent, "PUT", "/v1/agent/maintenance?enable=true")
     page = site.open("dc1/overview")
     expect(page.locator(".planned .cause")).to_have_text(["No reason was given.", "New release"])
     for path, shown in (("nodes", "1 of 1 in maintenance"), ("services", "1 in maintenance"), ("overview", "New")):
@@ -100,26 +99,30 @@ def test_maintenance_is_no_alarm_and_hides_no_failure(site: Site, agent: AgentPr
         assert "critical" not in site.main_text() and page.locator("main .bad").count() == 0
     register(agent, "a", {"Service": "web"}, check("web", "critical", "disk is full"))
     expect(page.locator(".alarms li")).to_contain_text(["on a (in maintenance) disk is full"], use_inner_text=True)
-    call(agent, "PUT", "/v1/agent/maintenance?enable=false")
+    call_api(agent, "PUT", "/v1/agent/maintenance?enable=false")
     expect(page.locator(".planned li")).to_have_count(1)
 
 
-def test_a_token_that_sees_a_part_is_not_told_that_all_is_well(site: Site, agent: AgentProcess) -> None:
+def test_a_token_that_sees_a_part_is_not_told_that_all_is_well(site: BrowserTab, agent: AgentProcess) -> None:
     register(agent, "a", {"Service": "secret"}, check("secret", "critical"))
     rules = 'service "secret" { policy = "deny" }\nnode "docker1" { policy = "deny" }'
-    policy = call(agent, "PUT", f"/v1/acl/policy?token={ROOT}", json.dumps({"Name": "part", "Rules": rules}).encode())
-    token = call(agent, "PUT", f"/v1/acl/token?token={ROOT}", json.dumps({"Policies": [{"ID": policy["ID"]}]}).encode())
+    policy = call_api(
+        agent, "PUT", f"/v1/acl/policy?token={MANAGEMENT}", json.dumps({"Name": "part", "Rules": rules}).encode()
+    )
+    token = call_api(
+        agent, "PUT", f"/v1/acl/token?token={MANAGEMENT}", json.dumps({"Policies": [{"ID": policy["ID"]}]}).encode()
+    )
     site.page.add_init_script(f"sessionStorage.setItem('pyconsul:token', '{token['SecretID']}')")
     page = site.open("dc1/overview")
     verdict = page.locator("#verdict")
     expect(verdict).to_have_text("Partial view. You may not see all nodes and services, so others may be failing.")
     assert "secret" not in site.main_text()
-    call(agent, "PUT", f"/v1/acl/policy/{policy['ID']}?token={ROOT}", b'{"Name": "part", "Rules": ""}')
+    call_api(agent, "PUT", f"/v1/acl/policy/{policy['ID']}?token={MANAGEMENT}", b'{"Name": "part", "Rules": ""}')
     register(agent, "b")  # wakes the blocking query
     expect(verdict).to_contain_text("1 service is critical.")
 
 
-def test_a_node_has_the_state_of_its_own_checks(site: Site, agent: AgentProcess) -> None:
+def test_a_node_has_the_state_of_its_own_checks(site: BrowserTab, agent: AgentProcess) -> None:
     seed_services(agent)
     page = site.open("dc1/nodes")
     for node, own, services in (
@@ -134,7 +137,7 @@ def test_a_node_has_the_state_of_its_own_checks(site: Site, agent: AgentProcess)
         expect(cells.nth(2)).to_have_text(services)
 
 
-def test_long_tags_are_readable_and_the_pages_accessible(site: Site, agent: AgentProcess) -> None:
+def test_long_tags_are_readable_and_the_pages_accessible(site: BrowserTab, agent: AgentProcess) -> None:
     seed_services(agent)
     page = site.open("dc1/services")
     expect(row_of(page, "shop")).to_contain_text("registered by nomad")
@@ -155,7 +158,7 @@ def test_long_tags_are_readable_and_the_pages_accessible(site: Site, agent: Agen
                 assert violations(page, OF_COLOURS if "dark" in look else RULES) == [], (path, look)
 
 
-def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: Site, agent: AgentProcess) -> None:
+def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: BrowserTab, agent: AgentProcess) -> None:
     register(agent, "host")
     web = {"Service": "web", "Tags": ["long." * 16]}
     for begin in range(0, 200, 25):
@@ -168,7 +171,7 @@ def test_hundreds_that_fail_alike_are_one_line_and_are_read_once(site: Site, age
                 {"Service": {"Verb": "set", "Node": "host", "Service": web | {"ID": f"w{port}"}}},
                 {"Check": {"Verb": "set", "Check": failing | {"Node": "host"}}},
             ]
-        call(agent, "PUT", "/v1/txn", json.dumps(operations).encode())
+        call_api(agent, "PUT", "/v1/txn", json.dumps(operations).encode())
     page = site.open("dc1/overview")
     expect(page.locator(".alarms li")).to_contain_text(["200 of 200 instances"])
     with page.expect_response(lambda response: "cursor=" in response.url and response.json()["Rows"]) as changes:

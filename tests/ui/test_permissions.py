@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AgentProcess, Cluster
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import violations
 from tests.ui.seeding import put, register_service
-from tests.ui.site_under_test import Site
-from tests.ui.with_acls import ROOT, cluster_with_acls, open_as, token_with, write
+from tests.ui.site_under_test import BrowserTab
+from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -38,7 +38,7 @@ def test_an_agent_that_takes_no_writes_from_here(browser: Any, tmp_path: Path) -
         put(agent, "app/key", b"value")
         closing.write_text(json.dumps({"http_config": {"allow_write_http_from": ["192.0.2.0/24"]}}))
         agent.restart()
-        with Site(browser, agent.http_url, DESKTOP) as site:
+        with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/kv/app/")
             expect(page.get_by_text("Read-only: This agent takes no changes from this address")).to_be_visible()
             expect(page.get_by_role("link", name="key", exact=True)).to_be_visible()
@@ -51,7 +51,7 @@ def test_an_agent_that_takes_no_writes_from_here(browser: Any, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("area", ["", "/tokens", "/policies", "/roles", "/auth-methods"])
-def test_every_page_of_access_control_says_that_it_is_off(site: Site, area: str) -> None:
+def test_every_page_of_access_control_says_that_it_is_off(site: BrowserTab, area: str) -> None:
     page = site.open(f"dc1/acls{area}")
     expect(page.get_by_text("Access control is off in this cluster")).to_be_visible()
     assert "403" not in site.main_text()
@@ -71,8 +71,8 @@ def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
 
 
 @pytest.fixture
-def limited(browser: object, guarded: AgentProcess) -> Iterator[Site]:
-    with Site(browser, guarded.http_url, DESKTOP) as opened:
+def limited(browser: object, guarded: AgentProcess) -> Iterator[BrowserTab]:
+    with BrowserTab(browser, guarded.http_url, DESKTOP) as opened:
         yield opened
 
 
@@ -89,7 +89,7 @@ def log_in(page: Any, secret: str) -> None:
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-def test_the_first_page_is_one_that_the_token_may_see(limited: Site, guarded: AgentProcess) -> None:
+def test_the_first_page_is_one_that_the_token_may_see(limited: BrowserTab, guarded: AgentProcess) -> None:
     for given, path, seen in (
         (rules('key_prefix "teams/a/app/"', level="list"), "dc1/kv/teams/a/app/", "image.svg"),
         (rules('key_prefix "not/yet/"', level="write"), "dc1/kv/not/yet/", "Create a key here"),
@@ -107,7 +107,7 @@ def test_the_first_page_is_one_that_the_token_may_see(limited: Site, guarded: Ag
         assert limited.path == path, given
 
 
-def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: Site, guarded: AgentProcess) -> None:
+def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: BrowserTab, guarded: AgentProcess) -> None:
     keys = token_with(guarded, rules('key_prefix "teams/a/app/"', level="list"))
     folder = f"{limited.base}/ui/dc1/kv/teams/a/app/"
     page = limited.open("")
@@ -115,7 +115,7 @@ def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: Site, gua
     assert violations(page) == []
     log_in(page, keys)
     expect(page).to_have_url(folder)
-    log_in(page, ROOT)
+    log_in(page, MANAGEMENT)
     expect(page).to_have_url(f"{limited.base}/ui/dc1/overview")
     page.reload()
     expect(page.get_by_role("button", name="Logged in")).to_be_visible()
@@ -128,22 +128,22 @@ def test_logging_in_leads_on_unless_the_address_was_asked_for(limited: Site, gua
 
 
 @pytest.mark.parametrize(("key", "value"), [("page", HTML), ("image.svg", SVG)], ids=["html", "svg"])
-def test_the_raw_value_needs_no_token_in_a_url_and_stays_text(limited: Site, key: str, value: bytes) -> None:
+def test_the_raw_value_needs_no_token_in_a_url_and_stays_text(limited: BrowserTab, key: str, value: bytes) -> None:
     urls: list[str] = []
     limited.context.on("request", lambda request: urls.append(request.url))
-    page = open_as(limited, ROOT, f"dc1/kv/teams/a/app/{key}/edit")
+    page = open_as(limited, MANAGEMENT, f"dc1/kv/teams/a/app/{key}/edit")
     with limited.context.expect_page() as opened:
         page.get_by_role("link", name="Raw value").click()
     expect(opened.value.locator("pre")).to_have_text(value.decode())
     assert opened.value.evaluate("[document.contentType, window.hacked]") == ["text/plain", None]
-    assert [url for url in (*urls, opened.value.url) if ROOT in url] == []
+    assert [url for url in (*urls, opened.value.url) if MANAGEMENT in url] == []
 
 
-def test_the_search_finds_what_the_token_may_see_and_no_secrets(limited: Site, guarded: AgentProcess) -> None:
+def test_the_search_finds_what_the_token_may_see_and_no_secrets(limited: BrowserTab, guarded: AgentProcess) -> None:
     write(guarded, "acl/policy", {"Name": "annas-policy"})
     write(guarded, "acl/role", {"Name": "editors", "Description": "Anna and others"})
     anna = write(guarded, "acl/token", {"Description": "Anna"})
-    page = open_as(limited, ROOT, "dc1/search?q=anna")
+    page = open_as(limited, MANAGEMENT, "dc1/search?q=anna")
     field, rows = page.get_by_role("searchbox"), page.locator("[data-row]")
     expect(rows).to_have_text(["Anna", "annas-policy", "editors"])
     assert anna["SecretID"] not in page.content()

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster
 from tests.support.browser_settings import CHROMIUM, DESKTOP, FLAGS, PHONE
 from tests.ui.accessibility import OF_COLOURS, RULES, violations
 from tests.ui.seeding import ENGINES, NETWORK
-from tests.ui.site_under_test import Site
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -48,7 +48,7 @@ ROUTES = [
 
 
 @pytest.mark.parametrize("route", ROUTES)
-def test_no_page_breaks_a_rule_of_accessibility_or_scrolls_sideways(site: Site, route: str) -> None:
+def test_no_page_breaks_a_rule_of_accessibility_or_scrolls_sideways(site: BrowserTab, route: str) -> None:
     """At 320 pixels, too; and at 640, which is what 1280 pixels are at 200 %."""
     page = site.open(route)
     expect(page.get_by_text("Loading")).to_have_count(0)
@@ -60,8 +60,8 @@ def test_no_page_breaks_a_rule_of_accessibility_or_scrolls_sideways(site: Site, 
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])
-def test_dialogs_and_the_editor_break_no_rule(browser: Any, seeded: Cluster, scheme: str) -> None:
-    with Site(browser, seeded.agents[0].http_url, DESKTOP, scheme) as site:
+def test_dialogs_and_the_editor_pass_the_accessibility_rules(browser: Any, seeded: Cluster, scheme: str) -> None:
+    with BrowserTab(browser, seeded.agents[0].http_url, DESKTOP, scheme) as site:
         page = site.open("dc1/kv/app/")
         for name in ("Import", "Move", "Delete"):
             page.get_by_role("button", name=name, exact=True).click()
@@ -88,7 +88,7 @@ def test_dialogs_and_the_editor_break_no_rule(browser: Any, seeded: Cluster, sch
         assert violations(page) == []
 
 
-def test_a_walk_with_the_keyboard_alone(site: Site, seeded: Cluster) -> None:
+def test_a_walk_with_the_keyboard_alone(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/overview")
     keyboard = page.keyboard
     keyboard.press("Tab")
@@ -135,7 +135,7 @@ def test_a_walk_with_the_keyboard_alone(site: Site, seeded: Cluster) -> None:
     expect(page.get_by_role("link", name="app/sub/deep/needle")).to_be_visible()
 
 
-def test_a_key_waits_for_what_it_is_for_unless_something_else_is_done(site: Site) -> None:
+def test_a_shortcut_waits_for_the_page_to_load_unless_other_input_follows(site: BrowserTab) -> None:
     page = site.page
     loading = page.get_by_text("Loading this")
     for route, key, wanted in (
@@ -157,7 +157,7 @@ def test_a_key_waits_for_what_it_is_for_unless_something_else_is_done(site: Site
     expect(wanted).not_to_be_focused()
 
 
-def test_shortcuts_can_be_turned_off(site: Site) -> None:
+def test_shortcuts_can_be_turned_off(site: BrowserTab) -> None:
     page = site.open("settings")
     page.get_by_role("group", name="Keyboard shortcuts").get_by_label("off").check()
     page.locator("main").focus()
@@ -169,14 +169,14 @@ def test_shortcuts_can_be_turned_off(site: Site) -> None:
 
 
 def test_nothing_moves_with_reduced_motion(browser: Any, seeded: Cluster) -> None:
-    with Site(browser, seeded.agents[0].http_url, DESKTOP, reduced_motion="reduce") as site:
+    with BrowserTab(browser, seeded.agents[0].http_url, DESKTOP, reduced_motion="reduce") as site:
         page = site.open("dc1/overview")
         expect(page.locator("#verdict")).to_be_visible()
         assert page.evaluate("document.getAnimations().length") == 0
 
 
 def test_the_first_frame_has_the_systems_colours(browser: Any, seeded: Cluster) -> None:
-    with Site(browser, seeded.agents[0].http_url, DESKTOP, "dark") as site:
+    with BrowserTab(browser, seeded.agents[0].http_url, DESKTOP, "dark") as site:
         page = site.open("dc1/overview")
         assert page.evaluate("getComputedStyle(document.documentElement).backgroundColor") == "rgb(20, 23, 28)"
         page.get_by_role("button", name="Colours: system").click()
@@ -184,7 +184,7 @@ def test_the_first_frame_has_the_systems_colours(browser: Any, seeded: Cluster) 
         assert page.evaluate("getComputedStyle(document.documentElement).backgroundColor") == "rgb(246, 246, 246)"
 
 
-def test_copying_works_without_a_secure_origin(site: Site) -> None:
+def test_copying_works_without_a_secure_origin(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     page.evaluate("Object.defineProperty(navigator, 'clipboard', { value: undefined })")
     page.get_by_role("button", name="Copy the key").click()
@@ -197,7 +197,7 @@ def test_copying_over_plain_http_to_a_name(browser: Any, seeded: Cluster) -> Non
     rule = f"--host-resolver-rules=MAP ui.test {agent.address}"
     other = browser.browser_type.launch(executable_path=CHROMIUM, args=[*FLAGS[:-1], rule])
     try:
-        with Site(other, agent.http_url.replace(agent.address, "ui.test"), DESKTOP) as site:
+        with BrowserTab(other, agent.http_url.replace(agent.address, "ui.test"), DESKTOP) as site:
             page = site.open("dc1/kv/app/motd/edit")
             assert page.evaluate("isSecureContext") is False
             assert page.evaluate("navigator.clipboard === undefined")
@@ -212,7 +212,7 @@ def test_copying_over_plain_http_to_a_name(browser: Any, seeded: Cluster) -> Non
         other.close()
 
 
-def test_every_link_and_button_can_be_hovered(site: Site) -> None:
+def test_every_link_and_button_can_be_hovered(site: BrowserTab) -> None:
     """What is hovered asks nobody else for anything: the site fails on requests to another origin."""
     for route in ("dc1/overview", "dc1/docker", "dc1/kv/app/", "dc1/kv/app/motd/edit", "dc1/nodes", "settings"):
         page = site.open(route)

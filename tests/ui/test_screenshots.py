@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster, call_api
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import DN, LOCK_FLAGS, call, put, register_engine, seed_docker, seed_examples
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import DN, LOCK_FLAGS, put, register_engine, seed_docker, seed_examples
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -55,7 +55,7 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         seed_examples(agent)
         for key in ("app/old/dsn", "app/old/workers"):
             put(agent, key, b"8")
-        call(agent, "DELETE", "/v1/kv/app/old/?recurse")
+        call_api(agent, "DELETE", "/v1/kv/app/old/?recurse")
         register_engine(agent, "192.168.10.83:2375", ttl="30s")
         pool = json.dumps({"AddressSpace": "GlobalDefault", "Gateway": "10.0.1.1/24", "Pool": "10.0.1.0/24"})
         network = {"id": BACKEND, "name": "backend", "networkType": "overlay", "ipamV4Info": f"[{{}},{pool}]"}
@@ -79,7 +79,7 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def test_pictures_of_every_page(browser: Any, shown: Cluster, tmp_path: Path) -> None:
     folder = Path(os.environ.get("PYCONSUL_SCREENSHOTS") or tmp_path)
-    with Site(browser, shown.agents[0].http_url, DESKTOP) as site:
+    with BrowserTab(browser, shown.agents[0].http_url, DESKTOP) as site:
 
         def take(name: str, whole: bool = True) -> None:
             for look in site.looks():

@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster
+from tests.kit.processes import Cluster, call_api
 from tests.ui.accessibility import violations
-from tests.ui.seeding import call, put_many, register_service
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import put_many, register_service
+from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
 
-def test_the_search_has_the_focus_wherever_it_is_opened(site: Site) -> None:
+def test_the_search_has_the_focus_wherever_it_is_opened(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")  # which has a search field of its own
     field = page.get_by_role("searchbox", name="Search all keys")
     for open_it in (
@@ -33,7 +33,7 @@ def test_the_search_has_the_focus_wherever_it_is_opened(site: Site) -> None:
         page.go_back()
 
 
-def test_services_stand_before_hundreds_of_keys(site: Site, seeded: Cluster) -> None:
+def test_services_stand_before_hundreds_of_keys(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put_many(agent, [{"Verb": "set", "Key": f"plenty/web-{number}", "Value": ""} for number in range(300)])
     for number in range(1, 7):
@@ -49,10 +49,10 @@ def test_services_stand_before_hundreds_of_keys(site: Site, seeded: Cluster) -> 
     expect(page.get_by_text("7 of 10")).to_be_visible()
     for number in range(1, 7):
         body = json.dumps({"Node": "outside", "ServiceID": f"web-{number}"}).encode()
-        call(agent, "PUT", "/v1/catalog/deregister", body)
+        call_api(agent, "PUT", "/v1/catalog/deregister", body)
 
 
-def test_instances_are_found_without_loading_the_catalog_for_each_text(site: Site, seeded: Cluster) -> None:
+def test_instances_are_found_without_loading_the_catalog_for_each_text(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     for number in range(8):
         service = {"Service": "kiosk", "ID": f"stall-{number}", "Port": 7000 + number, "Tags": [f"aisle-{number % 2}"]}

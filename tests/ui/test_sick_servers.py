@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, run_command
+from tests.kit.processes import Cluster, run_command
 from tests.process import hanging_disk_agent
 from tests.support.browser_settings import DESKTOP
-from tests.ui.site_under_test import Site
-from tests.ui.test_verification import look_at
+from tests.ui.accessibility import look_at
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
@@ -26,7 +26,7 @@ def test_a_hung_disk_is_an_alarm_until_it_recovers(browser: Any, tmp_path: Path)
         cluster.start()
         sick, good = cluster.leader(), cluster.followers()[0]
         hang = sick.data_dir / hanging_disk_agent.HANG
-        with Site(browser, good.http_url, DESKTOP) as site:
+        with BrowserTab(browser, good.http_url, DESKTOP) as site:
             page = site.open("dc1/overview")
             verdict, card = page.locator("#verdict"), page.locator(".card").filter(has_text=sick.name)
             hang.touch()

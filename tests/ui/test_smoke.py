@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import AddressBlock, AgentProcess, Cluster, closing_agents
 from pyconsul.version import VERSION
+from tests.kit.processes import AddressBlock, AgentProcess, Cluster, call_api, closing_agents
 from tests.support.browser_settings import DESKTOP
-from tests.ui.seeding import DN, ENGINES, NETWORK, call, get, put, register_engine
-from tests.ui.site_under_test import Site
+from tests.ui.seeding import DN, ENGINES, NETWORK, get, put, register_engine
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 BEFORE_GIVEN_UP_MS = 10_000
 """The page asks anew after 10 s more than the agent may wait."""
 
 
-def test_the_tutorials_bookmark_shows_the_registered_engines(site: Site) -> None:
+def test_the_tutorials_bookmark_shows_the_registered_engines(site: BrowserTab) -> None:
     page = site.open("dc1/kv/docker/nodes/")
     for address in ENGINES:
         expect(page.get_by_role("link", name=address, exact=True)).to_be_visible()
@@ -29,7 +29,7 @@ def test_the_tutorials_bookmark_shows_the_registered_engines(site: Site) -> None
     assert site.path == "dc1/kv/docker/nodes/"
 
 
-def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: Site, seeded: Cluster) -> None:
+def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("")
     expect(page.locator("#verdict")).to_have_text("Attention. 1 service is critical. 1 service has a warning.")
     expect(page.locator(".alarms")).to_contain_text("connect: connection refused")
@@ -46,14 +46,13 @@ def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: Site, seeded: 
 
 
 def test_a_server_for_development_begins_with_a_first_key(browser: Any, tmp_path: Path) -> None:
-    block = AddressBlock()
-    address = block.address(1)
-    agent = AgentProcess("dev", address, tmp_path, ["-dev", "-bind", address, "-client", address])
-    try:
+    with AddressBlock() as block:
+        address = block.address(1)
+        agent = AgentProcess("dev", address, tmp_path, ["-dev", "-bind", address, "-client", address])
         with closing_agents([agent]):
             agent.start()
             agent.wait_for_leader()
-            with Site(browser, agent.http_url, DESKTOP) as site:
+            with BrowserTab(browser, agent.http_url, DESKTOP) as site:
                 page = site.open("")
                 expect(page.locator("#verdict")).to_have_text(
                     "A server for trying things out. Its data is gone when it stops."
@@ -61,15 +60,13 @@ def test_a_server_for_development_begins_with_a_first_key(browser: Any, tmp_path
                 expect(page.get_by_text("Docker")).to_have_count(0)
                 page.get_by_role("link", name="Create a key").click()
                 expect(page.get_by_label("Name")).to_be_focused()
-    finally:
-        block.release()
 
 
 def test_a_server_that_waits_for_others_says_how_they_join_it(browser: Any, tmp_path: Path) -> None:
     with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
         first = cluster.agents[0]
         first.start()
-        with Site(browser, first.http_url, DESKTOP) as site:
+        with BrowserTab(browser, first.http_url, DESKTOP) as site:
             page = site.open("dc1/overview")
             banner = page.locator(".banner")
             expect(banner).to_contain_text("No leader. The cluster waits for 2 more servers.")
@@ -80,7 +77,9 @@ def test_a_server_that_waits_for_others_says_how_they_join_it(browser: Any, tmp_
             expect(page.locator("main")).to_contain_text("This agent shows the services once there is a leader")
 
 
-def test_the_docker_page_shows_engines_networks_and_endpoints_and_what_is_wrong(site: Site, seeded: Cluster) -> None:
+def test_the_docker_page_shows_engines_networks_and_endpoints_and_what_is_wrong(
+    site: BrowserTab, seeded: Cluster
+) -> None:
     page = site.open("dc1/docker")
     engines = page.get_by_role("table", name="Engines")
     for address in ENGINES:
@@ -95,15 +94,15 @@ def test_the_docker_page_shows_engines_networks_and_endpoints_and_what_is_wrong(
     agent = seeded.agents[1]
     put(agent, f"{DN}network/{'ab' * 32}/", b'{"name":"bare","networkType":"overlay"}')
     expect(networks).to_contain_text("there is no subnet data for it")
-    call(agent, "DELETE", f"/v1/kv/{DN}network/{'ab' * 32}/")
+    call_api(agent, "DELETE", f"/v1/kv/{DN}network/{'ab' * 32}/")
     expect(networks).not_to_contain_text("bare")
     held_by = register_engine(agent, "10.9.9.9:2375")
     expect(engines).to_contain_text("10.9.9.9:2375")
-    call(agent, "PUT", f"/v1/session/destroy/{held_by}")
+    call_api(agent, "PUT", f"/v1/session/destroy/{held_by}")
     expect(engines).not_to_contain_text("10.9.9.9:2375")
 
 
-def test_a_write_made_elsewhere_ends_the_read_that_waits_for_it(site: Site, seeded: Cluster) -> None:
+def test_a_write_made_elsewhere_ends_the_read_that_waits_for_it(site: BrowserTab, seeded: Cluster) -> None:
     """The agent is asked to wait so long that nothing else shows the change in time."""
     site.context.route(
         re.compile("wait="), lambda route: route.continue_(url=re.sub(r"wait=\d+s", "wait=10m", route.request.url))
@@ -112,11 +111,11 @@ def test_a_write_made_elsewhere_ends_the_read_that_waits_for_it(site: Site, seed
     expect(page.get_by_role("link", name="motd")).to_be_visible()
     put(seeded.agents[2], "app/arrived", b"1")
     expect(page.get_by_role("link", name="arrived")).to_be_visible(timeout=BEFORE_GIVEN_UP_MS)
-    call(seeded.agents[2], "DELETE", "/v1/kv/app/arrived")
+    call_api(seeded.agents[2], "DELETE", "/v1/kv/app/arrived")
     expect(page.get_by_role("link", name="arrived")).to_have_count(0, timeout=BEFORE_GIVEN_UP_MS)
 
 
-def test_a_key_is_created_edited_deleted_and_brought_back(site: Site, seeded: Cluster) -> None:
+def test_a_key_is_created_edited_deleted_and_brought_back(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     page = site.open("dc1/kv/app/")
     page.get_by_role("button", name="Create").click()
@@ -142,10 +141,10 @@ def test_a_key_is_created_edited_deleted_and_brought_back(site: Site, seeded: Cl
     expect(page.get_by_text("Restored app/new/thing")).to_be_visible()
     entry = get(agent, "app/new/thing")
     assert entry is not None and entry["Value"] == b"second"
-    call(agent, "DELETE", "/v1/kv/app/new/?recurse")
+    call_api(agent, "DELETE", "/v1/kv/app/new/?recurse")
 
 
-def test_two_editors_in_conflict_see_both_versions(site: Site, seeded: Cluster) -> None:
+def test_two_editors_in_conflict_see_both_versions(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "conflict/key", b"line one\nline two\n")
     page = site.open("dc1/kv/conflict/key/edit")
@@ -167,10 +166,10 @@ def test_two_editors_in_conflict_see_both_versions(site: Site, seeded: Cluster) 
     entry = get(agent, "conflict/key")
     assert entry is not None and entry["Value"] == b"line one\nmine\n"
     expect(field).to_have_value("line one\nmine\n")
-    call(agent, "DELETE", "/v1/kv/conflict/key")
+    call_api(agent, "DELETE", "/v1/kv/conflict/key")
 
 
-def test_what_is_written_right_after_a_save_is_not_taken_for_it(site: Site, seeded: Cluster) -> None:
+def test_a_write_right_after_a_save_is_not_mistaken_for_the_save(site: BrowserTab, seeded: Cluster) -> None:
     agent = seeded.agents[0]
     put(agent, "race/key", b"first")
     page = site.open("dc1/kv/race/key/edit")
@@ -186,16 +185,16 @@ def test_what_is_written_right_after_a_save_is_not_taken_for_it(site: Site, seed
     page.route(reading, overtake, times=1)
     page.get_by_role("button", name="Save", exact=True).click()
     expect(page.get_by_role("region", name="Conflict").get_by_label("Theirs")).to_contain_text("theirs")
-    call(agent, "DELETE", "/v1/kv/race/key")
+    call_api(agent, "DELETE", "/v1/kv/race/key")
 
 
-def test_stored_scripts_are_text(site: Site) -> None:
+def test_stored_scripts_are_text(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/")
     page.get_by_role("link", name="<script>window.hacked").click()
     expect(page.get_by_label("Value as text")).to_contain_text("<script>window.hacked = 1</script>")
 
 
-def test_a_locked_key_leads_to_its_session(site: Site, seeded: Cluster) -> None:
+def test_a_locked_key_leads_to_its_session(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/kv/locks/job/edit")
     lock = page.get_by_role("region", name="Lock")
     expect(lock).to_contain_text("a named lock")
@@ -207,7 +206,7 @@ def test_a_locked_key_leads_to_its_session(site: Site, seeded: Cluster) -> None:
     expect(table).to_contain_text("left")
 
 
-def test_nodes_services_events_and_settings(site: Site, seeded: Cluster) -> None:
+def test_nodes_services_events_and_settings(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("dc1/nodes")
     table = page.get_by_role("table", name="Nodes")
     expect(table.get_by_text("Leader", exact=True)).to_have_count(1)
@@ -224,7 +223,7 @@ def test_nodes_services_events_and_settings(site: Site, seeded: Cluster) -> None
     expect(page.locator("html")).to_have_attribute("data-theme", "dark")
 
 
-def test_a_phone_needs_no_sideways_scrolling(phone: Site) -> None:
+def test_a_phone_needs_no_sideways_scrolling(phone: BrowserTab) -> None:
     for path in (
         "dc1/overview",
         "dc1/docker",
@@ -238,7 +237,7 @@ def test_a_phone_needs_no_sideways_scrolling(phone: Site) -> None:
         assert page.evaluate("document.documentElement.scrollWidth") <= 390, path
 
 
-def test_the_whole_page_is_small(site: Site) -> None:
+def test_the_whole_page_is_small(site: BrowserTab) -> None:
     page = site.open("dc1/overview")
     expect(page.locator("#verdict")).to_be_visible()
     sizes = page.evaluate(

@@ -8,25 +8,17 @@ from typing import Any
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, wait_for
+from tests.kit.processes import Cluster, wait_for
 from tests.process import key_dropping_agent
 from tests.support.browser_settings import DESKTOP
-from tests.ui.accessibility import OF_COLOURS, RULES, violations
-from tests.ui.site_under_test import Site
+from tests.ui.accessibility import look_at
+from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
 pytestmark = pytest.mark.slow
 
 VERIFY = "**/v1/operator/raft/verify*"
 MARKUP = "<img src=x onerror='window.hacked=1'>"
-
-
-def look_at(site: Site, folder: Path, name: str) -> None:
-    """Checks all looks, and leaves their screenshots in the folder."""
-    for look in site.looks():
-        assert site.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), look
-        assert violations(site.page, OF_COLOURS if "dark" in look else RULES) == [], look
-        site.page.screenshot(path=folder / f"{name}-{look}.png", full_page=True)
 
 
 def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: Path) -> None:
@@ -36,7 +28,7 @@ def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: P
         good, _, faulty = cluster.agents
         faulty.command = list(key_dropping_agent.COMMAND)
         cluster.start()
-        with Site(browser, good.http_url, DESKTOP) as site:
+        with BrowserTab(browser, good.http_url, DESKTOP) as site:
             page = site.open("dc1/overview")
             button, verdict = page.get_by_role("button", name="Verify now"), page.locator("#verdict")
             card = page.locator(".card").filter(has_text=faulty.name)
@@ -53,7 +45,7 @@ def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: P
             expect(verdict).to_contain_text("keys")
             expect(card).to_contain_text("it is out of service")
             look_at(site, tmp_path, "differs")
-            with Site(browser, faulty.http_url, DESKTOP) as at_faulty:
+            with BrowserTab(browser, faulty.http_url, DESKTOP) as at_faulty:
                 expect(at_faulty.open("dc1/overview").locator("#verdict")).to_contain_text("docker3 differs")
 
             settings.write_text('raft_verification { interval = "0s" }')
@@ -67,7 +59,7 @@ def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: P
     cluster.assert_no_tracebacks()
 
 
-def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: Site) -> None:
+def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: BrowserTab) -> None:
     server = {"ID": "", "Node": MARKUP, "Status": "differs", "Tables": [MARKUP], "Detail": MARKUP, "Copies": []}
     result = {"Status": "differs", "Time": "2020-01-01T00:00:00Z", "Servers": [server]}
 
@@ -87,7 +79,7 @@ def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: 
     expect(page.get_by_role("button", name="Verify now")).to_have_count(0)
 
 
-def test_servers_without_the_endpoint_cause_no_alarm(site: Site) -> None:
+def test_servers_without_the_endpoint_cause_no_alarm(site: BrowserTab) -> None:
     site.page.route(VERIFY, lambda route: route.fulfill(status=404, body="Invalid URL path"))
     with site.page.expect_response(VERIFY):
         page = site.open("dc1/overview")
