@@ -76,7 +76,7 @@ class EventSink(Protocol):
 
 
 class BufferedStream:
-    """A ``EventSink`` for the body of an HTTP response. ``ending``: why it has ended, if it has."""
+    """An ``EventSink`` for the body of an HTTP response. ``ending``: why it has ended, if it has."""
 
     __slots__ = ("_changed", "_unsent", "ending")
 

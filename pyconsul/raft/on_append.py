@@ -1,6 +1,6 @@
-"""Replication: what the leader sends, how a follower handles it, and what counts as committed.
+"""Replication: what the leader sends, and how a follower handles it.
 
-Raft dissertation, sections 3.5, 3.6.2 and 10.2.
+Raft dissertation, sections 3.5 and 10.2.
 """
 
 from __future__ import annotations

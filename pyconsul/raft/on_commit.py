@@ -10,7 +10,7 @@ from pyconsul.raft.state import RaftState
 def advance_commit(raft: RaftState) -> None:
     """Commits what a majority of voters has on disk, once that includes an entry of this term.
 
-    Entries of earlier terms are not safe just because a majority has them (section 3.6.2).
+    Entries of earlier terms are not safe just because a majority has them (Raft dissertation, section 3.6.2).
     """
     index = raft.majority_of(lambda peer: peer.match, raft.log.stable)
     if index > raft.log.commit and index >= raft.noop_index:

@@ -106,7 +106,7 @@ class Batch(msgspec.Struct, gc=False):
 
 
 def decode_header(data: bytes) -> SegmentHeader:
-    """Raises Damage, UnknownVersion. (A later version must keep magic, version, and the checksum at the end.)"""
+    """Raises SegmentDamage, UnknownVersion. Later versions must keep magic, version and the final checksum."""
     if len(data) < HEADER_BYTES:
         raise SegmentDamage(0, len(data), "the file ends within its header", 0)
     magic, version, serial, first_index, sequence, ident, crc = HEADER.unpack_from(data)
@@ -183,7 +183,7 @@ def written_bytes(data: bytes) -> int:
 
 
 def read_batches(data: bytes, header: SegmentHeader) -> Iterator[Batch]:
-    """All batches of a segment file. Raises Damage at the first corrupt byte.
+    """All batches of a segment file. Raises SegmentDamage at the first corrupt byte.
 
     Lengths are checked against the file's size before anything is copied.
     """

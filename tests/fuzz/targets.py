@@ -29,7 +29,8 @@ from pyconsul.codec.pattern import Pattern
 from pyconsul.codec.url import parse_url
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.addresses import HostNetwork
-from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute
 from pyconsul.config.templates.expand import expand
 from pyconsul.dns.backend import LocalDnsBackend
 from pyconsul.dns.responder import DnsMetrics, Responder
@@ -40,7 +41,7 @@ from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.lzw import decompress
 from pyconsul.gossip.messages import PushPull
 from pyconsul.gossip.packet import RECEIVED_MAX, Security
-from pyconsul.gossip.serf import SerfConfig
+from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN

@@ -42,6 +42,7 @@ from pyconsul.rpc.consul.endpoints import RpcEndpoints
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer, HttpCall
+from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.calls import RpcCall
@@ -81,7 +82,8 @@ def headers_of(response: Response | HttpAnswer | Reply) -> dict[str, str]:
     """The headers that the endpoint has set. Those of all responses, such as Content-Length, are only on the wire."""
     if isinstance(response, Reply):
         return response.headers
-    lines = response.head.decode().split("\r\n")[:-1]
+    head = response.render_head() if isinstance(response, Response) else response.head
+    lines = head.decode().split("\r\n")[:-1]
     headers = dict(line.split(": ", 1) for line in lines)
     assert len(headers) == len(lines), f"a header is repeated: {lines}"
     return headers
@@ -95,6 +97,11 @@ async def reply_of(answer: Answer) -> Reply:
     """Waits for the response and for all of its body."""
     response = await buffered(await response_of(answer))
     return Reply(response.status, response.body, headers_of(response))
+
+
+def in_progress(service: HttpService) -> int:
+    """How many forwarded requests the server has not finished."""
+    return sum(map(len, service._in_flight.values()))
 
 
 def call_rpc(handler: CallHandler, method: str, argument: Any) -> Awaitable[RpcReply]:
@@ -137,18 +144,23 @@ class MemoryAgent:
         self.apply = backend.consensus.apply
         self.token = ""
         """Sent with the requests that name no token."""
-        self._routes, self._wan_router = routes, wan_router
+        self._wan_router = wan_router
         events = EventBuffer()
         backend.agent.deliver = lambda name, payload, time: events.receive(
             name, payload, time, backend.node_name, backend.local.state.tags_by_service()
         )
         self.api = Api(backend, config or DEFAULT_CONFIG, events, clock or SystemClock(), seeded_random(1))
-        self.api.resolver = resolver
+        if resolver is not None:
+            self.api.resolver, self.api.prefetch = resolver, resolver.prefetch
         if wan_router is not None:
             self.api.forward_dc = DatacenterForwarder(wan_router)
         if servers is None:
-            self.api.subscribe = Publisher(self.api).subscribe
-        self.app = App(self.api, routes if servers is None else client_routes(routes, servers, "client"))
+            self.publisher = Publisher(self.api)
+            self.api.subscribe = self.publisher.subscribe
+        self.app = App(self.api, routes if servers is None else client_routes(routes, servers))
+        self.caller = self.app.caller
+        if servers is not None:
+            self.caller.node = "client"
 
     @property
     def store(self) -> Store:
@@ -218,10 +230,7 @@ class MemoryAgent:
     @cached_property
     def forwarded(self) -> ForwardedHttp:
         """Serves the requests of client agents."""
-        api = self.api
-        http = ForwardedHttp(self.backend, api.config, api.clock, api.random, api.metrics, self._routes, api.resolver)
-        http.forwarder = api.forward_dc
-        return http
+        return ForwardedHttp(self.app)
 
     def forward(self, *request: Any, node: str = "client", **options: Any) -> Awaitable[Reply]:
         """Begins a request at once, as if the client agent ``node`` had forwarded it."""
@@ -240,7 +249,7 @@ class MemoryAgent:
 
     @cached_property
     def rpc_endpoints(self) -> RpcEndpoints:
-        return RpcEndpoints(self.forwarded, self.backend.datacenter, self._wan_router)
+        return RpcEndpoints(self.publisher, self.backend.datacenter, self._wan_router)
 
     @cached_property
     def dispatcher(self) -> RpcDispatcher:

@@ -49,7 +49,7 @@ class FeedServer:
         local = TokenResolver(lambda: self.consensus.store, self.clock, "dc1", default=False)
         agent.api.resolver = None if resolver is None else resolver(self, local)
         self.endpoints, self.time_slices = agent.rpc_endpoints, TimeSlices(self.clock)
-        self.publisher, self.app = self.endpoints.publisher, agent.forwarded.app
+        self.publisher, self.app = self.endpoints.publisher, agent.app
 
     def count(self, metric: Metric) -> int:
         return int(self.metrics.count(metric).total)

@@ -48,9 +48,8 @@ async def raft_configuration(call: Call) -> Response:
     config = call.api.config
     warnings = [not_in_force(config)] if keeps_own_data(config, call.api.consensus.store) else []
     warnings += call.api.backend.agent.gossip_warnings()
-    return json_response(
-        {"Servers": servers, "Index": 0}, info=with_warnings(NO_INFO, warnings)
-    )  # Consul reports no index
+    body = {"Servers": servers, "Index": 0}  # Consul reports no index
+    return json_response(body, info=with_warnings(NO_INFO, warnings))
 
 
 def _one_peer(call: Call) -> None:

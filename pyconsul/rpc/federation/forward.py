@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from pyconsul.api.blocking import in_task
 from pyconsul.api.bodies import read_body
-from pyconsul.api.call import Call
+from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.endpoint import BlockingRead
 from pyconsul.api.errors import error_response
 from pyconsul.errors import CallerError, PyconsulError, UnsupportedError
@@ -41,10 +42,6 @@ class DatacenterForwarder:
 
     def __init__(self, router: WanRouter) -> None:
         self._router = router
-        self._bindings = {
-            id(endpoint): METHODS.by_endpoint.get(name) or [_whole_request(name)]
-            for name, endpoint in ENDPOINTS.items()
-        }
 
     def __call__(self, call: Call, datacenter: str) -> Deferred:
         """Raises CallerError if the datacenter is unknown, or the request is wrong."""
@@ -54,7 +51,7 @@ class DatacenterForwarder:
             return in_task(snapshots.save(self._router, datacenter, secret, call.options.mode))
         if call.access_rules is ENDPOINTS[RESTORE_SNAPSHOT]:
             return in_task(snapshots.restore(self._router, datacenter, secret, call.pieces()))
-        binding = next(each for each in self._bindings[id(call.access_rules)] if each.forwards(call))
+        binding = next(each for each in _BINDINGS[call.access_rules] if each.forwards(call))
         count = call.query.get(hops.PARAMETER)
         hop = hops.next_hop(int(count) if count.isdecimal() else 0)
         argument = {**binding.encode_request(call), **_read_options(call), **hop, "Token": secret}
@@ -94,6 +91,11 @@ def _whole_request(endpoint: str) -> RpcBinding:
         return call.failed(error)
 
     return RpcBinding(REQUEST, endpoint, FieldMap(encode=encode), respond=respond, on_error=on_error)
+
+
+_BINDINGS: dict[AccessRules, Sequence[RpcBinding]] = {
+    endpoint: METHODS.by_endpoint.get(name) or [_whole_request(name)] for name, endpoint in ENDPOINTS.items()
+}
 
 
 class _ForwardedCall(Deferred):

@@ -177,7 +177,7 @@ def test_retry_after_as_a_date_or_as_nonsense(monkeypatch):
     assert retries.Retries().next_pause(formatdate(1e9 + 7, usegmt=True)) == 7
     assert retries.Retries().next_pause("9" * 5000) is None
     for value in ("-1", "soon", "²", formatdate(0, usegmt=True)):
-        assert 0 < retries.Retries().next_pause(value) <= retries.FIRST_PAUSE_SECONDS
+        assert 0 < retries.Retries().next_pause(value) <= retries.RETRY.first_seconds
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from pyconsul.agent.http_listeners import HttpListeners
 from pyconsul.agent.ipv6_loopback import NOT_SERVED
 from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import read
-from pyconsul.config.interfaces import InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.server import DnsServer
 from pyconsul.errors import ConfigError, StorageError

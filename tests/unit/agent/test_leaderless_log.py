@@ -8,7 +8,7 @@ import logging
 import pytest
 
 from pyconsul.agent.leaderless_log import log_reasons
-from pyconsul.server.leaderless import Leaderless
+from pyconsul.server.backend import Leaderless
 
 WAITS, LOST = Leaderless("It waits.", "Help it."), Leaderless("One is lost.", "Run this", "pyconsul x")
 

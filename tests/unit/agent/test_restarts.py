@@ -12,6 +12,7 @@ from pyconsul.api.state_query import RunningQuery
 from pyconsul.local.check_runner import CheckRunner, StatusThreshold
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import PASSING
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.memory import MemoryAgent
 from tests.support.faults import raise_once
@@ -19,7 +20,7 @@ from tests.support.faults import raise_once
 
 @pytest.fixture(autouse=True)
 def _without_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.system.tasks.RESTART_SECONDS_MIN", 0.0)
+    monkeypatch.setattr("pyconsul.system.tasks.RESTART", RetryPolicy(0.0))
 
 
 async def test_anti_entropy_is_restarted(monkeypatch: pytest.MonkeyPatch) -> None:

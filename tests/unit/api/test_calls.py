@@ -38,9 +38,9 @@ async def test_typed_values_mean_what_a_query_string_means() -> None:
 async def test_a_call_waits_for_a_change() -> None:
     agent = MemoryAgent()
     index = agent.backend.consensus.machine.applied_index
-    waiting = endpoint("GET", "/v1/kv/{key}").invoke(agent.api, b"a", ReadOptions(index=max(index, 1)))
+    waiting = endpoint("GET", "/v1/kv/{key}").invoke(agent.caller, b"a", ReadOptions(index=max(index, 1)))
     assert isinstance(waiting, Deferred) and waiting.waits_for_news
-    written = endpoint("PUT", "/v1/kv/{key}").invoke(agent.api, b"a", body=b"1")
+    written = endpoint("PUT", "/v1/kv/{key}").invoke(agent.caller, b"a", body=b"1")
     assert (await response_of(written)).body == b"true"
     assert json.loads((await response_of(waiting)).body)[0]["Value"] == "MQ=="
 
@@ -48,8 +48,8 @@ async def test_a_call_waits_for_a_change() -> None:
 async def test_an_invalid_call_gives_an_error_response() -> None:
     agent = MemoryAgent()
     answer = await response_of(
-        endpoint("GET", "/v1/health/service/{service}").invoke(agent.api, b"web", datacenter="dc9")
+        endpoint("GET", "/v1/health/service/{service}").invoke(agent.caller, b"web", datacenter="dc9")
     )
     assert (answer.status, answer.body) == (500, b"No path to datacenter")
-    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").invoke(agent.api))
+    answer = await response_of(endpoint("GET", "/v1/health/service/{service}").invoke(agent.caller))
     assert (answer.status, answer.body) == (400, b"Missing service name")

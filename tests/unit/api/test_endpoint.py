@@ -42,7 +42,7 @@ def ask(app: App, method: bytes, target: bytes, endpoint: Endpoint, headers: dic
     answer = app.handle(Request(method, target, headers or {}, body, len(body)))
     assert isinstance(answer, Response), "a handler has run"
     assert (
-        headers_of(answer).items() >= headers_of(Response(500, b"", endpoint.error_head)).items()
+        headers_of(answer).items() >= headers_of(Response(500, info=endpoint.error_info)).items()
         or answer.status == 400
     )
     return answer.body

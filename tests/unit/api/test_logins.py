@@ -284,7 +284,7 @@ async def fetching(issuer: Issuer, url: str) -> MemoryAgent:
 
 
 async def test_new_keys_and_keys_without_a_name_count_at_once(issuer: Issuer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.server.identity_providers.JWKS_REFETCH_SECONDS", 0.0)
+    monkeypatch.setattr("pyconsul.api.acl.identity_providers.JWKS_REFETCH_SECONDS", 0.0)
     provider, new = Provider(issuer), Issuer()
     agent = await fetching(issuer, f"{provider.url}/keys")
     await login(agent, issuer.token())

@@ -7,7 +7,7 @@ from typing import Any
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import LookupResult
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
 from tests.unit.api.guarded_agent import SomeTokens, guarded_agent
@@ -39,9 +39,9 @@ async def test_results_are_sorted_by_distance_from_the_client_or_the_agent() -> 
     await registered(agent)
     await created(agent, "ip", Near="_ip")
     proxied = {b"x-forwarded-for": b"10.0.0.2, 10.0.0.3"}
-    assert client_address(Call(agent.api, AccessRules(), headers=proxied, peer="10.0.0.1")) == "10.0.0.2"
+    assert client_address(Call(agent.api, agent.caller, AccessRules(), headers=proxied, peer="10.0.0.1")) == "10.0.0.2"
     untold = {b"x-forwarded-for": b"somebody"}
-    assert client_address(Call(agent.api, AccessRules(), headers=untold, peer="10.0.0.1")) == "10.0.0.1"
+    assert client_address(Call(agent.api, agent.caller, AccessRules(), headers=untold, peer="10.0.0.1")) == "10.0.0.1"
     for number in (1, 2, 3):  # none of them has a coordinate
         assert (await found(agent, f"ip/execute?near=N{number}"))[0] == f"n{number}"
     assert len(await found(agent, "ip/execute?near=_agent")) == 3

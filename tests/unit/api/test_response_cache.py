@@ -58,7 +58,7 @@ TERMS = AccessRules()
 
 def asked(kept: Cache[CachedBody], prefix: bytes, **parameters: bytes) -> Call:
     query = Query([(name.encode(), value) for name, value in parameters.items()])
-    return Call(cast(Api, SimpleNamespace(cache=kept)), TERMS, prefix, query)
+    return Call(cast(Api, SimpleNamespace(cache=kept)), None, TERMS, prefix, query)
 
 
 def memory(bytes_max: int = 1_000_000) -> Cache[CachedBody]:

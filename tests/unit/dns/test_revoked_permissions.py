@@ -15,7 +15,7 @@ from pyconsul.dns.responder import DnsMetrics, Responder
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import LookupResult
 from pyconsul.state.fsm.commands import PreparedQuerySet, Register
 from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics

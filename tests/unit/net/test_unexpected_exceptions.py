@@ -26,6 +26,7 @@ from pyconsul.rpc.wire.client import ConsulRpcClient
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.failures import INTERNAL
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.telemetry.metrics import Metrics
 from tests.support.faults import raise_once
 from tests.unit.net.http.wire import http_port
@@ -98,7 +99,7 @@ async def test_a_connection_that_has_lost_bytes_is_closed() -> None:
 
 
 async def test_a_raft_peer_is_dialed_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.net.raft_transport.REDIAL_SECONDS_MIN", 0.0)
+    monkeypatch.setattr("pyconsul.net.raft_transport.REDIAL", RetryPolicy(0.0))
     delivered = asyncio.Event()
     dialer = Mock(dial=AsyncMock(side_effect=[MemoryError, Mock(send=lambda _: delivered.set())]))
     transport = RaftTransport(logging.getLogger("test"), Mock(), dialer)

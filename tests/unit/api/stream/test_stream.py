@@ -362,7 +362,7 @@ async def test_a_client_agent_relays_a_stream_until_it_stops(follow: Follow) -> 
         await pair.put("/v1/kv/a/2", b"")
         await reader.got("change")
         await reader.disconnect()
-        await until(lambda: not len(pair.server.forwarded.publisher))
+        await until(lambda: not len(pair.server.publisher))
         await pair.put("/v1/kv/a/3", b"")
         await reader.connect(pair.app)
         await reader.got("change", 2)

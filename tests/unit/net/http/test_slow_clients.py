@@ -197,7 +197,7 @@ async def test_a_client_that_waits_for_its_turn_cannot_send_on() -> None:
     line, protocol = Line(), HttpProtocol(server)
     protocol.connection_made(line)
     assert isinstance(server.app, App)
-    server.app.api.time_slices.later(lambda: None)  # it is the turn of somebody else
+    server.app.time_slices.later(lambda: None)  # it is the turn of somebody else
     protocol.data_received(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 200000\r\n\r\n")
     protocol.data_received(b"x" * 100_000)
     assert not line.reads

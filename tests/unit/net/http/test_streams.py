@@ -45,7 +45,7 @@ from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend, local_server
 from pyconsul_cli.certificates import create_ca, create_certificate
-from tests.kit.memory import DEFAULT_CONFIG, MemoryAgent, index_of
+from tests.kit.memory import DEFAULT_CONFIG, MemoryAgent, in_progress, index_of
 from tests.kit.virtual_time import until
 
 DEADLINE_S = 20
@@ -134,7 +134,7 @@ async def asking(routes: Iterable[Route]) -> AsyncIterator[ClientRpc]:
 
     try:
         yield rpc
-        while service.in_progress:
+        while in_progress(service):
             await asyncio.sleep(0.001)
     finally:
         rpc.pool.close()
@@ -165,7 +165,7 @@ async def client(
         await stack.enter_async_context(asyncio.timeout(DEADLINE_S))
         routes = routes_of(streams)
         if request.param == "client agent":
-            routes = client_routes(routes, await stack.enter_async_context(asking(routes)), "client")
+            routes = client_routes(routes, await stack.enter_async_context(asking(routes)))
         server, port = await stack.enter_async_context(http_port(routes, of_server))
         name = "localhost" if of_client else None
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=of_client, server_hostname=name)

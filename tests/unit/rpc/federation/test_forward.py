@@ -149,7 +149,7 @@ async def test_long_lists_are_shown_in_steps(servers: tuple[FederatedAgent, Fede
 
 async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
-    call = Call(near.app.api, ENDPOINTS["GET /v1/acl/tokens"])
+    call = Call(near.app.api, near.app.caller, ENDPOINTS["GET /v1/acl/tokens"])
     for name, field in (("tokens", "Tokens"), ("policies", "Policies"), ("roles", "Roles")):
         (binding,) = METHODS.by_endpoint[f"GET /v1/acl/{name}"]
         assert isinstance(binding.decode_reply(call, {field: [{"Hash": ""}] * 1000}), StreamedResponse)

@@ -23,12 +23,12 @@ from pyconsul.rpc.forwarding.primary_tokens import SecondaryResolver, query_prim
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.calls import as_wire_string, pack
 from pyconsul.server import certificates
+from pyconsul.server.backend import resolve_token
 from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRecordKind, AclRound
 from pyconsul.server.secondary.ca import SecondaryCa
 from pyconsul.server.secondary.config_entry_replication import ConfigEntryRound
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replication import SecondaryReplication
-from pyconsul.server.tokens import resolve_token
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
 from pyconsul.state.archive.ca_records import ca_from_records, ca_to_records
 from pyconsul.state.fsm.commands import AclDelete, AclSet, ConfigEntrySet

@@ -24,7 +24,8 @@ from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.net.http.response import Deferred
 from pyconsul.server.backend import ReadMeta, ReadMode, result_of
 from pyconsul.system.clock import seeded_random
-from tests.kit.memory import MANAGEMENT, Reply
+from pyconsul.system.retry import RetryPolicy
+from tests.kit.memory import MANAGEMENT, Reply, in_progress
 from tests.kit.virtual_time import until
 from tests.support.settable_health import SettableHealth
 from tests.unit.rpc.forwarding.client_and_server import Pair, connected
@@ -36,8 +37,7 @@ QUERY = "/v1/query/q/execute?cached"
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MIN", 0.01)
-    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MAX", 0.02)
+    monkeypatch.setattr(agent_cache, "RETRY", RetryPolicy(0.01, 0.02))
     monkeypatch.setattr(agent_cache, "PATIENCE_SECONDS", 60.0)
 
 
@@ -86,7 +86,7 @@ async def test_a_cache_entry_follows_changes_and_outlasts_an_outage(pair: Pair, 
 
 
 async def test_a_lost_stream_is_replaced_without_a_pause(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MIN", 1000.0)
+    monkeypatch.setattr(agent_cache, "RETRY", RetryPolicy(1000.0))
     await pair.ask(HEALTH)
     pair.disconnect()
     pair.connect()
@@ -102,7 +102,7 @@ async def test_the_stream_of_an_entry_leaves_its_server_with_the_agent(pair: Pai
 
 
 async def test_a_result_ages_from_the_end_of_its_stream_at_a_sick_server(pair: Pair, monkeypatch, caplog) -> None:
-    health = pair.backend.consensus.health = pair.server.forwarded.publisher.api.consensus.health = SettableHealth()
+    health = pair.backend.consensus.health = SettableHealth()
     await pair.ask(HEALTH)
     held = []
     monkeypatch.setattr(pair.service, "_serve", lambda *call: held.append(call))
@@ -166,7 +166,7 @@ async def test_in_an_outage_a_query_has_the_result_that_another_address_got(pair
 
 async def test_dns_gives_up_on_a_silent_datacenter(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cached_lookups, "SEARCH_SECONDS", 0.001)
-    pair.server.forwarded.forwarder = lambda call, datacenter: Deferred()
+    pair.server.api.forward_dc = lambda call, datacenter: Deferred()
     request = DnsRequest("web.service.dc2.consul", wire.A, "consul", DnsSettings(use_cache=True))
     with pytest.raises(PyconsulError, match="dc2"):
         async with asyncio.timeout(60):
@@ -187,7 +187,7 @@ async def test_the_stream_gives_what_a_plain_read_gives(pair: Pair, seed: int) -
         for target in targets:
             plain = await pair.ask(target.replace("cached", "x"))
             await eventually(pair, target, lambda got: got.body == plain.body)  # noqa: B023
-    assert len(pair.server.forwarded.publisher) == 3
+    assert len(pair.server.publisher) == 3
     assert sum(b"Subscribe" in call.headers for call in pair.calls) == 3
 
 
@@ -197,7 +197,7 @@ async def test_blocking_queries_wait_in_the_cache(pair: Pair, target: str) -> No
     assert (await pair.ask(f"{target}&index={index}&wait=1ms")).headers["X-Consul-Index"] == index
     waiting = [asyncio.create_task(pair.ask(f"{target}&index={index}")) for _ in range(20)]
     [entry] = pair.app.cache._entries.values()
-    await until(lambda: len(entry.watchers) == 20 and pair.service.in_progress == 1, "they share one request")
+    await until(lambda: len(entry.watchers) == 20 and in_progress(pair.service) == 1, "they share one request")
     await pair.register("n2")
     assert all(map(has("n2"), await asyncio.gather(*waiting)))
     assert not entry.watchers
@@ -271,9 +271,9 @@ async def test_requests_leave_no_cycles_which_would_leak_once_frozen(pair: Pair,
     try:
         await pair.ask(f"{target}&index=999&wait=1ms")
         [entry] = pair.app.cache._entries.values()
-        await until(lambda: pair.service.in_progress == 1, "it is refreshed")
+        await until(lambda: in_progress(pair.service) == 1, "it is refreshed")
         pair.disconnect()
-        await until(lambda: entry.error and not pair.service.in_progress, "both ends have noticed")
+        await until(lambda: entry.error and not in_progress(pair.service), "both ends have noticed")
         await pair.app.cache.stop()
         gc.collect()
         left = {type(each).__name__ for each in gc.garbage}
@@ -308,7 +308,7 @@ async def test_names_that_do_not_exist_evict_no_others(
     for number in range(20):
         assert (await pair.ask(f"/v1/health/service/none{number}?cached")).json() == []
     assert len(pair.app.cache) == 4
-    await until(lambda: pair.service.in_progress == len(pair.server.forwarded.publisher) == 4, "evicted streams end")
+    await until(lambda: in_progress(pair.service) == len(pair.server.publisher) == 4, "evicted streams end")
     assert (await pair.ask(HEALTH)).headers["X-Cache"] == "HIT"
 
 
@@ -324,7 +324,7 @@ async def test_what_is_too_large_is_served_but_not_kept(
     waiting = asyncio.create_task(pair.ask(f"{target}&index={got.headers['X-Consul-Index']}"))
     await pair.register("n3")
     assert len((await waiting).json()) == 3
-    await until(lambda: pair.service.in_progress == 1, "only the small entry is refreshed")
+    await until(lambda: in_progress(pair.service) == 1, "only the small entry is refreshed")
 
 
 async def test_an_idle_entry_costs_the_servers_nothing_and_still_helps() -> None:
@@ -334,7 +334,7 @@ async def test_an_idle_entry_costs_the_servers_nothing_and_still_helps() -> None
         async def idle() -> None:
             [entry] = pair.app.cache._entries.values()
             pair.clock.now += agent_cache.IDLE_SECONDS + 1
-            await until(lambda: entry.task is None and not pair.service.in_progress, "the refresh ends")
+            await until(lambda: entry.task is None and not in_progress(pair.service), "the refresh ends")
 
         await pair.ask(HEALTH)
         await idle()

@@ -10,13 +10,14 @@ import msgspec
 import pytest
 
 from pyconsul.api.cached import FILLS_CACHE
-from pyconsul.errors import CallerError, PyconsulError, RpcError
-from pyconsul.rpc.forwarding.client_side import NO_SERVERS, ClientRpc
+from pyconsul.errors import NoServersError, PyconsulError, RpcError
+from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer
 from pyconsul.rpc.forwarding.http_service import Chunks
 from pyconsul.rpc.forwarding.response_body import ResponseBody
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.system.clock import seeded_random
+from tests.kit.memory import in_progress
 from tests.kit.virtual_time import until
 from tests.support.cycles import freed_without_collector
 from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, info
@@ -77,14 +78,14 @@ async def test_a_body_in_pieces_is_fetched_as_it_is_read(start: Start) -> None:
     server.pieces = [b"1", b"", b"22", *([b"x" * CHUNK_BYTES] * 5)]
     client = client_of(info("a", server.port))
     assert (await client.request("n", b"GET", b"/pieces")).body == b"".join(server.pieces)
-    assert server.service.in_progress == 0
+    assert in_progress(server.service) == 0
 
     server.taken = 0
     body = await begun(client)
     assert await anext(body) == b"1"
     assert server.taken == 1, "nothing is fetched ahead"
     await body.aclose()
-    await until(lambda: server.closed and not server.service.in_progress, "who stops reading is forgotten")
+    await until(lambda: server.closed and not in_progress(server.service), "who stops reading is forgotten")
     client.pool.close()
 
 
@@ -92,9 +93,9 @@ async def test_a_body_that_nobody_reads_is_given_up(start: Start) -> None:
     server = await start("a")
     client = client_of(info("a", server.port))
     body = await begun(client)
-    assert server.service.in_progress == 1
+    assert in_progress(server.service) == 1
     del body
-    await until(lambda: not server.service.in_progress, "it is forgotten")
+    await until(lambda: not in_progress(server.service), "it is forgotten")
     client.pool.close()
 
 
@@ -146,7 +147,7 @@ async def test_a_request_is_sent_in_pieces_as_the_server_takes_them(start: Start
     answer = await asyncio.wait_for(answers.get(), 10)
     assert isinstance(answer, HttpAnswer)
     assert answer.body == b"%d" % sum(sent)
-    assert server.service.in_progress == 0
+    assert in_progress(server.service) == 0
     client.pool.close()
 
 
@@ -203,7 +204,7 @@ async def test_cancellation_and_shutdown_reach_the_request_at_the_server(start: 
     server.waiting[1][1](HttpAnswer(200, b"", False, b"old"), None)
     await until(lambda: answers, "it is answered")
     assert [answer.body for answer in answers if isinstance(answer, HttpAnswer)] == [b"old"]
-    assert server.service.in_progress == 0
+    assert in_progress(server.service) == 0
     client.pool.close()
 
 
@@ -221,14 +222,14 @@ async def test_reads_that_nobody_waits_for_any_more_leave_nothing_behind(start: 
     await until(lambda: server.waiting and not server.waiting[-1][0].cancelled, "the last is still waited for")
     exchange.cancel()
     await until(lambda: server.waiting[-1][0].cancelled, "the server knows")
-    await until(lambda: not server.service.in_progress, "nothing is in progress at the server")
+    await until(lambda: not in_progress(server.service), "nothing is in progress at the server")
     await until(lambda: not client.pool.client(f"127.0.0.1:{server.port}").waiting, "nor at the client")
     assert not answers
     client.pool.close()
 
 
 async def test_a_request_fails_without_servers_and_after_the_hold_time(start: Start) -> None:
-    with pytest.raises(CallerError, match=NO_SERVERS):
+    with pytest.raises(NoServersError):
         await client_of().request("n", b"GET", b"/now")
     gone = await start("gone")
     await gone.listener.stop()

@@ -20,6 +20,7 @@ from pyconsul.errors import NoLeaderError
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenHandlers, TokenRules
 from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.telemetry.metrics import Metrics
 from tests.kit.memory import MANAGEMENT, Reply
 from tests.unit.rpc.forwarding.client_and_server import Pair, connected
@@ -29,7 +30,7 @@ WRITES_DB = 'service "db" { policy = "write" }'
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(agent_cache, "PAUSE_SECONDS_MIN", 0.01)
+    monkeypatch.setattr(agent_cache, "RETRY", RetryPolicy(0.01, 0.02))
     monkeypatch.setattr(agent_cache, "PATIENCE_SECONDS", 60.0)
     monkeypatch.setattr(vital_reads, "LEADER_SECONDS_MAX", 0.01)
 
@@ -216,7 +217,7 @@ async def test_a_lower_index_counts_only_with_a_leader(
 
 
 async def test_an_older_server_decides_each_request(pair: Pair) -> None:
-    pair.server.forwarded.app._router = Router(route for route in ROUTES if route.template != DECISIONS)
+    pair.server.app._router = Router(route for route in ROUTES if route.template != DECISIONS)
     assert [await is_allowed(pair, source) for source in ("web", "api")] == [True, False]
 
 

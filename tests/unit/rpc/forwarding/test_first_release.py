@@ -38,6 +38,7 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.memory import in_progress
 
 LARGE = bytes(range(256)) * 10_000
 
@@ -82,7 +83,7 @@ async def test_first_release_client_agents_fetch_large_responses_in_parts(listen
     assert body == LARGE
     await client.invoke(CALL, call(3, b"/large"))
     await client.invoke(HTTP_END, (3, False))
-    assert not any(answers._bodies.values()) and not http.in_progress
+    assert not any(answers._bodies.values()) and not in_progress(http)
     client.close()
     backend.consensus.close()
 

@@ -15,8 +15,7 @@ import pyconsul.rpc.federation
 from pyconsul.model.catalog import Health, Node, Service
 from pyconsul.rpc.consul.endpoints import EndpointRequest
 from pyconsul.rpc.forwarding.dns import CLIENT_DNS, register_dns_handler
-from pyconsul.server.backend import ReadMeta, ReadMode
-from pyconsul.server.remote_datacenters import LookupResult
+from pyconsul.server.backend import LookupResult, ReadMeta, ReadMode
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_api import response_of
@@ -32,7 +31,7 @@ class Remote:
 
 
 async def is_translated(pair: Pair) -> bool:
-    pair.server.forwarded.remote_datacenters = Remote()
+    pair.server.api.remote_datacenters = Remote()
     await pair.ask("/v1/query", "POST", {"Name": "q", "Service": {"Service": "db"}})
     return (await pair.ask("/v1/query/q/execute")).json()["Nodes"][0]["Node"]["Address"] == "192.0.2.1"
 

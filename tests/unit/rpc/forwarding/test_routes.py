@@ -64,7 +64,7 @@ def test_a_forwarded_request_is_not_counted_twice() -> None:
     """The connection to the servers counts it."""
     metrics = Metrics()
     times = RequestMetrics(metrics)
-    for routes in (ROUTES, client_routes(ROUTES, cast(ClientRpc, Passed()), "c1")):
+    for routes in (ROUTES, client_routes(ROUTES, cast(ClientRpc, Passed()))):
         [endpoint] = [route.endpoints[b"GET"] for route in routes if route.template == "/v1/catalog/nodes"]
         times.take([(Request(b"GET", b"/v1/catalog/nodes", subject=endpoint), 0.0, "")], 0.0)
     assert metrics.count(CLIENT_RPC).total == 1

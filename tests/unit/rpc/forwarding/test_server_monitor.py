@@ -21,6 +21,7 @@ from pyconsul.server.rpc_methods import SERVER_HEALTH
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.clocks import SetClock
+from tests.kit.memory import in_progress
 from tests.kit.virtual_time import until
 from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, info
 
@@ -138,7 +139,7 @@ async def test_a_server_that_is_no_longer_the_current_one_is_watched_while_it_ha
     first.report = REPORTS["behind"]
     with pytest.raises(RpcError, match='left the server first: it reports "behind"'):
         await anext(stream[1])
-    await until(lambda: first.service.in_progress == 0, "the end at the server")
+    await until(lambda: in_progress(first.service) == 0, "the end at the server")
 
 
 async def test_reads_leave_a_server_that_leaves_the_cluster(agent):

@@ -33,7 +33,7 @@ from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwar
 from pyconsul.server.backend import ReadMode, result_of
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.system.clock import SystemClock, seeded_random
-from tests.kit.memory import MANAGEMENT, MemoryAgent
+from tests.kit.memory import MANAGEMENT, MemoryAgent, in_progress
 from tests.kit.virtual_time import until
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.settable_health import SettableHealth
@@ -195,10 +195,10 @@ async def test_nothing_is_forwarded_to_a_leader_that_lacks_routes(pair):
 async def test_a_blocking_query_moves_to_the_leader_and_back_without_a_response(pair):
     query = pair.begin(f"/v1/kv/a?raw&index={pair.index}&wait=1m")
     pair.fall_behind()
-    await until(lambda: pair.leader.service.in_progress == 1, "the move")
+    await until(lambda: in_progress(pair.leader.service) == 1, "the move")
     assert query.waits_for_news
     pair.recover()
-    await until(lambda: pair.leader.service.in_progress == 0, "the move back")
+    await until(lambda: in_progress(pair.leader.service) == 0, "the move back")
     pair.follower.put(b"new")
     assert await body_of(query) == b"new" and not pair.forwarder.waiting
 
@@ -206,9 +206,9 @@ async def test_a_blocking_query_moves_to_the_leader_and_back_without_a_response(
 async def test_a_client_that_goes_away_cancels_its_moved_query_at_the_leader(pair):
     query = pair.begin(f"/v1/kv/a?index={pair.index}")
     pair.fall_behind()
-    await until(lambda: pair.leader.service.in_progress == 1, "the move")
+    await until(lambda: in_progress(pair.leader.service) == 1, "the move")
     query.cancel()
-    await until(lambda: pair.leader.service.in_progress == 0, "the cancellation")
+    await until(lambda: in_progress(pair.leader.service) == 0, "the cancellation")
     assert not pair.forwarder.waiting
 
 
@@ -232,7 +232,7 @@ async def test_a_write_that_was_submitted_does_not_move(pair):
     release()
     await until(lambda: submitted, "the write")
     pair.fall_behind()
-    await until(lambda: pair.leader.service.in_progress == 1, "the move of the read")
+    await until(lambda: in_progress(pair.leader.service) == 1, "the move of the read")
     submitted[0](True)
     assert await body_of(write) == b"true" and pair.leader.get(b"b") is None
     read.cancel()

@@ -9,7 +9,7 @@ import pytest
 from pyconsul.acl.resolver import LocalTokenError, ResolvedToken, UnknownTokenError
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.model.acl import Rule
-from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RETRY_SECONDS, RemoteResolver, TokenRules
+from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RETRY, RemoteResolver, TokenRules
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
@@ -96,7 +96,7 @@ async def test_without_servers_the_down_policy_decides(policy: str, known: bool,
     server.clock.now += 31
     for error in (NoLeaderError(), CallerError("No known Consul servers", 500)):
         server.says = error
-        server.clock.now += RETRY_SECONDS
+        server.clock.now += RETRY.first_seconds
         assert (await resolved(tokens)).allows("key:read", "a") is known
         assert (await resolved(tokens, f"never seen {error}")).allows("key:read", "a") is unknown
     await tokens.stop()
@@ -111,7 +111,7 @@ async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
     assert tokens.prefetch("secret") is not None
     await resolved(tokens)
     await resolved(tokens, "new")
-    server.clock.now += RETRY_SECONDS
+    server.clock.now += RETRY.first_seconds
     assert tokens.prefetch("new") is not None, "it may be good"
     assert tokens.prefetch("secret") is None and tokens.resolve("secret").allows("key:read", "a")
     server.says = TokenRules("", [])
@@ -145,7 +145,7 @@ async def test_old_rights_do_not_hold_for_requests_that_come_much_later() -> Non
     server.clock.now += 31
     await resolved(tokens)
     server.says = TokenRules("", [])
-    server.clock.now += RETRY_SECONDS + GRACE_SECONDS
+    server.clock.now += RETRY.first_seconds + GRACE_SECONDS
     with pytest.raises(UnknownTokenError):
         await resolved(tokens)
 

@@ -16,7 +16,6 @@ from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RpcError
 from pyconsul.gossip.member import FAILED
 from pyconsul.net.dial import Dialer
-from pyconsul.rpc.forwarding import server_list
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
 from pyconsul.rpc.wire import yamux
@@ -26,6 +25,7 @@ from pyconsul.rpc.wire.router import WanRouter, timeout_for
 from pyconsul.rpc.wire.yamux import STREAM_IDS, ClientSession, YamuxSession
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.local_backend import LocalBackend
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
@@ -257,7 +257,7 @@ class Scripted:
         loop = asyncio.get_running_loop()
         monkeypatch.setattr(loop, "time", lambda real=loop.time: real() + self.skipped)
         monkeypatch.setattr(wan_router, "caller", self._caller)
-        monkeypatch.setattr(server_list, "BACKOFF_SECONDS", 0.0)
+        monkeypatch.setattr("pyconsul.rpc.wire.router.ALL_FAILED_RETRY", RetryPolicy(0.0))
         wan_router.update([server(number) for number in range(1, count + 1)])
 
     def _caller(self, info: ServerInfo) -> Any:
