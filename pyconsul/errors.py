@@ -63,7 +63,7 @@ class NotFoundError(CallerError):
 
 
 class AclNotFoundError(CallerError):
-    """A remote server does not know the token, or the ACL record that was named."""
+    """The token is unknown, or an ACL record that was named at a remote server."""
 
 
 class PermissionDeniedError(CallerError):

@@ -8,7 +8,7 @@ from typing import Any, Protocol
 from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.rules import UNNAMED
 from pyconsul.codec.quote import quote
-from pyconsul.errors import CallerError
+from pyconsul.errors import AclNotFoundError, CallerError
 
 ANONYMOUS_ID = "00000000-0000-0000-0000-000000000002"
 """The accessor ID of the anonymous token, which is used for requests without a token."""
@@ -22,7 +22,7 @@ takes a callback, and calls that when the token is available, or with an error i
 NOT_BOOTSTRAPPED = "ACL system must be bootstrapped before making any requests that require authorization"
 
 
-class UnknownTokenError(CallerError):
+class UnknownTokenError(AclNotFoundError):
     """No token has this secret, or it has expired. ``bootstrapped``: whether ACLs were ever bootstrapped."""
 
     def __init__(self, bootstrapped: bool = True) -> None:

@@ -311,7 +311,6 @@ class MemberAgent(AgentOperations):
         api.logs, api.tokens = self.logs, self.tokens
         if self.config.acl.enabled:
             api.resolver = self._resolver()
-            api.prefetch = api.resolver.prefetch
         return App(api, self._routes())
 
     def _make_http(self, config: RuntimeConfig) -> None:

@@ -75,10 +75,10 @@ class Caller(msgspec.Struct, eq=False):
         api = self.api
         if mode is not None and api.is_primary_unknown:
             return partial(self._catch_up_and_fetch, token, mode)
-        if api.prefetch is not None:
+        if api.resolver is not None and api.resolver.prefetch is not None:
             secret = self.effective_token(token)
             is_own = self.is_local and api.tokens.now.is_recovery_token(secret)
-            if not is_own and (fetch := api.prefetch(secret)) is not None:
+            if not is_own and (fetch := api.resolver.prefetch(secret)) is not None:
                 return fetch
         return None if mode is None or api.consensus.read_now(mode) is not None else partial(self.read_then, mode)
 

@@ -89,8 +89,6 @@ class Api:
         self.response_cache = ResponseCache(clock)
         self.resolver: Resolver | None = None
         """Resolves ACL tokens; None while ACLs are disabled."""
-        self.prefetch: Callable[[str], AsyncStep | None] | None = None
-        """Where tokens are remote: returns the step that fetches one for ``resolver``, or None if it is cached."""
         self.leader_resolver: Resolver | None = None
         """At a server: resolves tokens at the leader, for the metrics while ``resolver`` is out of service."""
         self.audit_headers: dict[tuple[ResolvedToken, str, str], bytes] = {}

@@ -217,7 +217,7 @@ class Endpoint(AccessRules):
         if call.api.resolver is None or self.guard is None:
             return self.respond(call)
         if self.authorizes_late:
-            return self.respond(call) if call.api.prefetch is None else self._respond_once_fetched(call)
+            return self.respond(call) if call.api.resolver.prefetch is None else self._respond_once_fetched(call)
         return self._prepare_and_authorize(call)
 
     def _validate_or_forward(self, call: Call) -> Answer | None:

@@ -150,8 +150,7 @@ class MemoryAgent:
             name, payload, time, backend.node_name, backend.local.state.tags_by_service()
         )
         self.api = Api(backend, config or DEFAULT_CONFIG, events, clock or SystemClock(), seeded_random(1))
-        if resolver is not None:
-            self.api.resolver, self.api.prefetch = resolver, resolver.prefetch
+        self.api.resolver = resolver
         if wan_router is not None:
             self.api.forward_dc = DatacenterForwarder(wan_router)
         if servers is None:

@@ -91,7 +91,8 @@ def trusted_catalog(api: Api) -> Catalog | None:
     """The catalog, for finding the owner of an ID. None on client agents: theirs may be stale, and servers enforce
     ACLs.
     """
-    return api.consensus.store.catalog if api.prefetch is None or api.config.server else None
+    has_own_tokens = api.resolver is None or api.resolver.prefetch is None
+    return api.consensus.store.catalog if has_own_tokens or api.config.server else None
 
 
 async def may_alias(call: Call, check: CheckDefinition) -> None:

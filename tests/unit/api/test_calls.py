@@ -27,7 +27,7 @@ async def test_typed_values_mean_what_a_query_string_means() -> None:
         }
         await agent.ask("PUT", "/v1/catalog/register", node)
     asked = endpoint("GET", "/v1/health/service/{service}").invoke(
-        agent.api, b"web", filter='Node.Node == "n1"', near="_agent", more=[("tag", "a"), ("passing", "")]
+        agent.caller, b"web", filter='Node.Node == "n1"', near="_agent", more=[("tag", "a"), ("passing", "")]
     )
     answer = await response_of(asked)
     shown = await agent.ask("GET", "/v1/health/service/web?filter=Node.Node==n1&near=_agent&tag=a&passing")

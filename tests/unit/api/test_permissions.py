@@ -235,7 +235,7 @@ async def test_a_client_agent_protects_service_and_check_ids_case_insensitively(
     await agent.ask(
         "PUT", "/v1/agent/service/register", {"ID": "app", "Name": "secret", "Check": check}, token="managing"
     )
-    agent.api.prefetch = lambda secret: None
+    agent.api.resolver.prefetch = lambda secret: None
     for taken in ({"ID": "APP"}, {"Check": {**check, "CheckID": "C"}}):
         text = await agent.ask("PUT", "/v1/agent/service/register", {"Name": "mine", **taken}, 403, "some")
         assert "'service:write' on \"secret\"" in text

@@ -18,6 +18,7 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.call import AccessRules, Call
+from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api, CachedBody
 from pyconsul.api.keys.kv_lists import KeyNamesQuery, PrefixQuery
 from pyconsul.api.query import Query
@@ -216,8 +217,8 @@ async def test_a_long_answer_is_made_in_steps(target: str, rules: str, monkeypat
             api.consensus.apply(command)  # type: ignore[attr-defined]
     if rules:
         access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
-        monkeypatch.setattr(Api, "resolve_token", lambda self, token: access)
-        api.resolver = cast(Any, object())
+        monkeypatch.setattr(Caller, "resolve_token", lambda self, token: access)
+        api.resolver = SimpleNamespace(prefetch=None)
     at_once = await reply_of(agent.begin("GET", target))
     api.cache = memory()
     monkeypatch.setattr("pyconsul.system.time_slices.BATCH_ROWS", 4)

@@ -48,7 +48,7 @@ class World(TwoServers):
     def view(self, query: str, secret: str) -> Any:
         store, (prefixes, services) = self.servers[0].consensus.store, QUERIES[query]
         try:
-            allows = self.servers[0].publisher.api.resolve_token(secret).allows
+            allows = self.servers[0].publisher.caller.resolve_token(secret).allows
         except CallerError:
             return None
         entries = [entry for prefix in prefixes for entry in store.kv.list(prefix) if allows("key:read", entry.key)]

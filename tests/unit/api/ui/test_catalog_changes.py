@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-from typing import Any, cast
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -13,7 +14,7 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.blocking import buffered
-from pyconsul.api.context import Api
+from pyconsul.api.caller import Caller
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm.commands import Deregister, Register
 from tests.kit.memory import MemoryAgent
@@ -62,8 +63,8 @@ def register(local: MemoryAgent, node: str, service: str = "web", status: str = 
 
 def grant(local: MemoryAgent, monkeypatch: pytest.MonkeyPatch, rules: str) -> None:
     access = ResolvedToken("a", Authorizer(parse_rules(rules), default=False))
-    monkeypatch.setattr(Api, "resolve_token", lambda self, token: access)
-    local.api.resolver = cast(Any, object())
+    monkeypatch.setattr(Caller, "resolve_token", lambda self, token: access)
+    local.api.resolver = SimpleNamespace(prefetch=None)
 
 
 async def test_the_cursor_of_another_cluster_gives_a_reset() -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 from typing import Any
 
-from pyconsul.errors import CallerError, RpcError
+from pyconsul.errors import RpcError
+from pyconsul.peer_errors import remote_error
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent, call_rpc
 
@@ -29,7 +30,7 @@ class PrimaryInMemory:
             raise RpcError("no server of dc1 answers", sent=False)
         error, result = await call_rpc(self._agent.dispatcher, method, {**argument, "Datacenter": datacenter})
         if error:
-            raise CallerError(error, 500)
+            raise remote_error(error)
         return result
 
     async def do(self, method: str, **argument: Any) -> Any:

@@ -160,7 +160,7 @@ async def test_the_down_policy_applies(pair: Pair, down_policy: str, status: int
 
     api = pair.app.api
     tokens = RemoteResolver(ask, pair.clock, 30.0, down_policy, default=False, metrics=Metrics())
-    api.resolver, api.prefetch = tokens, tokens.prefetch
+    api.resolver = tokens
     token = await new_token(pair, "db", WRITES_DB)
     assert await is_allowed(pair, token=token) and await is_allowed(pair, target="api") is False
     pair.disconnect()

@@ -68,9 +68,6 @@ BEFORE_FORWARDING = """dev http.allow_write_http_from http.response_headers ui.i
     cache_entry_fetch_rate cache_entry_fetch_max_burst acl.enabled acl.token_ttl_seconds node_name server
     ports.sidecars"""
 """Further fields that the API reads, at the agent that receives the request."""
-FORWARDED = """translate_wan_addrs http.use_cache disable_http_unprintable_char_filter limits limits.kv_max_value_size
-    disable_coordinates discovery_max_stale_seconds"""
-"""Those of the table above."""
 OF_THE_SERVERS = """acl acl.policy_in_force acl.enable_key_list_policy acl.enable_token_replication connect.enabled
     default_query_seconds max_query_seconds session_ttl_min_seconds key_history.require_write"""
 """As in Consul."""
@@ -120,8 +117,8 @@ def test_each_setting_that_the_api_reads_has_its_place() -> None:
     folders = (Path(package.__file__).parent for package in (pyconsul.api, pyconsul.rpc.federation))
     source = "".join(file.read_text() for folder in folders for file in folder.rglob("*.py"))
     read = set(re.findall(r"(?:api|self)\.config\.([a-z_]+(?:\.[a-z_]+)?)", source))
-    assert "translate_wan_addrs" in read
-    assert read <= {*BEFORE_FORWARDING.split(), *FORWARDED.split(), *OF_THE_SERVERS.split()}
+    assert "max_query_seconds" in read
+    assert read <= {*BEFORE_FORWARDING.split(), *OF_THE_SERVERS.split()}
 
 
 @pytest.mark.parametrize(

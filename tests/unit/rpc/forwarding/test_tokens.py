@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from pyconsul.acl.resolver import LocalTokenError, ResolvedToken, UnknownTokenError
-from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
+from pyconsul.errors import CallerError, NoLeaderError, NoServersError, PyconsulError
 from pyconsul.model.acl import Rule
 from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RETRY, RemoteResolver, TokenRules
 from pyconsul.telemetry.metrics import Metrics
@@ -94,7 +94,7 @@ async def test_without_servers_the_down_policy_decides(policy: str, known: bool,
     tokens = server.tokens(policy)
     await resolved(tokens)
     server.clock.now += 31
-    for error in (NoLeaderError(), CallerError("No known Consul servers", 500)):
+    for error in (NoLeaderError(), NoServersError()):
         server.says = error
         server.clock.now += RETRY.first_seconds
         assert (await resolved(tokens)).allows("key:read", "a") is known
