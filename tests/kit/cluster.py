@@ -22,6 +22,7 @@ from pyconsul.gossip.member import ALIVE, VERSIONS, Member
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.membership import Membership
+from pyconsul.server.readiness import why_not_ready
 from pyconsul.server.tags import server_tags
 from pyconsul.system.clock import SystemClock, seeded_random
 from tests.kit.cluster_host import LATENCY_SECONDS, replace_host
@@ -158,3 +159,11 @@ class Cluster:
     async def voters(self, count: int) -> None:
         await self.leader()
         await until(lambda: all(len(each.raft.core.voters) == count for each in self.running), f"{count} voters")
+
+
+async def until_readiness(server: ConsensusServer, *reasons: str, node: str = "") -> None:
+    """Waits until the server gives one of these reasons for not being ready. "" stands for ready."""
+    async with asyncio.timeout(60):
+        while (found := await why_not_ready(server, node)) not in reasons:
+            print(found)
+            await asyncio.sleep(0.05)

@@ -71,6 +71,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     def wall(self) -> float:
         return self._wall_offset + self._virtual.now
 
+    def call_later(self, delay: float, callback: Callable[..., Any], *args: Any, context: Any = None) -> Any:
+        """Code that has missed its deadline by a rounding error waits again, and would never get there."""
+        return super().call_later(max(delay, 1e-6) if delay > 0 else delay, callback, *args, context=context)
+
     def run_forever(self) -> None:
         with mock.patch.multiple(SystemClock, monotonic=self.time, wall=self.wall, cpu=staticmethod(lambda: 0.0)):
             super().run_forever()

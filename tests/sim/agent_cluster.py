@@ -12,15 +12,15 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from tests.sim.agents.cluster import Cluster
+from tests.sim.agents.cluster import AgentSimulation
 from tests.sim.agents.liveness import BOUND_SECONDS
 from tests.sim.agents.nemesis import FAULTS
 from tests.sim.runtime import Violation
 
 
-def run_seed(seed: int, faults: Sequence[str] | None = None) -> Cluster:
+def run_seed(seed: int, faults: Sequence[str] | None = None) -> AgentSimulation:
     """Raises Violation with the command that replays it."""
-    cluster = Cluster(seed, faults)
+    cluster = AgentSimulation(seed, faults)
     try:
         cluster.run()
     except Exception as error:
@@ -38,7 +38,7 @@ def main() -> None:
     faults = chosen.faults.split(",") if chosen.faults else None
     if unknown := set(faults or ()) - set(FAULTS):
         parser.error(f"unknown faults: {', '.join(sorted(unknown))}")
-    cluster = Cluster(chosen.seed, faults, chosen.bound, story=True)
+    cluster = AgentSimulation(chosen.seed, faults, chosen.bound, story=True)
     try:
         cluster.run()
     finally:

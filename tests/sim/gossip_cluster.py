@@ -51,7 +51,7 @@ class Host:
         return STATE_LEFT if node is None else node.state
 
 
-class Cluster:
+class GossipSimulation:
     """``loss``: share of datagrams, and of segments of streams, that vanish. All times in seconds.
 
     ``on_event`` hears what each member tells its application, beside ``Host.events``.

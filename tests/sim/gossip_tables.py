@@ -23,7 +23,7 @@ from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.queue import retransmit_limit
 from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
-from tests.sim.gossip_cluster import DATA_RETRY, Cluster, Host
+from tests.sim.gossip_cluster import DATA_RETRY, GossipSimulation, Host
 
 WATCHED_SECONDS = 60.0
 LIMIT_SECONDS = 120.0
@@ -93,7 +93,7 @@ def datagrams_formula(size: int, loss: float) -> float:
 class Watch:
     """Gathers what members tell their applications, so that nobody has to look through all records."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: GossipSimulation) -> None:
         self._cluster = cluster
         self.victim = ""
         self.heard: set[str] = set()
@@ -146,7 +146,7 @@ def collector_spared() -> Iterator[None]:
 
 def measure(size: int, loss: float, seed: int, watched: float = WATCHED_SECONDS) -> Measured:
     """One run: an event is fired, then ``watched`` seconds of watching, then a crash. Loss from the beginning."""
-    cluster = Cluster(size, seed, loss=loss)
+    cluster = GossipSimulation(size, seed, loss=loss)
     cluster.form_at_once()
     with collector_spared():
         watch = Watch(cluster)

@@ -9,7 +9,7 @@ from pyconsul.raft.config import AddNonVoter, AddVoter, DemoteVoter, MembershipC
 from tests.sim.raft_node import Node
 
 if TYPE_CHECKING:
-    from tests.sim.raft_cluster import Cluster
+    from tests.sim.raft_cluster import RaftSimulation
 
 ADDRESS = "10.0.0.{}:8300"
 
@@ -17,7 +17,7 @@ ADDRESS = "10.0.0.{}:8300"
 class Actors:
     """``commands``: how many different ones were proposed so far."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RaftSimulation) -> None:
         self.cluster = cluster
         self.checker = cluster.checker
         self.commands = 0

@@ -34,7 +34,7 @@ DISKS_LOST_EVERY = 4
 """Of so many seeds one has servers that lose their disks."""
 
 
-class Cluster:
+class RaftSimulation:
     """The runtime around the nodes, and the checker. All that happens is an event at a virtual time in milliseconds."""
 
     def __init__(self, seed: int, story: bool = False) -> None:
@@ -195,9 +195,9 @@ def command(seed: int) -> str:
     return f"python -m tests.sim.raft_cluster {seed}"
 
 
-def run_seed(seed: int) -> Cluster:
+def run_seed(seed: int) -> RaftSimulation:
     """Raises AssertionError with the command that replays the seed."""
-    cluster = Cluster(seed)
+    cluster = RaftSimulation(seed)
     try:
         cluster.run()
     except (AssertionError, PyconsulError, LookupError, TypeError) as error:
@@ -206,7 +206,7 @@ def run_seed(seed: int) -> Cluster:
 
 
 if __name__ == "__main__":
-    told = Cluster(int(sys.argv[1]), story=True)
+    told = RaftSimulation(int(sys.argv[1]), story=True)
     try:
         told.run()
     finally:

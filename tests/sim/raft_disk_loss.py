@@ -15,14 +15,14 @@ from pyconsul.raft.core import RaftRole
 from tests.sim.raft_node import Node
 
 if TYPE_CHECKING:
-    from tests.sim.raft_cluster import Cluster
+    from tests.sim.raft_cluster import RaftSimulation
 
 VOTERS_MIN = 3
 PAUSE = 500.0
 
 
 class DiskThief:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RaftSimulation) -> None:
         self.cluster = cluster
         self.random = random.Random(f"disks of {cluster.seed}")
         self.victim: Node | None = None

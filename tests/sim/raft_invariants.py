@@ -10,14 +10,14 @@ from tests.sim.runtime import Violation
 from tests.sim.votes import Votes
 
 if TYPE_CHECKING:
-    from tests.sim.raft_cluster import Cluster
+    from tests.sim.raft_cluster import RaftSimulation
     from tests.sim.raft_node import Node
 
 
 class Checker:
     """``faults`` and ``operations``: how often what happened."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RaftSimulation) -> None:
         self.cluster = cluster
         self.leaders: dict[int, str] = {}
         self.votes = Votes()

@@ -14,7 +14,7 @@ from tests.sim.raft_disk import Disk, Machine
 from tests.sim.runtime import Violation
 
 if TYPE_CHECKING:
-    from tests.sim.raft_cluster import Cluster
+    from tests.sim.raft_cluster import RaftSimulation
 
 TICK = 10.0
 CHUNK = 16
@@ -28,7 +28,7 @@ class Crash(BaseException):
 class Node:
     """One server: the core, a driver around it, and its disk. ``jobs`` wait for the disk, in order."""
 
-    def __init__(self, cluster: Cluster, node_id: str) -> None:
+    def __init__(self, cluster: RaftSimulation, node_id: str) -> None:
         self.cluster = cluster
         self.id = node_id
         self.disk = Disk()

@@ -15,7 +15,7 @@ from __future__ import annotations
 import argparse
 
 from tests.sim.runtime import Violation
-from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS, SECONDS
 
 
@@ -27,9 +27,9 @@ def command(seed: int, seconds: float, without: frozenset[str], gossip: str | No
 
 def run_seed(
     seed: int, seconds: float = SECONDS, without: frozenset[str] = frozenset(), gossip: str | None = None
-) -> Cluster:
+) -> ServerSimulation:
     """Raises Violation with the command that replays it."""
-    cluster = Cluster(seed, seconds, without, gossip=gossip)
+    cluster = ServerSimulation(seed, seconds, without, gossip=gossip)
     try:
         cluster.run()
     except Exception as error:
@@ -44,7 +44,7 @@ def shrink(seed: int, seconds: float = SECONDS, gossip: str | None = None) -> st
 
     def fails(seconds: float, without: frozenset[str]) -> bool:
         try:
-            Cluster(seed, seconds, without, gossip=gossip).run()
+            ServerSimulation(seed, seconds, without, gossip=gossip).run()
         except Exception:
             return True
         return False
@@ -65,7 +65,7 @@ def main() -> None:
     parser.add_argument("--gossip", choices=[HEARSAY, MEMBERS], help="the real one, or none; else as the seed says")
     chosen = parser.parse_args()
     without = frozenset(filter(None, chosen.without.split(",")))
-    cluster = Cluster(chosen.seed, chosen.seconds, without, story=True, gossip=chosen.gossip)
+    cluster = ServerSimulation(chosen.seed, chosen.seconds, without, story=True, gossip=chosen.gossip)
     try:
         cluster.run()
     finally:

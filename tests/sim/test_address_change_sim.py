@@ -10,7 +10,7 @@ import pytest
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.server.tags import client_tags, server_tags
-from tests.sim.gossip_cluster import Cluster, Host
+from tests.sim.gossip_cluster import GossipSimulation, Host
 
 pytestmark = [pytest.mark.timeout(0), pytest.mark.parametrize("seed", range(2))]
 
@@ -22,8 +22,10 @@ def tags_of(number: int, datacenter: str = "dc1") -> dict[str, str]:
     return server_tags(f"id{number}", datacenter, 8300, False, 0, None)
 
 
-def formed(seed: int, servers: int = 3, more: Iterable[dict[str, str]] = (), timings: Timings = LAN) -> Cluster:
-    cluster = Cluster(0, seed, timings=timings)
+def formed(
+    seed: int, servers: int = 3, more: Iterable[dict[str, str]] = (), timings: Timings = LAN
+) -> GossipSimulation:
+    cluster = GossipSimulation(0, seed, timings=timings)
     for number, tags in enumerate([*map(tags_of, range(servers)), *more]):
         cluster.add(number, tags)
     cluster.form()
@@ -31,25 +33,25 @@ def formed(seed: int, servers: int = 3, more: Iterable[dict[str, str]] = (), tim
     return cluster
 
 
-def start_copy(cluster: Cluster, original: Host, number: int = 100, **tags: str) -> Host:
+def start_copy(cluster: GossipSimulation, original: Host, number: int = 100, **tags: str) -> Host:
     """Starts an agent with the same name and tags at another address."""
     return cluster.add(number, original.core.serf.config.tags | tags, name=original.name)
 
 
-def join_servers(cluster: Cluster, host: Host) -> Host:
+def join_servers(cluster: GossipSimulation, host: Host) -> Host:
     for other in cluster.alive_hosts():
         if other.name != host.name and other.core.serf.config.tags["role"] == "consul":
             cluster.join(host, other)
     return host
 
 
-def move(cluster: Cluster, name: str, number: int = 100, **tags: str) -> Host:
+def move(cluster: GossipSimulation, name: str, number: int = 100, **tags: str) -> Host:
     cluster.crash(name)
     cluster.run(cluster.random.uniform(0, 4))
     return join_servers(cluster, start_copy(cluster, cluster.by_name[name], number, **tags))
 
 
-def cut(cluster: Cluster, these: Iterable[Host], those: Iterable[Host]) -> None:
+def cut(cluster: GossipSimulation, these: Iterable[Host], those: Iterable[Host]) -> None:
     cluster.cuts |= {frozenset((one.address, other.address)) for one, other in product(these, those)}
 
 
@@ -58,12 +60,12 @@ def knows(host: Host, other: Host) -> bool:
     return member is not None and (member.address, member.status) == (other.address, ALIVE)
 
 
-def settle(cluster: Cluster, limit: float) -> float:
+def settle(cluster: GossipSimulation, limit: float) -> float:
     pairs = list(product(cluster.alive_hosts(), repeat=2))
     return cluster.run_until(lambda: all(knows(*pair) for pair in pairs), limit, "all know all addresses")
 
 
-def events_about(cluster: Cluster, rival: Host) -> list[str]:
+def events_about(cluster: GossipSimulation, rival: Host) -> list[str]:
     """The kinds of all events that other agents ever had about it."""
     events = (event for host in cluster.hosts.values() if host is not rival for _, event in host.events)
     return [each.kind for each in events if any(member.address == rival.address for member in each.members)]

@@ -10,7 +10,7 @@ from pyconsul.gossip.member import Member
 from pyconsul.gossip.messages import STATE_DEAD
 from pyconsul.gossip.pool.config import lan_merge_check
 from pyconsul.version import BUILD_TAG
-from tests.sim.gossip_cluster import Cluster, Host
+from tests.sim.gossip_cluster import GossipSimulation, Host
 
 SEEDS = range(3)
 OLD, BYSTANDER, NEW, MOVED = range(4)
@@ -22,7 +22,7 @@ def consul_check(members: Sequence[Member]) -> str | None:
     return "conflicting node ID" if len(set(ids)) < len(ids) else None
 
 
-def start(cluster: Cluster, number: int, role: str, ours: bool, join: Host | None = None) -> Host:
+def start(cluster: GossipSimulation, number: int, role: str, ours: bool, join: Host | None = None) -> Host:
     """Starts an agent without a snapshot, in the place of a former one with this number."""
     tags = {"role": role, "dc": "dc1", "id": f"id{number}", "build": BUILD_TAG if ours else "1.8.7:"}
     check = lan_merge_check(f"m{number}", tags["id"], "dc1") if ours else consul_check
@@ -33,8 +33,8 @@ def start(cluster: Cluster, number: int, role: str, ours: bool, join: Host | Non
     return host
 
 
-def two_clusters(seed: int) -> tuple[Cluster, Host, Host, Host]:
-    cluster = Cluster(0, seed)
+def two_clusters(seed: int) -> tuple[GossipSimulation, Host, Host, Host]:
+    cluster = GossipSimulation(0, seed)
     old = start(cluster, OLD, "consul", ours=False)
     bystander = start(cluster, BYSTANDER, "node", ours=False, join=old)
     return cluster, old, bystander, start(cluster, NEW, "consul", ours=True)

@@ -26,7 +26,7 @@ from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.sim.runtime import IO
 from tests.sim.servers.agent import SimAgent
-from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.convergence import check_agreement
 from tests.sim.servers.fakes import surroundings
 from tests.sim.servers.fault_model import FAULTS, MEMBERS, faster
@@ -40,7 +40,7 @@ RECONNECT_SECONDS, TOMBSTONE_SECONDS = 12.0, 36.0
 HARM = ("write refused", "write unknown", "read refused")
 
 
-class Ageing(Cluster):
+class Ageing(ServerSimulation):
     """Without faults, with quick gossip and small limits."""
 
     def __init__(self) -> None:

@@ -7,7 +7,7 @@ import pytest
 from pyconsul.gossip.messages import STATE_DEAD, STATE_SUSPECT
 from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
-from tests.sim.gossip_cluster import Cluster
+from tests.sim.gossip_cluster import GossipSimulation
 from tests.sim.gossip_tables import Measured, crash_formula, datagrams_formula, event_formula, measure
 
 pytestmark = pytest.mark.timeout(0)
@@ -18,8 +18,8 @@ JOINED_MAX = 100  # larger clusters are put together without joins, which take f
 DEAD_SECONDS_MAX = 3.0  # to hear of one's death and to tell all otherwise: two spreads of about a second, and chance
 
 
-def formed(size: int, seed: int, loss: float = 0.0) -> Cluster:
-    cluster = Cluster(size, seed, loss=0.0)
+def formed(size: int, seed: int, loss: float = 0.0) -> GossipSimulation:
+    cluster = GossipSimulation(size, seed, loss=0.0)
     if size > JOINED_MAX:
         cluster.form_at_once()
     else:

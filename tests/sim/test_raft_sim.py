@@ -25,7 +25,7 @@ def test_promises_hold_under_faults(first: int) -> None:
 def test_the_same_seed_tells_the_same_story() -> None:
     stories = []
     for _ in range(2):
-        cluster = raft_cluster.Cluster(7, story=True)
+        cluster = raft_cluster.RaftSimulation(7, story=True)
         cluster.run()
         stories.append(cluster.story)
     assert stories[0] == stories[1]

@@ -11,7 +11,7 @@ import os
 import pytest
 
 from tests.sim.runtime import IO, SimFiles, Violation
-from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS
 
 SEED = 10
@@ -21,10 +21,10 @@ FAST_EVERY = 151
 SLOW_EVERY = int(os.environ.get("CRASH_EVERY", "4"))  # each test takes a share of these
 
 
-def run(at: int, after: bool, power: bool, gossip: str = HEARSAY) -> tuple[Cluster, int]:
+def run(at: int, after: bool, power: bool, gossip: str = HEARSAY) -> tuple[ServerSimulation, int]:
     """``at`` 0: nobody dies. With real gossip the file of known members is on the disk too. Returns the cluster and
     how many operations the victim's disk saw until all is quiet: who dies later has no time to come back."""
-    cluster = Cluster(SEED, SECONDS, frozenset(FAULTS), gossip=gossip)
+    cluster = ServerSimulation(SEED, SECONDS, frozenset(FAULTS), gossip=gossip)
     setting = cluster.setting
     setting.snapshot_threshold, setting.trailing, setting.segment_bytes = 20, 5, 1024
     setting.client_pause = 0.05

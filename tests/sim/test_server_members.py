@@ -9,7 +9,7 @@ import pytest
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID
 from tests.sim.runtime import IO
-from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.convergence import check_agreement
 from tests.sim.servers.fakes import surroundings
 from tests.sim.servers.fault_model import FAULTS, MEMBERS
@@ -21,7 +21,7 @@ NOTICED_SECONDS = 30.0
 """Suspicion lasts 4 to 24 s at the periods of a LAN, and 2 s pass at most until two others have probed a server."""
 
 
-class Calm(Cluster):
+class Calm(ServerSimulation):
     """Without faults, and for as long as a test wants; at the periods of a LAN."""
 
     def __init__(self, seed: int = SEED) -> None:
@@ -48,14 +48,14 @@ class Calm(Cluster):
         check_agreement(self)
 
 
-def catalog_status(cluster: Cluster, name: str) -> str | None:
+def catalog_status(cluster: ServerSimulation, name: str) -> str | None:
     leader = cluster.leader()
     assert leader is not None
     check = leader.raft.machine.store.catalog.check(name, SERF_CHECK_ID)
     return None if check is None else check.status
 
 
-def follower(cluster: Cluster) -> Node:
+def follower(cluster: ServerSimulation) -> Node:
     return next(each for each in cluster.nodes.values() if each is not cluster.leader())
 
 

@@ -16,7 +16,7 @@ from tests.sim import server_cluster
 from tests.sim.runtime import Violation
 from tests.sim.server_cluster import run_seed
 from tests.sim.servers import cluster as sim_cluster
-from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY
 from tests.support import seed_of_commit
 
@@ -58,7 +58,7 @@ def test_what_was_found_once_stays_away(seed: int) -> None:
 def test_the_same_seed_tells_the_same_story() -> None:
     stories = []
     for _ in range(2):
-        cluster = Cluster(3, story=True)
+        cluster = ServerSimulation(3, story=True)
         cluster.run()
         stories.append(cluster.story)
     assert stories[0] == stories[1]

@@ -39,6 +39,11 @@ async def test_the_clock_stands_still_while_a_worker_thread_runs() -> None:
     assert elapsed() == 0
 
 
+async def test_a_sleep_below_the_resolution_of_the_clock_still_moves_it() -> None:
+    await asyncio.sleep(1e-15)
+    assert elapsed() > 0
+
+
 async def test_until_fails_at_its_deadline() -> None:
     with pytest.raises(AssertionError, match="waited 2 s for a leader"):
         await until(lambda: False, "a leader", 2)

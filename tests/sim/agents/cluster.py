@@ -42,7 +42,7 @@ class Setting:
         self.faults = drawn if faults is None else faults
 
 
-class Cluster:
+class AgentSimulation:
     """``faults``: instead of those of the seed. ``story``: lines of text are kept, with the agents' log."""
 
     def __init__(

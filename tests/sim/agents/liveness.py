@@ -10,7 +10,7 @@ from tests.sim.agents.machine import AgentMachine
 from tests.sim.runtime import IO, Violation
 
 if TYPE_CHECKING:
-    from tests.sim.agents.cluster import Cluster
+    from tests.sim.agents.cluster import AgentSimulation
 
 BOUND_SECONDS = 4.0
 """At a client agent."""
@@ -44,7 +44,7 @@ class Liveness:
     elsewhere. ``longest``: the longest wait of each kind, during each fault.
     """
 
-    def __init__(self, cluster: Cluster, bound_seconds: float) -> None:
+    def __init__(self, cluster: AgentSimulation, bound_seconds: float) -> None:
         self.unusable, self.silent = Excuses(), Excuses()
         self.bound_seconds = bound_seconds
         self.longest: dict[tuple[str, str], float] = {}

@@ -20,7 +20,7 @@ from tests.sim.runtime import Process, SimFiles, Violation, os_error
 from tests.sim.servers.sockets import Sockets
 
 if TYPE_CHECKING:
-    from tests.sim.agents.cluster import Cluster
+    from tests.sim.agents.cluster import AgentSimulation
 
 DATA = Path("/data")
 """On each machine's own disk, which is in memory."""
@@ -54,7 +54,7 @@ def configuration(name: str, host: str, is_server: bool, snapshot_threshold: int
 class Machine:
     """A host of the network. ``dark``: it has no power. ``disk_seconds``: how long a step of its threads may take."""
 
-    def __init__(self, cluster: Cluster, name: str, number: int) -> None:
+    def __init__(self, cluster: AgentSimulation, name: str, number: int) -> None:
         self.cluster = cluster
         self.name = name
         self.host = host_of(number)
@@ -76,7 +76,7 @@ class Machine:
 class AgentMachine(Machine):
     """``agent``: None while it is down."""
 
-    def __init__(self, cluster: Cluster, name: str, number: int) -> None:
+    def __init__(self, cluster: AgentSimulation, name: str, number: int) -> None:
         super().__init__(cluster, name, number)
         self.is_server = number <= SERVERS
         self.node_id = f"00000000-0000-4000-8000-{number:012}"

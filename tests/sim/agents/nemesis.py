@@ -15,7 +15,7 @@ from tests.sim.runtime import Violation
 from tests.sim.servers.sockets import RETRY_MAX
 
 if TYPE_CHECKING:
-    from tests.sim.agents.cluster import Cluster
+    from tests.sim.agents.cluster import AgentSimulation
 
 KINDS = (
     "cut-off", "hung-disk", "late", "paused", "deaf", "full-disk", "very-late", "killed", "mute", "slow-disk",
@@ -31,7 +31,7 @@ POLL_SECONDS = 0.5
 class Nemesis:
     """``fault``: the one that is present, or from which the cluster recovers."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: AgentSimulation) -> None:
         self.fault = "no fault"
         self._cluster = cluster
         self._runtime, self._network, self._liveness = cluster.runtime, cluster.network, cluster.liveness

@@ -25,7 +25,7 @@ from tests.sim.servers.log import Failures
 from tests.sim.servers.sockets import SimSocket
 
 if TYPE_CHECKING:
-    from tests.sim.agents.cluster import Cluster
+    from tests.sim.agents.cluster import AgentSimulation
 
 AGENT_LOG = logging.getLogger("agent")
 """The parent of all loggers of the product, also of those that its modules get by name."""
@@ -34,7 +34,7 @@ AGENT_LOG = logging.getLogger("agent")
 class _Story(logging.Handler):
     """Puts the agents' log into the story of the run."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: AgentSimulation) -> None:
         super().__init__()
         self._cluster = cluster
 
@@ -46,7 +46,7 @@ class _Story(logging.Handler):
 
 
 @contextlib.contextmanager
-def _log_of(cluster: Cluster) -> Iterator[None]:
+def _log_of(cluster: AgentSimulation) -> Iterator[None]:
     level = AGENT_LOG.level
     handlers = [Failures(logging.ERROR), _Story(cluster)]
     AGENT_LOG.setLevel(logging.ERROR if cluster.story is None else logging.INFO)
@@ -62,7 +62,7 @@ def _bind(host: str, port: int) -> SimSocket:
 
 
 @contextlib.contextmanager
-def surroundings(cluster: Cluster) -> Iterator[None]:
+def surroundings(cluster: AgentSimulation) -> Iterator[None]:
     """Also lets the history see what the servers apply, and what they have after a recovery."""
     ids = random.Random(f"IDs of {cluster.runtime.seed}")
     apply, open_stored, scratch_file = StateMachine.apply, consensus_server.open_stored, archives._scratch_file

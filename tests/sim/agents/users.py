@@ -16,7 +16,7 @@ from tests.sim.agents.machine import AgentMachine
 from tests.sim.runtime import Violation
 
 if TYPE_CHECKING:
-    from tests.sim.agents.cluster import Cluster
+    from tests.sim.agents.cluster import AgentSimulation
 
 NOT_APPLIED = b"No cluster leader"
 """A write that fails with these words was not carried out. Clients repeat it."""
@@ -38,7 +38,7 @@ def _view(response: Response, keys: tuple[str, ...]) -> View | None:
 
 
 class _User:
-    def __init__(self, cluster: Cluster, at: AgentMachine) -> None:
+    def __init__(self, cluster: AgentSimulation, at: AgentMachine) -> None:
         self.at = at
         self.cluster = cluster
         self.runtime, self.history, self.liveness = cluster.runtime, cluster.history, cluster.liveness
@@ -57,7 +57,7 @@ class Requester(_User):
     time since the beginning of the newest one that has succeeded.
     """
 
-    def __init__(self, cluster: Cluster, at: AgentMachine, pause_seconds: float) -> None:
+    def __init__(self, cluster: AgentSimulation, at: AgentMachine, pause_seconds: float) -> None:
         super().__init__(cluster, at)
         self._pause_seconds = pause_seconds
         self._read_at = self._wrote_at = self.runtime.now
@@ -133,7 +133,7 @@ class Requester(_User):
 class Watcher(_User):
     """One blocking query after the other. None may fail at a usable agent: a lock holder would give up its lock."""
 
-    def __init__(self, cluster: Cluster, at: AgentMachine, stale: bool = False) -> None:
+    def __init__(self, cluster: AgentSimulation, at: AgentMachine, stale: bool = False) -> None:
         super().__init__(cluster, at)
         self._stale = stale
         self._view: View = {QUIET_KEY: None}
@@ -177,7 +177,7 @@ class Reader(_User):
     ``agents``.
     """
 
-    def __init__(self, cluster: Cluster, agents: list[AgentMachine]) -> None:
+    def __init__(self, cluster: AgentSimulation, agents: list[AgentMachine]) -> None:
         super().__init__(cluster, agents[0])
         self._agents = agents
         self._view: View = dict.fromkeys(KEYS)
@@ -234,7 +234,7 @@ class Reader(_User):
             self.cluster.log("--", f"{self.name}: {event}: {data}")
 
 
-async def restore_backups(cluster: Cluster) -> None:
+async def restore_backups(cluster: AgentSimulation) -> None:
     """Saves a snapshot at any agent, and restores it a little later at any other, whatever is sick meanwhile."""
     chance, agents = cluster.runtime.random, [*cluster.servers, *cluster.clients]
     while True:

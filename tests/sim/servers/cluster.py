@@ -24,7 +24,7 @@ from tests.sim.servers.real_gossip import Members
 from tests.sim.servers.token_clients import TokenUsers
 
 
-class Cluster:
+class ServerSimulation:
     """All there is. ``without``: kinds of faults that do not happen; ``story``: lines of text are kept; ``gossip``:
     its kind, None as the seed says."""
 

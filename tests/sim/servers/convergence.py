@@ -15,14 +15,14 @@ from tests.sim.runtime import IO, Process, Violation
 from tests.sim.servers.kv_clients import KEYS
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 REPAIR_SECONDS = 10.0
 """So long before the end a server loses its log."""
 
 
-def calm_down(cluster: Cluster) -> None:
+def calm_down(cluster: ServerSimulation) -> None:
     """Everybody runs, nothing is lost, nobody is cut off; at the end every server renews a session and reads every
     key."""
     setting, runtime = cluster.setting, cluster.runtime
@@ -47,7 +47,7 @@ def calm_down(cluster: Cluster) -> None:
             runtime.push(delay, IO, partial(_last_read, cluster, each, key))
 
 
-def _repair_one(cluster: Cluster) -> None:
+def _repair_one(cluster: ServerSimulation) -> None:
     """As the manual says for a damaged server: it gets its data from the leader."""
     leading = cluster.leading()
     everybody = [each for each in cluster.nodes.values() if each.running]
@@ -61,7 +61,7 @@ def _running(each: Node) -> tuple[Process, ConsensusServer]:
     return each.process, each.server
 
 
-def _last_renewal(cluster: Cluster, each: Node) -> None:
+def _last_renewal(cluster: ServerSimulation, each: Node) -> None:
     """Of a session that nobody has: the leader has to say so."""
     process, server = _running(each)
 
@@ -74,13 +74,13 @@ def _last_renewal(cluster: Cluster, each: Node) -> None:
     process.spawn(renew)
 
 
-def _last_read(cluster: Cluster, each: Node, key: bytes) -> None:
+def _last_read(cluster: ServerSimulation, each: Node, key: bytes) -> None:
     process, server = _running(each)
     read = partial(cluster.clients.read, each, server, 99, key, ReadMode.CONSISTENT, lambda record: record())
     process.spawn(read)
 
 
-def check_agreement(cluster: Cluster) -> None:
+def check_agreement(cluster: ServerSimulation) -> None:
     """Raises Violation."""
     leading = cluster.leading()
     if len(leading) != 1:
@@ -100,7 +100,7 @@ def check_agreement(cluster: Cluster) -> None:
     _check_history(cluster)
 
 
-def _check_history(cluster: Cluster) -> None:
+def _check_history(cluster: ServerSimulation) -> None:
     """All servers tell the same of the past of keys, whatever they went through."""
     known = {}
     for each in cluster.nodes.values():
@@ -112,7 +112,7 @@ def _check_history(cluster: Cluster) -> None:
         raise Violation(f"the servers know different histories: {known}")
 
 
-def _check_catalog(leader: str, store: Store, cluster: Cluster) -> None:
+def _check_catalog(leader: str, store: Store, cluster: ServerSimulation) -> None:
     """The catalog says of every server that it is alive."""
     for name in cluster.nodes:
         check = store.catalog.check(name, SERF_CHECK_ID)

@@ -21,7 +21,7 @@ from pyconsul.storage.snapshots import SnapshotStore, SnapshotWriter
 from tests.sim.runtime import IO, Process, Violation, current_process
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 PHANTOM = b"phantom"
@@ -53,7 +53,7 @@ def is_corrupted(store: Store) -> bool:
 class Defects:
     """``doomed``: the processes that have met an exception, and so have to end."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         self.cluster = cluster
         self.doomed: set[Process] = set()
         self.has_corrupted = False

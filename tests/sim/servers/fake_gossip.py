@@ -13,14 +13,14 @@ from tests.sim.runtime import IO, Process
 from tests.sim.servers.gossip import Gossip
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 
 class Hearsay(Gossip):
     """Also the Membership (server/membership.py) that all servers share."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         super().__init__(cluster)
         self.known: dict[str, ServerInfo] = {}
 

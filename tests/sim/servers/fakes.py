@@ -38,7 +38,7 @@ from tests.sim.servers.network import Answered
 from tests.sim.servers.sockets import SimSocket
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 
@@ -254,7 +254,7 @@ def bind_both(address: str, port: int) -> tuple[SimSocket, SimSocket]:
 
 
 @contextlib.contextmanager
-def surroundings(cluster: Cluster) -> Iterator[None]:
+def surroundings(cluster: ServerSimulation) -> Iterator[None]:
     """Puts the stand-ins where the parts of ConsensusServer find them."""
     setting = cluster.setting
 

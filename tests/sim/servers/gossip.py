@@ -9,12 +9,12 @@ from pyconsul.server.consensus_server import ConsensusServer
 from tests.sim.runtime import Process
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 
 class Gossip(ABC):
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         self.cluster = cluster
 
     @abstractmethod

@@ -12,7 +12,7 @@ from pyconsul.gossip.pool.pool import GossipPool
 from tests.sim.runtime import Violation
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.invariants import Checker
     from tests.sim.servers.node import Node
 
@@ -88,7 +88,7 @@ class GossipChecker:
             elif event.kind in HEARD:
                 told[member.name] = HEARD[event.kind]
 
-    def agree(self, cluster: Cluster) -> None:
+    def agree(self, cluster: ServerSimulation) -> None:
         """Every server sees every server alive, with the incarnation that it has, and its application knows."""
         alive = dict.fromkeys(cluster.nodes, ALIVE)
         for node in cluster.nodes.values():

@@ -16,7 +16,7 @@ from tests.sim.runtime import IO, current_process
 from tests.support.linearizability import Operation
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 KEYS = [b"a", b"b", b"c", b"d"]
@@ -27,7 +27,7 @@ EXTERNAL = "client"
 class Clients:
     """``values``: how many different ones were written so far."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         self.cluster = cluster
         self.runtime = cluster.runtime
         self.checker = cluster.checker

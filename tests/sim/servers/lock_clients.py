@@ -14,13 +14,13 @@ from tests.sim.runtime import IO
 from tests.sim.servers.kv_clients import EXTERNAL, Clients, sleep
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
 
 LOCKS = [b"lock/1", b"lock/2"]
 
 
 class Lockers:
-    def __init__(self, cluster: Cluster, clients: Clients) -> None:
+    def __init__(self, cluster: ServerSimulation, clients: Clients) -> None:
         self.cluster = cluster
         self.runtime = cluster.runtime
         self.checker = cluster.checker

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from tests.sim.runtime import IO
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 KINDS = (
@@ -22,7 +22,7 @@ FAULT_OF = {"split": "partition", "one-way": "partition", "pair": "partition", "
 class Nemesis:
     """In a run without some kinds of faults, the others are more frequent."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         self.cluster = cluster
         self.runtime = cluster.runtime
         self.checker = cluster.checker

@@ -12,7 +12,7 @@ from pyconsul.net.rpc import RpcFailure
 from tests.sim.runtime import IO
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 Answered = Callable[[RpcFailure | RpcError | None, bytes], None]
@@ -22,7 +22,7 @@ class Network:
     """``blocked``: pairs of names (from, to) between which nothing arrives. ``late``: pairs between which all that
     sockets send takes so many seconds longer."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         self.runtime = cluster.runtime
         self.checker = cluster.checker
         self.setting = cluster.setting

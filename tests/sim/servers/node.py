@@ -23,7 +23,7 @@ from tests.sim.servers.sockets import Sockets
 
 if TYPE_CHECKING:
     from tests.sim.servers.agent import SimAgent
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
 
 DATA = Path("/data")
 
@@ -31,7 +31,7 @@ DATA = Path("/data")
 class Node:
     """One server with its disk, over all its lives."""
 
-    def __init__(self, cluster: Cluster, name: str, number: int) -> None:
+    def __init__(self, cluster: ServerSimulation, name: str, number: int) -> None:
         self.cluster = cluster
         self.name = name
         self.host = f"10.0.0.{number}"

@@ -12,12 +12,12 @@ from tests.sim.runtime import IO
 from tests.sim.servers.fault_model import MEMBERS
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 
 class Operator:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         self.cluster = cluster
         self.runtime = cluster.runtime
         self.checker = cluster.checker

@@ -14,7 +14,7 @@ from tests.sim.servers.fault_model import REAPED_SECONDS
 from tests.sim.servers.gossip import Gossip
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 JOIN_SECONDS, JOIN_SECONDS_LAN = 9.0, 28.0
@@ -25,7 +25,7 @@ the pause until the member is back."""
 class Members(Gossip):
     """``_left``: the members that an operator let leave; ``_dropped``: those that he said would not come back."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ServerSimulation) -> None:
         super().__init__(cluster)
         self._left: set[str] = set()
         self._dropped: set[str] = set()

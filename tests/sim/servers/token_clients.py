@@ -23,7 +23,7 @@ from tests.sim.servers.kv_clients import Clients
 from tests.support.linearizability import Operation
 
 if TYPE_CHECKING:
-    from tests.sim.servers.cluster import Cluster
+    from tests.sim.servers.cluster import ServerSimulation
     from tests.sim.servers.node import Node
 
 NAMES = ["token/1", "token/2"]
@@ -32,7 +32,7 @@ MODES = [ReadMode.DEFAULT, ReadMode.CONSISTENT]
 
 
 class TokenUsers:
-    def __init__(self, cluster: Cluster, clients: Clients) -> None:
+    def __init__(self, cluster: ServerSimulation, clients: Clients) -> None:
         self.cluster = cluster
         self.runtime = cluster.runtime
         self.checker = cluster.checker

@@ -9,8 +9,8 @@ import pytest
 
 from pyconsul.acl.rules import DENY_ALL_RULES, RulesError, has_capital_levels, parse_rules
 from pyconsul.model.acl import Policy
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MemoryAgent
 
 DATA = Path(__file__).parent / "data"
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
@@ -18,15 +18,15 @@ RECORDED = json.loads((DATA / "policies.json").read_text())
 ASKED_AT_ONCE = 64
 
 
-async def restored(*, default: bool = False) -> LocalApi:
-    site = LocalApi()
-    site.api.resolver = await tokens_of(site.backend, MANAGEMENT, default=default)
+async def restored(*, default: bool = False) -> MemoryAgent:
+    agent = MemoryAgent()
+    agent.api.resolver = await tokens_of(agent.backend, MANAGEMENT, default=default)
     archive = (DATA / "policies.snap").read_bytes()
-    assert (await site.respond("PUT", "/v1/snapshot", archive, MANAGEMENT)).status == 200
-    return site
+    assert (await agent.respond("PUT", "/v1/snapshot", archive, MANAGEMENT)).status == 200
+    return agent
 
 
-async def allowed(site: LocalApi, secret: str) -> list[bool]:
+async def allowed(agent: MemoryAgent, secret: str) -> list[bool]:
     questions = [question.partition(" ") for question in RECORDED["questions"]]
     asked = [
         {"Resource": right.split(":")[0], "Access": right.split(":")[1], "Segment": name}
@@ -34,7 +34,7 @@ async def allowed(site: LocalApi, secret: str) -> list[bool]:
     ]
     found: list[bool] = []
     for at in range(0, len(asked), ASKED_AT_ONCE):
-        answers = await site.ask("POST", "/v1/internal/acl/authorize", asked[at : at + ASKED_AT_ONCE], token=secret)
+        answers = await agent.ask("POST", "/v1/internal/acl/authorize", asked[at : at + ASKED_AT_ONCE], token=secret)
         found += [answer["Allow"] for answer in answers]
     return found
 
@@ -42,8 +42,8 @@ async def allowed(site: LocalApi, secret: str) -> list[bool]:
 @pytest.mark.parametrize("default", [False, True])
 async def test_every_token_may_do_what_it_may_do_in_consul(default: bool) -> None:
     """Levels with capital letters may forbid more (test_capitals.py)."""
-    site = await restored(default=default)
-    acl = site.backend.consensus.store.acl
+    agent = await restored(default=default)
+    acl = agent.backend.consensus.store.acl
     wrong = []
     for secret, answers in RECORDED["answers"].items():
         wanted = [bit == "1" for bit in f"{int(answers[default], 16):b}"[1:]]
@@ -52,7 +52,7 @@ async def test_every_token_may_do_what_it_may_do_in_consul(default: bool) -> Non
         may_give_less = any(map(has_capital_levels, acl.policies_of(token)))
         different = [
             f"{question}: {want}"
-            for question, want, got in zip(RECORDED["questions"], wanted, await allowed(site, secret), strict=True)
+            for question, want, got in zip(RECORDED["questions"], wanted, await allowed(agent, secret), strict=True)
             if want != got and (got or not may_give_less)
         ]
         if different:
@@ -62,8 +62,8 @@ async def test_every_token_may_do_what_it_may_do_in_consul(default: bool) -> Non
 
 
 async def test_whoever_writes_such_a_policy_gets_the_same() -> None:
-    site = await restored()
-    policies: list[Policy] = list(site.backend.consensus.store.acl.policies.values())
+    agent = await restored()
+    policies: list[Policy] = list(agent.backend.consensus.store.acl.policies.values())
     assert len(policies) > 150
     for policy in policies:
         assert policy.rules != DENY_ALL_RULES

@@ -81,3 +81,8 @@ class CannedAgent:
         self.server.shutdown()
         self.server.server_close()
         self._thread.join(5)
+
+
+def one_line(text: str) -> str:
+    """Without the line breaks that the terminal's width makes."""
+    return " ".join(text.split())

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
+from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
@@ -71,3 +72,19 @@ def agent() -> Iterator[CannedAgent]:
     canned = CannedAgent()
     yield canned
     canned.close()
+
+
+@pytest.fixture
+def closed(agent: CannedAgent) -> CannedAgent:
+    """An agent at which ``doctor`` finds nothing open."""
+    own = {"Member": {"Name": "a"}, "DebugConfig": {}, "Stats": {"serf_lan": {"encrypted": "false"}}}
+    agent.says("GET /v1/agent/self", own)
+    agent.says("GET /v1/agent/members", [])
+    agent.says("GET /v1/operator/autopilot/health", {"Servers": None}, 429)
+    return agent
+
+
+@pytest.fixture
+def environ() -> Iterator[dict[str, str]]:
+    with running_local_server() as address:
+        yield {"CONSUL_HTTP_ADDR": address}

@@ -15,14 +15,9 @@ from pyconsul.agent.main import run as run_agent
 from pyconsul_cli.hints import LEFT_OUT, NO_SERVER, NO_TOKEN
 from pyconsul_cli.registry import COMMANDS
 from pyconsul_cli.terminal import fit
-from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run, one_line
 
 DENIES = {"X-Consul-Default-Acl-Policy": "deny"}
-
-
-def one_line(text: str) -> str:
-    """Without the line breaks that the terminal's width makes."""
-    return " ".join(text.split())
 
 
 def entry(key: str, value: bytes) -> dict[str, object]:

@@ -3,22 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyconsul.testing.local_thread import running_local_server
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 KEY = "looking for beginning of object key string"
-
-
-@pytest.fixture
-def environ() -> Iterator[dict[str, str]]:
-    with running_local_server() as address:
-        yield {"CONSUL_HTTP_ADDR": address}
 
 
 def registered(run: Run, agent: CannedAgent, file: Path, warning: str = "") -> list[dict[str, Any]]:

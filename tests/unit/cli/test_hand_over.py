@@ -37,7 +37,7 @@ def debug_config(layout: int = 0, **given: Any) -> dict[str, Any]:
     return {paths[layout]: value for key, value in values if (paths := paths_of(key))}
 
 
-class Cluster(CannedAgent):
+class CannedCluster(CannedAgent):
     """Its first server, which is the leader."""
 
     def __init__(self, name: str, build: str, agents: dict[str, str]) -> None:
@@ -85,14 +85,14 @@ def without_probes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def two() -> Iterator[tuple[Cluster, Cluster]]:
-    both = Cluster("old", CONSUL, {"web1": CONSUL, "web2": "1.15.4:0"}), Cluster("new", BUILD_TAG, {})
+def two() -> Iterator[tuple[CannedCluster, CannedCluster]]:
+    both = CannedCluster("old", CONSUL, {"web1": CONSUL, "web2": "1.15.4:0"}), CannedCluster("new", BUILD_TAG, {})
     yield both
     for each in both:
         each.close()
 
 
-def test_what_would_stop_is_named_before_anything_is_done(two: tuple[Cluster, Cluster], run: Run) -> None:
+def test_what_would_stop_is_named_before_anything_is_done(two: tuple[CannedCluster, CannedCluster], run: Run) -> None:
     old, new = two
     old.says("GET /v1/catalog/datacenters", ["dc1", "dc2"])
     old.says("GET /v1/config/api-gateway", [{"Kind": "api-gateway", "Name": "edge"}])
@@ -169,7 +169,7 @@ def test_settings_of_any_layout_are_read_or_named_as_unknown() -> None:
     assert not unknown.blockers and any(line.startswith("acl.enabled cannot be compared") for line in unknown.losses)
 
 
-def test_what_makes_it_impossible_is_said(two: tuple[Cluster, Cluster], run: Run) -> None:
+def test_what_makes_it_impossible_is_said(two: tuple[CannedCluster, CannedCluster], run: Run) -> None:
     old, new = two
 
     def refusal() -> str:
@@ -209,7 +209,7 @@ def test_what_makes_it_impossible_is_said(two: tuple[Cluster, Cluster], run: Run
 
 @pytest.mark.parametrize("way", ["-agents", "-snapshot"])
 def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, way: str) -> None:
-    ours, old = Cluster("new", BUILD_TAG, {"web1": BUILD_TAG, "web2": CONSUL}), Cluster("old", "1.8.7:", {})
+    ours, old = CannedCluster("new", BUILD_TAG, {"web1": BUILD_TAG, "web2": CONSUL}), CannedCluster("old", "1.8.7:", {})
     ours.says("GET /v1/config/service-router", [{"Kind": "service-router", "Name": "db"}])
     with server() as real, Client(Settings(real.url)) as client:
         entry = {"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}
@@ -226,7 +226,7 @@ def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, 
 
 
 def test_the_warnings_of_the_restore_come_before_it(
-    two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+    two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two
     warnings = [f"{SKIPPED}1 ChunkingState"]
@@ -240,7 +240,9 @@ def test_the_warnings_of_the_restore_come_before_it(
     assert all(request.startswith("GET") for request in new.requests)
 
 
-def test_an_incomplete_keyring_query_is_repeated(two: tuple[Cluster, Cluster], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_incomplete_keyring_query_is_repeated(
+    two: tuple[CannedCluster, CannedCluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
     old, _ = two
     old.says("GET /v1/operator/keyring", b"4/5 nodes reported success", 500)
     ring = {"WAN": False, "Keys": {"a": 5, "b": 1}, "PrimaryKeys": {"a": 5}, "NumNodes": 5}
@@ -251,7 +253,7 @@ def test_an_incomplete_keyring_query_is_repeated(two: tuple[Cluster, Cluster], m
 
 @pytest.mark.parametrize("layout", [0, -1], ids=["today", "before 1.11"])
 def test_the_printed_configuration_is_valid_and_needs_no_target(
-    two: tuple[Cluster, Cluster], run: Run, tmp_path: Path, layout: int
+    two: tuple[CannedCluster, CannedCluster], run: Run, tmp_path: Path, layout: int
 ) -> None:
     old, _ = two
     old.configure(
@@ -278,7 +280,9 @@ def test_the_printed_configuration_is_valid_and_needs_no_target(
 
 
 @pytest.fixture
-def movable(two: tuple[Cluster, Cluster], monkeypatch: pytest.MonkeyPatch) -> tuple[Cluster, Cluster]:
+def movable(
+    two: tuple[CannedCluster, CannedCluster], monkeypatch: pytest.MonkeyPatch
+) -> tuple[CannedCluster, CannedCluster]:
     """One old server, whose leaving takes no time."""
     old, new = two
     del old.members[1:3]
@@ -295,7 +299,7 @@ def movable(two: tuple[Cluster, Cluster], monkeypatch: pytest.MonkeyPatch) -> tu
     return two
 
 
-def test_only_agents_whose_call_has_arrived_have_moved(movable: tuple[Cluster, Cluster], run: Run) -> None:
+def test_only_agents_whose_call_has_arrived_have_moved(movable: tuple[CannedCluster, CannedCluster], run: Run) -> None:
     old, new = movable
 
     def move(second: dict[str, str]) -> tuple[int, str, str]:
@@ -313,7 +317,7 @@ def test_only_agents_whose_call_has_arrived_have_moved(movable: tuple[Cluster, C
 
 
 def test_an_agent_that_fails_after_the_checks_has_not_moved(
-    movable: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+    movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = movable
     new.says("GET /v1/catalog/nodes", [{"Node": "web1", "Meta": {arrival.SEGMENT: ""}}])
@@ -324,7 +328,7 @@ def test_an_agent_that_fails_after_the_checks_has_not_moved(
 
 
 def test_the_way_back_names_a_leader_that_is_still_leaving(
-    movable: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+    movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = movable
 
@@ -339,7 +343,7 @@ def test_the_way_back_names_a_leader_that_is_still_leaving(
 
 @pytest.mark.parametrize(("index", "code"), [(0, 1), (12, 0)])
 def test_a_secondary_datacenter_needs_the_global_tokens(
-    movable: tuple[Cluster, Cluster], run: Run, index: int, code: int
+    movable: tuple[CannedCluster, CannedCluster], run: Run, index: int, code: int
 ) -> None:
     old, new = movable
     new.says("GET /v1/catalog/nodes", [{"Node": name, "Meta": {arrival.SEGMENT: ""}} for name in ("web1", "web2")])
@@ -352,7 +356,7 @@ def test_a_secondary_datacenter_needs_the_global_tokens(
 
 
 def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
-    movable: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+    movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = movable
     for each in movable:
@@ -380,7 +384,7 @@ def test_each_old_server_is_compared_with_each_new_one() -> None:
 
 
 @pytest.mark.parametrize("way", ["-agents", "-snapshot", "-print-config"])
-def test_an_address_of_another_program_is_named(two: tuple[Cluster, Cluster], run: Run, way: str) -> None:
+def test_an_address_of_another_program_is_named(two: tuple[CannedCluster, CannedCluster], run: Run, way: str) -> None:
     old, new = two
     old.says("GET /v1/agent/self", {"status": "ok"})
     code, _, err = run("migrate", f"-from=http://{old.address}", way, environ=new.environ)
@@ -389,7 +393,7 @@ def test_an_address_of_another_program_is_named(two: tuple[Cluster, Cluster], ru
 
 @pytest.mark.parametrize(("allowed", "code"), [(False, 1), (True, 2)])
 def test_a_snapshot_is_not_possible_without_the_right_to_it(
-    two: tuple[Cluster, Cluster], run: Run, allowed: bool, code: int
+    two: tuple[CannedCluster, CannedCluster], run: Run, allowed: bool, code: int
 ) -> None:
     old, new = two
     old.says("GET /v1/agent/self", b"Permission denied", 403)
@@ -399,7 +403,7 @@ def test_a_snapshot_is_not_possible_without_the_right_to_it(
 
 
 def test_a_server_that_cannot_be_asked_leaves_by_hand(
-    two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+    two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two
     old.says("GET /v1/kv/", [])
@@ -424,7 +428,7 @@ def test_a_server_that_cannot_be_asked_leaves_by_hand(
 
 
 def test_a_state_that_takes_too_long_to_copy_is_noticed_before_anybody_leaves(
-    two: tuple[Cluster, Cluster], run: Run, monkeypatch: pytest.MonkeyPatch
+    two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = two
     new.says("PUT /v1/snapshot", b"")

@@ -3,20 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
 import pyconsul
 from pyconsul.state.history_pages import VALUE_MAX
-from pyconsul.testing.local_thread import running_local_server
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
-
-
-@pytest.fixture
-def environ() -> Iterator[dict[str, str]]:
-    with running_local_server() as address:
-        yield {"CONSUL_HTTP_ADDR": address}
 
 
 def test_a_key(run: Run, environ: dict[str, str]) -> None:

@@ -2,21 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
-from pyconsul.testing.local_thread import running_local_server
 from tests.unit.cli.canned_agent import Run
 
 DUPLICATE = 'Unexpected response code: 500 (Sources[1] defines "web" more than once)'
-
-
-@pytest.fixture
-def environ() -> Iterator[dict[str, str]]:
-    with running_local_server() as address:
-        yield {"CONSUL_HTTP_ADDR": address}
 
 
 def test_intentions(run: Run, environ: dict[str, str]) -> None:

@@ -14,8 +14,7 @@ from pyconsul_cli.hints import ACLS_ARE_OFF, NOBODY_LISTENS
 from pyconsul_cli.kv_hints import NO_HISTORY
 from pyconsul_cli.registry import COMMANDS, load
 from pyconsul_cli.secured import SecuredFolder
-from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
-from tests.unit.cli.test_at_terminal import one_line
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run, one_line
 
 ID = "00000000-0000-0000-0000-000000000001"
 ARGUMENTS = {

@@ -10,7 +10,7 @@ from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF
 from pyconsul_cli import verification
 from pyconsul_cli.sick_servers import PATH, REMEDIES, SEE
 from tests.unit.cli.canned_agent import CannedAgent, Run
-from tests.unit.cli.test_verification import DIFFERS, closed, result  # noqa: F401 (a fixture)
+from tests.unit.cli.canned_verification import DIFFERS, result
 
 pytestmark = pytest.mark.usefixtures("closed")
 

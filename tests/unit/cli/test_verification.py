@@ -14,29 +14,12 @@ from pyconsul_cli.commands import operator_raft
 from pyconsul_cli.progress import ProgressLine
 from pyconsul_cli.verification import PATH, REMEDY
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
+from tests.unit.cli.canned_verification import DIFFERS, result
 
 VERIFY = ("operator", "raft", "verify")
 NO_ENDPOINT = b"Invalid URL path: not a recognized HTTP API endpoint"
-DIFFERS = {"Status": "differs", "Tables": ["keys", "sessions"], "Detail": "it is out of service", "InService": False}
 DIFFERENCE = 'The state of b differs in the tables "keys", "sessions": it is out of service.'
 UNVERIFIED = {"Status": "unverified", "Detail": "it does not reply"}
-
-
-def result(**of_b: Any) -> dict[str, Any]:
-    """Of the servers a, which agrees, and b."""
-    agrees = {"Status": "agrees", "Tables": [], "Detail": "", "InService": True, "Copies": []}
-    servers = [{"ID": "2", "Node": "b", **agrees, **of_b}, {"ID": "1", "Node": "a", **agrees}]
-    return {"Status": servers[0]["Status"], "Index": 42, "Time": "2030-01-01T00:00:00Z", "Servers": servers}
-
-
-@pytest.fixture
-def closed(agent: CannedAgent) -> CannedAgent:
-    """An agent at which ``doctor`` finds nothing open."""
-    own = {"Member": {"Name": "a"}, "DebugConfig": {}, "Stats": {"serf_lan": {"encrypted": "false"}}}
-    agent.says("GET /v1/agent/self", own)
-    agent.says("GET /v1/agent/members", [])
-    agent.says("GET /v1/operator/autopilot/health", {"Servers": None}, 429)
-    return agent
 
 
 def test_verify_shows_a_table_and_the_remedy(run: Run, agent: CannedAgent) -> None:

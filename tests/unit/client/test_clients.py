@@ -6,14 +6,11 @@ import asyncio
 import copy
 import inspect
 import logging
-import os
 import queue
 import socket
-import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -39,12 +36,6 @@ from pyconsul.testing.memory_server import server
 def address() -> Iterator[str]:
     with running_local_server() as address:
         yield address
-
-
-@pytest.fixture
-def client(address: str) -> Iterator[pyconsul.Client]:
-    with pyconsul.Client(address) as client:
-        yield client
 
 
 def test_keys(client: pyconsul.Client) -> None:
@@ -281,43 +272,6 @@ def test_events_and_nodes(client: pyconsul.Client) -> None:
             client.fire("deploy", "v2")
         assert next_one.result() == b"v2"
     assert client.nodes() == {"local": "127.0.0.1"}
-
-
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_a_forked_process_has_a_connection_of_its_own() -> None:
-    class ToldPort(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-
-        def do_GET(self) -> None:
-            port = str(self.client_address[1]).encode()
-            self.send_response(200)
-            self.send_header("Content-Length", str(len(port)))
-            self.end_headers()
-            self.wfile.write(port)
-
-        def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the name of the base class
-            pass
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), ToldPort) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        with pyconsul.Client(f"127.0.0.1:{server.server_port}") as client:
-
-            def port() -> bytes:
-                return client.request("GET", "/").body
-
-            own = port()
-            reader, writer = os.pipe()
-            if not (child := os.fork()):
-                try:
-                    os.write(writer, port())
-                finally:
-                    os._exit(0)
-            os.waitpid(child, 0)
-            os.close(writer)
-            assert os.read(reader, 9) not in (b"", own)
-            os.close(reader)
-            assert port() == own
-        server.shutdown()
 
 
 def test_tokens() -> None:

@@ -23,6 +23,7 @@ from pyconsul.client.streams import InstanceChange, StreamEvent
 from pyconsul.client.threads import run
 from pyconsul.client.transport import Call, Query, Stream
 from pyconsul_cli.signals import on_end_signals
+from tests.unit.client.scripted_responses import REFUSED, Script
 from tests.unit.client.scripted_stream import (
     END,
     WAIT_S,
@@ -35,7 +36,6 @@ from tests.unit.client.scripted_stream import (
     refusal,
     scripted_agent,
 )
-from tests.unit.client.test_retries import REFUSED, Script
 
 Follow = Callable[..., list[StreamEvent]]
 NO_LEADER = refusal(500, b"No cluster leader")

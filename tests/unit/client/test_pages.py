@@ -30,12 +30,6 @@ def address() -> Iterator[str]:
         yield running.address
 
 
-@pytest.fixture
-def client(address: str) -> Iterator[pyconsul.Client]:
-    with pyconsul.Client(address) as client:
-        yield client
-
-
 @pytest.mark.parametrize("paged", [100, 0, 2], ids=["pages", "no pages", "an older server takes over"])
 def test_each_key_comes_once(client: pyconsul.Client, paged: int, monkeypatch: pytest.MonkeyPatch) -> None:
     entries, names = client.kv.list("p/"), client.kv.keys("p/", "/")

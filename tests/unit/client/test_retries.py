@@ -15,47 +15,16 @@ from pyconsul.client.kv import AsyncKv
 from pyconsul.client.locks import LOCK_FLAGS, AsyncLock
 from pyconsul.client.requests import PermissionDenied, Requests
 from pyconsul.client.threads import run
-from pyconsul.client.transport import Call, Helper, Query, Stream, Transport
+from pyconsul.client.transport import Call, Helper, Transport
+from tests.unit.client.scripted_responses import REFUSED, Script
 
 TRUE = Answer(200, {"x-consul-index": "5"}, b"true")
 NO_LEADER = Answer(500, {}, b"No cluster leader")
 LOST_LEADER = Answer(500, {}, b"rpc error making call: leadership lost while committing log")
-REFUSED = RequestError("connection refused", refused=True)
 BROKEN = RequestError("EOF", sent=True)
 OLD_LEADER = Answer(500, {}, b"raft apply failed: node is not the leader")
 BUSY_LEADER = Answer(500, {}, b"raft apply failed: leadership transfer in progress")
 """Consul says these before it stores anything."""
-
-
-class Script:
-    """A transport that gives these answers in turn, the last one for ever. Time passes in pauses only."""
-
-    def __init__(self, *answers: Answer | RequestError) -> None:
-        self.answers = list(answers)
-        self.calls: list[Call] = []
-        self.time = 0.0
-
-    def now(self) -> float:
-        return self.time
-
-    async def request(self, call: Call) -> Answer:
-        self.calls.append(call)
-        answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
-        if isinstance(answer, RequestError):
-            raise answer
-        return answer
-
-    async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> Stream:
-        raise NotImplementedError
-
-    async def pause(self, seconds: float) -> None:
-        self.time += seconds
-
-    def beside(self, work: Callable[[Transport], Awaitable[None]]) -> Helper:
-        raise NotImplementedError
-
-    async def close(self) -> None:
-        """Nothing is open."""
 
 
 def write(script: Script) -> None:

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-
 import pytest
 
 from pyconsul.codec.go_flags import (
@@ -180,10 +177,3 @@ def test_declarations_tell_what_help_needs() -> None:
     assert Flag("a", STRING, "", "dc1").default_text() == "dc1"
     assert Flag("a", INT, "").default_text() == ""
     assert FlagSet(Flag("a", INT, "one"), Flag("a", INT, "two")).get("a").help == "two"  # type: ignore[union-attr]
-
-
-def test_the_import_is_cheap() -> None:
-    code = "import sys, pyconsul.codec.go_flags; print(' '.join(sys.modules))"
-    done = subprocess.run([sys.executable, "-S", "-c", code], capture_output=True, text=True, check=True)
-    loaded = set(done.stdout.split())
-    assert not loaded & {"re", "typing", "dataclasses", "enum", "asyncio", "aiohttp", "msgspec", "json", "inspect"}

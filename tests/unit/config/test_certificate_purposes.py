@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -45,10 +45,10 @@ def netscape(bits: int) -> x509.UnrecognizedExtension:
 
 
 def configured(folder: Path, key: Any, of_leaf: list[Any], of_ca: list[Any]) -> RuntimeConfig:
-    now = datetime.now(UTC)
+    validity = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=UTC)
     for name, own, extensions in (("ca", CA_KEY, [x509.BasicConstraints(True, None), *of_ca]), ("leaf", key, of_leaf)):
         subject, issuer = (x509.Name.from_rfc4514_string(f"CN={each}") for each in (name, "ca"))
-        builder = x509.CertificateBuilder(issuer, subject, own.public_key(), 1, now - timedelta(1), now + timedelta(1))
+        builder = x509.CertificateBuilder(issuer, subject, own.public_key(), 1, *validity)
         for extension in extensions:
             builder = builder.add_extension(extension, critical=False)
         (folder / f"{name}.pem").write_bytes(builder.sign(CA_KEY, hashes.SHA256()).public_bytes(Encoding.PEM))

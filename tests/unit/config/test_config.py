@@ -20,20 +20,15 @@ from pyconsul.config.addresses import HostNetwork, ListenAddress
 from pyconsul.config.build import load, read, validate_files
 from pyconsul.config.checks import CHANGE_BYTES_MAX, check_protection, check_start
 from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
-from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.interfaces import InterfaceAddress
 from pyconsul.config.keys import CONFIG
-from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
 from pyconsul.config.sources import FILE_BYTES_MAX
 from pyconsul.errors import ConfigError
 from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
+from tests.unit.config.harness import HOST, agent
 
 DATA = Path(__file__).parent / "data"
-HOST = HostNetwork(
-    lambda: [InterfaceAddress("eth0", ipaddress.ip_address("10.1.2.3"), 24)],
-    lambda: [DefaultRoute("eth0")],
-    lambda: True,
-)
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 
 Write = Callable[[str, str], str]
@@ -50,10 +45,6 @@ def write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Write:
         return name
 
     return put
-
-
-def agent(*argv: str, host: HostNetwork = HOST) -> RuntimeConfig:
-    return load(["-data-dir=nowhere", *argv], network=host, hostname=lambda: "host1")
 
 
 def refused(*argv: str, host: HostNetwork = HOST) -> str:

@@ -7,7 +7,7 @@ import pytest
 from pyconsul.config.build import read
 from pyconsul.config.reload import changes
 from pyconsul.config.sections import ALL_LOGS
-from tests.unit.config.test_config import HOST, agent
+from tests.unit.config.harness import HOST, agent
 
 
 def test_a_reload_takes_over_what_it_can() -> None:

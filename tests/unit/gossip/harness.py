@@ -8,10 +8,10 @@ from typing import Any, TypeVar
 from pyconsul.gossip.context import AppendToSnapshot, Datagram, Effect, GossipEvent, OpenStream
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import VERSIONS, Member, SwimNode
-from pyconsul.gossip.messages import Alive, PushPull, SimpleMessage, UserMessage
+from pyconsul.gossip.messages import STATE_ALIVE, Alive, NodeState, PushPull, SimpleMessage, UserMessage
 from pyconsul.gossip.packet import Security, decode_packet, encode_packet
 from pyconsul.gossip.serf import SerfConfig
-from pyconsul.gossip.serf_messages import AnySerfMessage, decode_serf, encode_tags
+from pyconsul.gossip.serf_messages import AnySerfMessage, SerfState, decode_serf, encode_tags
 from pyconsul.gossip.stream_codec import StreamDecoder
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN, Timings
@@ -117,3 +117,13 @@ class Bench:
 
     def kinds(self) -> Sequence[str]:
         return [event.kind for event in self.events]
+
+
+def crowd(count: int, first: int = 0) -> PushPull:
+    meta = encode_tags({"role": "node", "dc": "dc1"})
+    names = [f"host-{number}" for number in range(first, first + count)]
+    nodes = tuple(
+        NodeState(name, bytes((10, 1, number // 250, number % 250)), 8301, meta, 1, STATE_ALIVE, VERSIONS)
+        for number, name in enumerate(names)
+    )
+    return PushPull(False, nodes, SerfState(9, dict.fromkeys(names, 7), (), 1, (), 1).encode())

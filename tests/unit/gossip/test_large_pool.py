@@ -12,8 +12,7 @@ from pyconsul.gossip.pool.config import lan_merge_check
 from pyconsul.gossip.serf_messages import decode_tags
 from pyconsul.gossip.timings import LAN
 from tests.support.steps import steps_of
-from tests.unit.gossip.harness import Bench, address_of
-from tests.unit.gossip.test_merger import crowd
+from tests.unit.gossip.harness import Bench, address_of, crowd
 
 MEMBERS = 500
 

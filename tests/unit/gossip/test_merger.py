@@ -7,26 +7,14 @@ import pytest
 from pyconsul.errors import PeerError
 from pyconsul.gossip import merger, swim
 from pyconsul.gossip.context import AT_ONCE, PAUSE
-from pyconsul.gossip.member import VERSIONS
 from pyconsul.gossip.members import Members
-from pyconsul.gossip.messages import STATE_ALIVE, NodeState, PushPull
-from pyconsul.gossip.serf_messages import SerfState, encode_tags
+from pyconsul.gossip.messages import PushPull
 from tests.support.faults import raise_once
 from tests.support.steps import steps_of
-from tests.unit.gossip.harness import Bench, address_of
+from tests.unit.gossip.harness import Bench, address_of, crowd
 
 STEPS_AT_ONCE = 70_000
 """Ten milliseconds."""
-
-
-def crowd(count: int, first: int = 0) -> PushPull:
-    meta = encode_tags({"role": "node", "dc": "dc1"})
-    names = [f"host-{number}" for number in range(first, first + count)]
-    nodes = tuple(
-        NodeState(name, bytes((10, 1, number // 250, number % 250)), 8301, meta, 1, STATE_ALIVE, VERSIONS)
-        for number, name in enumerate(names)
-    )
-    return PushPull(False, nodes, SerfState(9, dict.fromkeys(names, 7), (), 1, (), 1).encode())
 
 
 def merge(bench: Bench, state: PushPull) -> list[int]:

@@ -32,3 +32,24 @@ async def listening(serve: Serve, context: ssl.SSLContext | None = None, host: s
             yield server.sockets[0].getsockname()[1]
             for _ in range(5):  # a connection that was just accepted takes some turns to reach its handler
                 await asyncio.sleep(0)
+
+
+LONG_S = 60.0
+OK = b"HTTP/1.1 200 OK\r\n"
+
+
+@asynccontextmanager
+async def serving(
+    answer: bytes, hang_up: bool = True, context: ssl.SSLContext | None = None
+) -> AsyncIterator[tuple[str, list[bytes]]]:
+    """The server's address, and the heads of the requests it got."""
+    asked: list[bytes] = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        asked.append(await reader.readuntil(b"\r\n\r\n"))
+        writer.write(answer)
+        if not hang_up:
+            await reader.read()
+
+    async with listening(serve, context) as port:
+        yield f"127.0.0.1:{port}", asked

@@ -10,11 +10,7 @@ from pyconsul.local.check_alias import alias_result
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
-from pyconsul.system.clock import seeded_random
-
-
-def state() -> LocalState:
-    return LocalState("here", seeded_random(1))
+from tests.unit.local.harness import state
 
 
 def service(id_: str) -> Service:

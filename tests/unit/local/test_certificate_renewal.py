@@ -13,6 +13,9 @@ from pyconsul.model.ca import Certificate
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.memory_server import MovableClock
 
+pytestmark = pytest.mark.virtual_time
+
+
 HOUR = 3600
 
 
@@ -22,16 +25,14 @@ class SameRoot:
 
 
 @pytest.mark.parametrize("jump_hours", [73, -2])
-async def test_another_one_is_due_after_the_clock_has_jumped(monkeypatch: pytest.MonkeyPatch, jump_hours: int) -> None:
+async def test_another_one_is_due_after_the_clock_has_jumped(jump_hours: int) -> None:
     """A host was suspended, or the certificate was signed while the clock was ahead."""
-    monkeypatch.setattr(leaf_certificates, "RETRY_SECONDS", 0.01)
-    monkeypatch.setattr(leaf_certificates, "POLL_SECONDS", 0.01)
     clock = MovableClock()
     authority: Any = SameRoot()
     begins = int(clock.wall())
     made = Certificate("01", "", "", "root", begins, begins + 72 * HOUR)
     waiting = asyncio.create_task(until_due(authority, made, clock, seeded_random(1)))
-    await asyncio.wait([waiting], timeout=0.05)
+    await asyncio.wait([waiting], timeout=5 * leaf_certificates.POLL_SECONDS)
     assert not waiting.done()
     clock.offset_s += jump_hours * HOUR
-    await asyncio.wait_for(waiting, 10.0)
+    await asyncio.wait_for(waiting, 2 * leaf_certificates.POLL_SECONDS)

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from pyconsul.local import leaf_certificates
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 
 
 def chain(text: str) -> list[x509.Certificate]:
@@ -18,11 +18,11 @@ def chain(text: str) -> list[x509.Certificate]:
 
 
 async def test_a_certificate_and_the_one_after_a_rotation() -> None:
-    site = LocalApi()
-    first, same = await asyncio.gather(*(site.ask("GET", "/v1/agent/connect/ca/leaf/web") for _ in range(2)))
-    assert first == same == await site.ask("GET", "/v1/agent/connect/ca/leaf/web")
+    agent = MemoryAgent()
+    first, same = await asyncio.gather(*(agent.ask("GET", "/v1/agent/connect/ca/leaf/web") for _ in range(2)))
+    assert first == same == await agent.ask("GET", "/v1/agent/connect/ca/leaf/web")
     (leaf,) = chain(first["CertPEM"])
-    old_root = chain((await site.ask("GET", "/v1/connect/ca/roots"))["Roots"][0]["RootCert"])[0]
+    old_root = chain((await agent.ask("GET", "/v1/connect/ca/roots"))["Roots"][0]["RootCert"])[0]
     leaf.verify_directly_issued_by(old_root)
     key = load_pem_private_key(first["PrivateKeyPEM"].encode(), None)
     assert key.public_key() == leaf.public_key()
@@ -30,49 +30,49 @@ async def test_a_certificate_and_the_one_after_a_rotation() -> None:
     assert names.get_values_for_type(x509.UniformResourceIdentifier) == [first["ServiceURI"]]
 
     index = first["ModifyIndex"]
-    waiting = asyncio.create_task(site.ask("GET", f"/v1/agent/connect/ca/leaf/web?index={index}&wait=60s"))
-    await site.backend.ca.configure("consul", {"PrivateKeyBits": 384})
+    waiting = asyncio.create_task(agent.ask("GET", f"/v1/agent/connect/ca/leaf/web?index={index}&wait=60s"))
+    await agent.backend.ca.configure("consul", {"PrivateKeyBits": 384})
     renewed = await waiting
     assert renewed["ModifyIndex"] > index and renewed["PrivateKeyPEM"] != first["PrivateKeyPEM"]
     leaf, bridge = chain(renewed["CertPEM"])
     leaf.verify_directly_issued_by(bridge)
     bridge.verify_directly_issued_by(old_root)
-    leaf.verify_directly_issued_by(chain((await site.ask("GET", "/v1/connect/ca/roots"))["Roots"][0]["RootCert"])[0])
-    await site.backend.certificates.stop()
+    leaf.verify_directly_issued_by(chain((await agent.ask("GET", "/v1/connect/ca/roots"))["Roots"][0]["RootCert"])[0])
+    await agent.backend.certificates.stop()
 
 
 async def test_the_roots_as_pem() -> None:
-    site = LocalApi()
-    await site.backend.ca.begin()
-    await site.backend.ca.configure("consul", {"PrivateKeyBits": 384})
-    roots = (await site.ask("GET", "/v1/connect/ca/roots?pem=false"))["Roots"]
-    text = await site.ask("GET", "/v1/connect/ca/roots?pem=true")
+    agent = MemoryAgent()
+    await agent.backend.ca.begin()
+    await agent.backend.ca.configure("consul", {"PrivateKeyBits": 384})
+    roots = (await agent.ask("GET", "/v1/connect/ca/roots?pem=false"))["Roots"]
+    text = await agent.ask("GET", "/v1/connect/ca/roots?pem=true")
     assert len(roots) == 2 and text == "".join(root["RootCert"] for root in roots)
-    assert (await site.ask("GET", "/v1/agent/connect/ca/roots?pem=true"))["Roots"] == roots
-    refused = await site.ask("GET", "/v1/connect/ca/roots?pem=x", status=400)
+    assert (await agent.ask("GET", "/v1/agent/connect/ca/roots?pem=true"))["Roots"] == roots
+    refused = await agent.ask("GET", "/v1/connect/ca/roots?pem=x", status=400)
     assert refused == "The 'pem' query parameter must be a boolean value"
 
 
 async def test_the_first_who_needs_it_has_the_root_made() -> None:
-    site = LocalApi()
-    assert site.backend.consensus.store.ca.current is None
+    agent = MemoryAgent()
+    assert agent.backend.consensus.store.ca.current is None
     paths = ("connect/ca/roots", "agent/connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/leaf/web")
-    roots, same, configuration, _ = await asyncio.gather(*(site.ask("GET", f"/v1/{path}") for path in paths))
+    roots, same, configuration, _ = await asyncio.gather(*(agent.ask("GET", f"/v1/{path}") for path in paths))
     assert roots == same and len(roots["Roots"]) == 1 and configuration["Provider"] == "consul"
     assert configuration["CreateIndex"] == configuration["ModifyIndex"] == roots["Roots"][0]["CreateIndex"]
-    await site.backend.certificates.stop()
+    await agent.backend.certificates.stop()
 
 
 @pytest.mark.parametrize("path", ["connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/leaf/web"])
 async def test_with_connect_off(path: str) -> None:
-    site = LocalApi(agent_config(connect={"enabled": False}))
-    assert await site.ask("GET", f"/v1/{path}", status=500) == "Connect must be enabled in order to use this endpoint"
+    agent = MemoryAgent(agent_config(connect={"enabled": False}))
+    assert await agent.ask("GET", f"/v1/{path}", status=500) == "Connect must be enabled in order to use this endpoint"
 
 
 async def test_the_least_recently_requested_certificate_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leaf_certificates, "CERTIFICATES_MAX", 2)
-    site = LocalApi()
+    agent = MemoryAgent()
     for service in ("a", "b", "a", "c"):
-        await site.ask("GET", f"/v1/agent/connect/ca/leaf/{service}")
-    certificates = site.api.backend.certificates
+        await agent.ask("GET", f"/v1/agent/connect/ca/leaf/{service}")
+    certificates = agent.api.backend.certificates
     assert [service for service in "abc" if certificates.get(service)] == sorted(certificates.secrets) == ["a", "c"]

@@ -2,38 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import gzip
 import ssl
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 import pytest
 
 from pyconsul.local.check_http import run_http
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from tests.unit.local.listening import listening
-
-LONG_S = 60.0
-OK = b"HTTP/1.1 200 OK\r\n"
-
-
-@asynccontextmanager
-async def serving(
-    answer: bytes, hang_up: bool = True, context: ssl.SSLContext | None = None
-) -> AsyncIterator[tuple[str, list[bytes]]]:
-    """The server's address, and the heads of the requests it got."""
-    asked: list[bytes] = []
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked.append(await reader.readuntil(b"\r\n\r\n"))
-        writer.write(answer)
-        if not hang_up:
-            await reader.read()
-
-    async with listening(serve, context) as port:
-        yield f"127.0.0.1:{port}", asked
+from tests.unit.local.listening import LONG_S, OK, listening, serving
 
 
 @pytest.mark.parametrize(
@@ -62,6 +39,7 @@ async def test_nothing_after_the_status_makes_a_check_critical(method: str, answ
         assert (await run_http(definition, LONG_S))[0] == PASSING
 
 
+@pytest.mark.virtual_time
 async def test_a_body_without_end_passes_with_what_came_in_time() -> None:
     async with serving(OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", hang_up=False) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"http://{address}"), 1)

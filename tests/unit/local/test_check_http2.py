@@ -94,6 +94,7 @@ async def test_a_ping_is_answered() -> None:
         assert await run_h2ping(definition, LONG_S) == (PASSING, "HTTP2 ping was successful")
 
 
+@pytest.mark.virtual_time
 async def test_nobody_answers() -> None:
     async with serving(silent) as address:
         definition = CheckDefinition(grpc=address, h2ping=address, h2ping_use_tls=False, timeout_ns=SECOND)

@@ -7,7 +7,7 @@ import asyncio
 from pyconsul.local.check_http import run_http
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import PASSING
-from tests.unit.local.test_check_http import LONG_S, OK, serving
+from tests.unit.local.listening import LONG_S, OK, serving
 
 
 async def test_a_check_stops_reading_after_16_mib_instead_of_waiting_for_the_rest() -> None:

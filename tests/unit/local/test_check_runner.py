@@ -84,6 +84,7 @@ async def test_what_an_http_check_sends(runner: CheckRunner) -> None:
     assert [line for line in lines if line.lower().startswith("accept:")] == ["accept: x/y"]
 
 
+@pytest.mark.virtual_time
 async def test_nobody_answers_an_http_check(runner: CheckRunner) -> None:
     async with listening(nothing) as port:
         url = f"http://127.0.0.1:{port}/"

@@ -38,6 +38,7 @@ async def test_an_answer_passes(listener: socket.socket) -> None:
     assert await check == (PASSING, f"UDP connect {address}: Success")
 
 
+@pytest.mark.virtual_time
 async def test_silence_passes_and_a_refusal_does_not(listener: socket.socket) -> None:
     address = address_of(listener)
     assert await run_udp(CheckDefinition(udp=address), 0.05) == (PASSING, f"UDP connect {address}: Success")

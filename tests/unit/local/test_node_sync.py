@@ -17,6 +17,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock, seeded_random
+from tests.unit.local.harness import state
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", LAN, {"rack": "1"})
@@ -70,10 +71,6 @@ class Agent:
             LocalState("here", seeded_random(1)), lambda: replicated, lambda: self.node, SystemClock(),
             seeded_random(1), logging.getLogger("agent"),
         )  # fmt: skip
-
-
-def state() -> LocalState:
-    return LocalState("here", seeded_random(1))
 
 
 @pytest.mark.parametrize(

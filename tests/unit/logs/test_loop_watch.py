@@ -1,42 +1,10 @@
-"""The watch over the event loop: what counts as blocked, how often it is told, and a real loop that is held up."""
-
-import subprocess
-import sys
+"""The watch over the event loop: what counts as blocked, and how often it is logged."""
 
 import pytest
 
-from pyconsul.logs.loop_watchdog import MESSAGE, TICK_SECONDS, ClockSample, StallCounter
-from pyconsul.testing.processes import blocked_ms
+from pyconsul.logs.loop_watchdog import TICK_SECONDS, ClockSample, StallCounter
 
 START = ClockSample(100.0, 1.0)
-
-HELD_UP = """
-import asyncio, logging, sys, time
-from pyconsul.logs.log_lines import text_line
-from pyconsul.logs.loop_watchdog import LoopWatchdog
-
-class Printed(logging.Handler):
-    def emit(self, record):
-        print(text_line(record))
-        asyncio.get_running_loop().stop()
-
-def compute_for_long():
-    end = time.thread_time() + 0.3
-    while time.thread_time() < end:
-        pass
-
-def begin():
-    logger = logging.getLogger("agent")
-    logger.addHandler(Printed())
-    watch = LoopWatchdog(logger)
-    watch.start()
-    asyncio.get_running_loop().call_later(0.1, compute_for_long)
-
-import uvloop
-loop = uvloop.new_event_loop()
-loop.call_soon(begin)
-loop.run_forever()
-"""
 
 
 def after(seconds: float, cpu_time: float, last: ClockSample = START) -> ClockSample:
@@ -83,10 +51,3 @@ def test_the_longest_of_a_second_is_told_once_it_is_over() -> None:
     told.append(blocks.take(calm.now))
     assert [(found[0].stack, found[1]) for found in told if found is not None] == [("first", 1), ("longest", 4)]
     assert blocks.count == 5
-
-
-def test_a_real_loop_that_is_held_up_tells_where() -> None:
-    run = subprocess.run([sys.executable, "-c", HELD_UP], capture_output=True, text=True, timeout=60, check=False)
-    assert MESSAGE in run.stdout, run
-    assert "compute_for_long" in run.stdout
-    assert blocked_ms(run.stdout) >= 200

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator
 from typing import Any
 
@@ -14,7 +13,6 @@ from msgspec.structs import replace
 from pyconsul.api.app import App
 from pyconsul.api.blocking import response_of
 from pyconsul.api.catalog.as_json import serialize_health
-from pyconsul.codec.duration import HOUR
 from pyconsul.codec.field_table import NOT_IN_PROTOBUF
 from pyconsul.codec.fields import Field
 from pyconsul.gossip.member import ALIVE
@@ -241,7 +239,7 @@ def valid_records() -> dict[int, Any]:
             "checks": checks,
             "service_checks": [replace(session.service_checks[0], id=CHECK.check_id)],
         },
-        parts.TOKENS: {"local": False, "auth_method": "", "expires_ns": time.time_ns() + HOUR},
+        parts.TOKENS: {"local": False, "auth_method": "", "expires_ns": 2**62},
         parts.AUTH_METHODS: {"kind": "jwt", "locality": "global", "config": jwt},
         parts.BINDING_RULES: {"selector": "value.name == a", "bind_type": "service"},
         parts.PREPARED_QUERIES: {

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from pyconsul.errors import CallerError
 from pyconsul.model.ca import CaState
-from pyconsul.server.ca import DUE_SECONDS, CertificateAuthority
+from pyconsul.server.ca import CHECK_SECONDS, DUE_SECONDS, CertificateAuthority
 from pyconsul.server.certificates import new_csr, new_key
 from pyconsul.state.archive.ca_records import ca_to_records
 from pyconsul.state.archive.kinds import CA_PROVIDER_STATE
@@ -79,15 +79,15 @@ async def test_a_change_of_lifetimes_keeps_the_root_and_one_of_the_key_does_not(
 
 
 @pytest.mark.parametrize(("years", "trusts_the_old_one"), [(9.5, True), (11, False), (-30, False)])
+@pytest.mark.virtual_time
 async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong(
-    setting: Setting, monkeypatch: pytest.MonkeyPatch, years: float, trusts_the_old_one: bool
+    setting: Setting, years: float, trusts_the_old_one: bool
 ) -> None:
     authority, consensus, clock = setting
-    monkeypatch.setattr("pyconsul.server.ca.CHECK_SECONDS", 0.01)
     (first,) = current(consensus).roots
     clock.now += years * 365 * DAY
     duty = asyncio.create_task(authority.lead())
-    await asyncio.sleep(0.05)
+    await asyncio.sleep(5 * CHECK_SECONDS)
     assert current(consensus).roots == [first], "the clock may be set soon"
     replaced = asyncio.Event()
     consensus.store.watches.table("ca", replaced.set)
@@ -97,7 +97,7 @@ async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong
     assert old.id == first.id and new.not_before <= clock.now < new.not_after
     assert bool(new.intermediates) == trusts_the_old_one
     clock.now += DUE_SECONDS
-    await asyncio.sleep(0.05)
+    await asyncio.sleep(5 * CHECK_SECONDS)
     assert current(consensus).roots == [new, old]
     duty.cancel()
 

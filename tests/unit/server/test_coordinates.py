@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
+
+import pytest
 
 from pyconsul.errors import NoLeaderError
 from pyconsul.model.catalog import Coordinate
 from pyconsul.server.coordinates import BATCH_MAX, BATCHES_MAX, CoordinateBatches, send_interval
 from pyconsul.state.fsm.commands import Command, CoordinateBatch
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
 
 
 def at(node: str, place: float) -> Coordinate:
@@ -29,9 +33,7 @@ class Written:
         return True
 
     async def until(self, count: int) -> None:
-        async with asyncio.timeout(10):
-            while len(self.batches) < count:
-                await asyncio.sleep(0.005)
+        await until(lambda: len(self.batches) >= count, f"{count} batches")
 
 
 async def test_the_last_coordinate_of_a_node_counts() -> None:

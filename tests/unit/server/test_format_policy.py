@@ -17,19 +17,19 @@ from pyconsul.server.leadership.timeline_duties import begin_timeline
 from pyconsul.state.fsm.commands import KVDelete
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until
-from tests.unit.server.test_history_retention import DAY, Leader
+from tests.unit.server.fake_leader import DAY, FakeLeader
 
 pytestmark = pytest.mark.virtual_time
 
 
-async def format_after(seconds: float, leader: Leader, formats: FormatPolicy) -> int:
+async def format_after(seconds: float, leader: FakeLeader, formats: FormatPolicy) -> int:
     leader.now += seconds
     await begin_timeline(cast(ConsensusApi, leader), formats)
     return leader.store.format
 
 
 async def test_a_new_cluster_takes_the_newest_format_once_gossip_knows_its_servers() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     formats, leader.format_gate = leader.formats(is_founding=True), None
     assert await format_after(0, leader, formats) == FORMAT_2
     leader.format_gate = FORMAT_5
@@ -39,7 +39,7 @@ async def test_a_new_cluster_takes_the_newest_format_once_gossip_knows_its_serve
 
 @pytest.mark.parametrize("is_founding", [False, True])
 async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding: bool) -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.store.use_format(FORMAT_4)
     formats = leader.formats(is_founding)
     for seconds, readers in ((0, FORMAT_4), (DAY, FORMAT_5), (DAY / 2, FORMAT_4), (DAY, FORMAT_5), (DAY - 1, FORMAT_5)):
@@ -53,14 +53,14 @@ async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding:
 
 @pytest.mark.parametrize("is_founding", [False, True])
 async def test_without_a_history_the_format_stays(is_founding: bool) -> None:
-    leader = Leader()
+    leader = FakeLeader()
     formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FORMAT_5
     assert [await format_after(DAY, leader, formats) for _ in range(2)] == [FORMAT_2, FORMAT_2]
     assert formats.status() == FormatStatus(FORMAT_2, HISTORY_DISABLED)
 
 
 async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_after_a_downgrade() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.store.use_format(FORMAT_4)
     formats = leader.formats()
     for seconds, readers, expected in (
@@ -78,7 +78,7 @@ async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_a
 
 
 async def test_the_format_stays_until_what_must_precede_it_is_written() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     formats, leader.format_gate = leader.formats(upgrade_delay_seconds=0.0), FORMAT_5
     leader.preparation_fails = True
     with pytest.raises(NoLeaderError):

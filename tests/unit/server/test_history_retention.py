@@ -2,94 +2,26 @@
 
 from __future__ import annotations
 
-import logging
 from random import Random
-from typing import Any, cast
 
 import pytest
 
-from pyconsul.config.sections import KeyHistory
-from pyconsul.config.setting import default
-from pyconsul.errors import ConfigError, NoLeaderError, NotYetError
+from pyconsul.errors import ConfigError
 from pyconsul.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5
 from pyconsul.model.catalog import Node, Service
-from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.state import history_limits
-from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.audit_header import with_header
-from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVDelete, KVDeleteTree, KVSet, Register, encode
-from pyconsul.state.fsm.required_format import required_format
+from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVDelete, KVDeleteTree, KVSet, Register
 from pyconsul.state.history_reader import HistoryReader
-from pyconsul.state.store import Store
 from pyconsul.system.clock import GRACE_SECONDS
 from pyconsul.testing.config import agent_config
+from tests.unit.server.fake_leader import DAY, FakeLeader
 
 LIMIT = 1 << 20
-DAY = 86_400.0
-
-
-class Leader:
-    """Clock and consensus of a cluster of one. ``format_gate``: the data format that all servers read."""
-
-    def __init__(self) -> None:
-        self.machine = StateMachine(Store())
-        self.now = 1_700_000_000.0
-        self.wall_error = 0.0
-        self.format_gate: Any = FORMAT_4
-        self.preparation_fails = False
-
-    @property
-    def store(self) -> Store:
-        return self.machine.store
-
-    def wall(self) -> float:
-        return self.now + self.wall_error
-
-    def monotonic(self) -> float:
-        return self.now
-
-    async def write(self, command: AnyCommand) -> Any:
-        return self.do(command)
-
-    def do(self, command: AnyCommand) -> Any:
-        needed = required_format(command).format
-        if needed > self.format_gate:
-            raise NotYetError("server old has to be upgraded first")
-        self.store.use_format(max(needed, self.store.format))
-        data = encode(command)
-        if self.store.history.on:
-            data = with_header(data, b"", int(self.wall() * 1000))
-        return self.machine.apply_bytes(self.machine.applied_index + 1, data)
-
-    def changes(self, key: bytes) -> int:
-        return len(HistoryReader(self.store, key, True).changes(100_000)[0])
-
-    async def _prepare(self) -> None:
-        if self.preparation_fails:
-            raise NoLeaderError
-
-    def formats(self, is_founding: bool = False, **settings: Any) -> FormatPolicy:
-        return FormatPolicy(*self._arguments(settings), lambda: self.format_gate, self._prepare, is_founding)
-
-    def duty(self, is_founding: bool | None = None, **settings: Any) -> HistoryRetention:
-        """By default, it has founded the cluster if nothing was written yet."""
-        is_founding = not self.store.applied_index if is_founding is None else is_founding
-        return HistoryRetention(*self._arguments(settings), self.formats(is_founding, **settings))
-
-    def _arguments(self, settings: dict[str, Any]) -> tuple[ConsensusApi, Any, logging.Logger, KeyHistory]:
-        return cast(ConsensusApi, self), self, logging.getLogger("test"), default(KeyHistory, **settings)
-
-    async def lead(self, duty: HistoryRetention, seconds: float, checks: int = 10) -> None:
-        await duty.check()
-        for _ in range(checks):
-            self.now += seconds / checks
-            await duty.check()
 
 
 async def test_a_new_cluster_has_a_history_from_the_beginning() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     await leader.duty().check()
     assert leader.store.history.on and leader.store.history.since_at == int(leader.now * 1000)
 
@@ -102,14 +34,14 @@ OF_AN_OLDER_VERSION = (
 
 @pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
 async def test_the_first_leader_begins_it_also_after_writes_that_waited(command: AnyCommand) -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.do(command)
     await leader.duty(is_founding=True).check()
     assert leader.store.history.on and leader.store.format == FORMAT_4
 
 
 async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     duty = leader.duty()
     leader.do(OF_AN_OLDER_VERSION[1])
     await duty.check()
@@ -118,7 +50,7 @@ async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
 
 @pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
 async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyCommand) -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.do(command)
     leader.format_gate = FORMAT_2
     duty = leader.duty()
@@ -130,7 +62,7 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyComma
 
 
 async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.do(OF_AN_OLDER_VERSION[0])
     for readers, begins in ((FORMAT_2, False), (FORMAT_3, True)):
         leader.format_gate = readers
@@ -139,7 +71,7 @@ async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
 
 
 async def test_one_setting_ends_it() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     await leader.duty().check()
     leader.do(KVSet(b"a", b""))
     await leader.duty(enabled=False).check()
@@ -148,7 +80,7 @@ async def test_one_setting_ends_it() -> None:
 
 async def test_it_keeps_to_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 5000)
-    leader = Leader()
+    leader = FakeLeader()
     duty = leader.duty(max_bytes=2000, max_age_seconds=30 * DAY)
     await duty.check()
     for number in range(400):
@@ -161,7 +93,7 @@ async def test_it_keeps_to_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_history_of_the_last_release_keeps_its_format_for_a_day() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.do(HistoryKeep(True, 0, 1))
     leader.do(KVSet(b"a", b""))
     duty = leader.duty(max_age_seconds=1e12)
@@ -175,7 +107,7 @@ async def test_a_history_of_the_last_release_keeps_its_format_for_a_day() -> Non
 async def test_excluded_keys_are_forgotten_while_a_server_is_too_old_to_exclude_them(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    leader = Leader()
+    leader = FakeLeader()
     leader.do(HistoryKeep(True, 0, 1))
     leader.format_gate = FORMAT_3
     duty = leader.duty(exclude_prefixes=("secret/",))
@@ -197,7 +129,7 @@ def test_a_prefix_that_would_not_exclude_what_it_seems_to_is_refused(prefix: str
 
 async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 1000)
-    leader = Leader()
+    leader = FakeLeader()
     duty = leader.duty(max_age_seconds=30 * DAY)
     await duty.check()
     for number in range(12):
@@ -211,9 +143,9 @@ async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pyte
     assert [each.was for each in next(left.batches())] == [each.was for each in next(page.batches())][3:]
 
 
-async def with_two_changes() -> tuple[Leader, HistoryRetention]:
+async def with_two_changes() -> tuple[FakeLeader, HistoryRetention]:
     """The history is older than ``max_age``. The changes of the key ``a`` are a day old."""
-    leader = Leader()
+    leader = FakeLeader()
     duty = leader.duty()
     await leader.lead(duty, 50 * DAY)
     for value in (b"good", b"bad"):
@@ -262,7 +194,7 @@ async def test_changes_with_a_wrong_time_neither_take_others_along_nor_hold_them
 
 
 async def test_the_only_change_stays_although_the_clock_was_behind_at_its_time() -> None:
-    leader = Leader()
+    leader = FakeLeader()
     duty = leader.duty()
     await leader.lead(duty, 50 * DAY)
     leader.wall_error = -40 * DAY
@@ -274,7 +206,7 @@ async def test_the_only_change_stays_although_the_clock_was_behind_at_its_time()
 
 @pytest.mark.parametrize(("number", "changes"), [(FORMAT_4, 10), (FORMAT_5, 11)])
 async def test_a_change_after_the_clock_was_set_back_is_not_coalesced(number: int, changes: int) -> None:
-    leader = Leader()
+    leader = FakeLeader()
     await leader.duty().check()
     leader.store.use_format(number)
     for value in range(20):
@@ -296,7 +228,7 @@ CHURN = {
 @pytest.mark.parametrize("name", CHURN)
 @pytest.mark.parametrize("size", [1500, 20_000])
 async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:
-    (quiet, key_of), leader, random = CHURN[name], Leader(), Random(1)
+    (quiet, key_of), leader, random = CHURN[name], FakeLeader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)
     await duty.check()
     for edits in range(1, 5):
@@ -315,7 +247,7 @@ async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:
 
 async def test_few_prefixes_have_a_beginning_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history_limits, "GAPS_MAX", 3)
-    leader, random = Leader(), Random(1)
+    leader, random = FakeLeader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)
     await duty.check()
     leader.do(KVSet(b"prod/x", b""))
@@ -329,7 +261,7 @@ async def test_few_prefixes_have_a_beginning_of_their_own(monkeypatch: pytest.Mo
 
 
 async def test_a_folder_deleted_by_mistake_is_not_taken_for_churn() -> None:
-    leader, random = Leader(), Random(1)
+    leader, random = FakeLeader(), Random(1)
     duty = leader.duty(max_bytes=LIMIT)
     await duty.check()
     for number in range(1200):  # ten prefixes share the history evenly

@@ -18,8 +18,8 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MemoryAgent
 
 NODE = Register(Node("", "n", "10.0.0.1", "dc2"), None, [])
 POLICY, ANONYMOUS = AclSet(MANAGEMENT), AclSet(Token(ANONYMOUS_ID, ANONYMOUS_SECRET))
@@ -77,7 +77,7 @@ def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
 
 
 async def test_nobody_gets_the_first_token_while_it_is_open_whose_the_tokens_are():
-    site = LocalApi(agent_config(datacenter="dc2", primary_datacenter="dc1"))
-    site.api.resolver = await tokens_of(site.backend, "")
-    site.backend.consensus.store.format = FORMAT_2
-    assert "primary_datacenter_confirmed" in await site.ask("PUT", "/v1/acl/bootstrap", status=403)
+    agent = MemoryAgent(agent_config(datacenter="dc2", primary_datacenter="dc1"))
+    agent.api.resolver = await tokens_of(agent.backend, "")
+    agent.backend.consensus.store.format = FORMAT_2
+    assert "primary_datacenter_confirmed" in await agent.ask("PUT", "/v1/acl/bootstrap", status=403)

@@ -5,11 +5,12 @@ None of them is forgotten when a question fails.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast
+
+import pytest
 
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.raft.messages import ReadState
@@ -20,6 +21,9 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.read_rounds import WAIT_SECONDS_MAX, ReadRounds
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import SystemClock, seeded_random
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
 
 
 class Raft:
@@ -116,10 +120,7 @@ async def test_reads_end_with_an_error_when_no_leader_comes() -> None:
     for mode in ReadMode:
         raft.heard_from_leader = False
         ask(consensus, answers, mode.value, mode)
-    deadline = asyncio.get_running_loop().time() + 10
-    while len(answers) < len(ReadMode):
-        assert asyncio.get_running_loop().time() < deadline
-        await asyncio.sleep(0.001)
+    await until(lambda: len(answers) == len(ReadMode), "all answers", 10)
     assert {type(answer) for answer in answers.values()} == {NoLeaderError}
 
 

@@ -14,9 +14,8 @@ from pyconsul.state.fsm.commands import KVSet
 from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
-from tests.kit.cluster import Cluster
+from tests.kit.cluster import Cluster, until_readiness
 from tests.kit.virtual_time import until
-from tests.unit.server.test_readiness import reports
 
 pytestmark = pytest.mark.virtual_time
 
@@ -34,8 +33,8 @@ async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
     monkeypatch.setattr(sick.raft.writer, "save", lambda batch: None)
     await sick.consensus.write(KVSet(b"a", b"", 0))
     await until(lambda: not sick.raft.is_leader, "another leader")
-    await reports(sick, "This server's disk is stalled: writes to the log take seconds.")
-    await reports(await cluster.leader(), "")
+    await until_readiness(sick, "This server's disk is stalled: writes to the log take seconds.")
+    await until_readiness(await cluster.leader(), "")
 
     async with asyncio.timeout(60):
         while (state := await sick.operators.autopilot_state()) is None or sick.config.node_id not in state.problems:
@@ -63,4 +62,4 @@ async def test_a_leader_with_a_stalled_disk_is_ready_while_writes_are_committed(
     monkeypatch.setattr(leader.raft.writer, "save", lambda batch: None)
     await leader.consensus.write(KVSet(b"a", b"", 0))
     await until(lambda: leader.health.storage is not None, "a stalled disk")
-    await reports(leader, "")
+    await until_readiness(leader, "")

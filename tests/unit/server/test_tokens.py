@@ -19,7 +19,7 @@ from pyconsul.testing.clocks import SetClock
 from tests.support.steps import steps_of
 
 
-class Server:
+class AclState:
     def __init__(self, *, default: bool = False) -> None:
         self.machine = StateMachine(Store())
         self.clock = SetClock(1000.0)
@@ -39,15 +39,15 @@ class Server:
 
 
 @pytest.fixture
-def server() -> Server:
-    made = Server()
+def server() -> AclState:
+    made = AclState()
     made.policy('key "a" { policy = "write" }')
     made.apply(AclSet(Role("r", "r", policies=["p"])))
     made.apply(AclSet(Token("t", "secret", roles=["r"])))
     return made
 
 
-def test_changes_hold_for_the_next_request(server: Server) -> None:
+def test_changes_hold_for_the_next_request(server: AclState) -> None:
     assert server.may("secret", "key:write")
     server.policy('key "a" { policy = "read" }')
     assert not server.may("secret", "key:write")
@@ -62,13 +62,13 @@ def test_changes_hold_for_the_next_request(server: Server) -> None:
         server.resolver.resolve("secret")
 
 
-def test_rights_of_a_policy_that_an_earlier_version_misread_end(server: Server) -> None:
+def test_rights_of_a_policy_that_an_earlier_version_misread_end(server: AclState) -> None:
     """It took ``acl = "Write"`` for full rights."""
     server.apply(AclSet(Policy("p", "p", "", 'acl = "Write"', [Rule("acl", "", False, "write")])))
     assert not server.may("secret", "acl:write")
 
 
-def test_each_request_is_measured(server: Server) -> None:
+def test_each_request_is_measured(server: AclState) -> None:
     for secret in ("secret", "secret", ""):
         server.resolver.resolve(secret)
     with pytest.raises(UnknownTokenError):
@@ -76,7 +76,7 @@ def test_each_request_is_measured(server: Server) -> None:
     assert server.metrics.sample(ACL_RESOLVE).totals[0] == 4
 
 
-def test_another_state_counts_at_once(server: Server) -> None:
+def test_another_state_counts_at_once(server: AclState) -> None:
     assert server.may("secret", "key:write")
     snapshot = b"".join(StateMachine(Store()).snapshot())
     server.machine.restore([snapshot])
@@ -87,8 +87,8 @@ def test_another_state_counts_at_once(server: Server) -> None:
     assert server.resolver.resolve("secret").accessor_id == "u"
 
 
-def test_a_restored_policy_with_the_same_index_has_its_own_rules(server: Server) -> None:
-    other = Server()
+def test_a_restored_policy_with_the_same_index_has_its_own_rules(server: AclState) -> None:
+    other = AclState()
     other.policy('key "a" { policy = "deny" }')
     other.apply(AclSet(Token("t", "secret", policies=["p"])))
     assert server.may("secret", "key:read")
@@ -96,7 +96,7 @@ def test_a_restored_policy_with_the_same_index_has_its_own_rules(server: Server)
     assert not server.may("secret", "key:read")
 
 
-def test_a_local_token_holds_in_its_datacenter_only(server: Server) -> None:
+def test_a_local_token_holds_in_its_datacenter_only(server: AclState) -> None:
     local = Token("l", "local", local=True)
     server.apply(AclSet(local))
     server.apply(AclSet(Token("e", "expired", local=True, expires_ns=1)))
@@ -107,7 +107,7 @@ def test_a_local_token_holds_in_its_datacenter_only(server: Server) -> None:
         policies_in("dc2", local, "dc1", [])
 
 
-def test_an_expired_token_is_unknown(server: Server) -> None:
+def test_an_expired_token_is_unknown(server: AclState) -> None:
     server.apply(AclSet(Token("e", "short", expires_ns=1060 * 10**9)))
     assert server.resolver.resolve("short").accessor_id == "e"
     server.clock.now = 1060.0
@@ -115,26 +115,26 @@ def test_an_expired_token_is_unknown(server: Server) -> None:
         server.resolver.resolve("short")
 
 
-def test_without_a_token_the_anonymous_one_acts(server: Server) -> None:
+def test_without_a_token_the_anonymous_one_acts(server: AclState) -> None:
     assert server.resolver.resolve("").accessor_id == ANONYMOUS_ID
     assert not server.may("", "key:read")
     server.apply(AclSet(Token(ANONYMOUS_ID, "anonymous", policies=["p"])))
     assert server.may("", "key:read")
-    assert Server(default=True).may("", "key:write")
+    assert AclState(default=True).may("", "key:write")
 
 
-def test_policies_of_other_datacenters_do_not_count(server: Server) -> None:
+def test_policies_of_other_datacenters_do_not_count(server: AclState) -> None:
     server.policy('key "a" { policy = "write" }', datacenters=["dc2"])
     assert not server.may("secret", "key:write")
 
 
 @pytest.mark.parametrize("secret", ["allow", "deny", "manage"])
-def test_reserved_words(server: Server, secret: str) -> None:
+def test_reserved_words(server: AclState, secret: str) -> None:
     with pytest.raises(CallerError, match="Cannot resolve root ACL"):
         server.resolver.resolve(secret)
 
 
-def test_a_request_costs_the_same_however_many_tokens_and_policies_there_are(server: Server) -> None:
+def test_a_request_costs_the_same_however_many_tokens_and_policies_there_are(server: AclState) -> None:
     def cost() -> int:
         resolver = TokenResolver(lambda: server.machine.store, server.clock, "dc1", default=False)
         return steps_of(lambda: resolver.resolve("secret").allows("key:write", "a"))

@@ -11,14 +11,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyconsul.formats import FORMAT
 from pyconsul.model.catalog import Check, Node
 from pyconsul.model.history import FOREVER, Author
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
 from pyconsul.state import history, history_pages
 from pyconsul.state.fsm import commands as c
-from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import parse_header, with_header, with_header_of, with_timestamp, without_header
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.history_limits import excess, expired
@@ -31,14 +29,12 @@ from pyconsul.state.history_reader import (
     NotRetainedError,
     PageCursor,
 )
-from pyconsul.state.history_rows import PAGE
-from pyconsul.state.store import KEYS, Store
+from pyconsul.state.store import KEYS
+from tests.unit.state.history_machine import BEGUN, HOUR, HistoryMachine, holds
 
 SESSION = "a0000000-0000-4000-8000-000000000001"
 NAMES = [b"a", b"a/", b"a/b", b"a/c/d", b"b"]
 NODE = Node("", "n", "10.0.0.1", "dc1")
-HOUR = 3_600_000
-BEGUN = 1_700_000_000_000
 
 names = st.sampled_from(NAMES)
 values = st.binary(max_size=3)
@@ -57,43 +53,9 @@ locks = st.one_of(
 pauses = st.sampled_from([0, 1000, 100_000, 30 * HOUR])
 
 
-class Server:
-    """A state machine whose commands tell who wrote them, and when."""
-
-    def __init__(self, number: int = FORMAT) -> None:
-        self.machine = StateMachine(Store())
-        self.machine.store.use_format(number)
-        self.now = BEGUN
-        self.do(c.HistoryKeep(True, 0, BEGUN))
-
-    @property
-    def store(self) -> Store:
-        return self.machine.store
-
-    def do(self, command: Any, after_ms: int = 0, by: str = "") -> int:
-        """Returns the index."""
-        self.now += after_ms
-        data = c.encode(command)
-        if command.signed:
-            data = with_header(data, msgspec.msgpack.encode(Author(name=by)), self.now)
-        self.machine.apply_bytes(self.machine.applied_index + 1, data)
-        return self.machine.applied_index
-
-    def past(self, key: bytes = b"", recurse: bool = True) -> HistoryReader:
-        return HistoryReader(self.store, key, recurse)
-
-    def content(self) -> dict[bytes, tuple[bytes, int]]:
-        return {entry.key: (entry.value, entry.flags) for entry in self.store.kv.list(b"")}
-
-    def restart(self) -> None:
-        machine = StateMachine(Store())
-        machine.restore(list(self.machine.snapshot()))
-        self.machine = machine
-
-
 @pytest.fixture
-def server() -> Server:
-    return Server()
+def server() -> HistoryMachine:
+    return HistoryMachine()
 
 
 @pytest.fixture
@@ -109,13 +71,13 @@ def set_small(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(history, name, value)
 
 
-def known(server: Server, index: int) -> dict[bytes, Any]:
+def known(server: HistoryMachine, index: int) -> dict[bytes, Any]:
     return {
         key: (was.value, was.flags) if isinstance(was, KeyVersion) else was for key, was in server.past().state(index)
     }
 
 
-def states_of(server: Server, steps: list[tuple[Any, int, bool]]) -> dict[int, dict[bytes, tuple[bytes, int]]]:
+def states_of(server: HistoryMachine, steps: list[tuple[Any, int, bool]]) -> dict[int, dict[bytes, tuple[bytes, int]]]:
     """By index. A restart and the work in the background change nothing."""
     states = {server.machine.applied_index: server.content()}
     for command, pause, is_tidy in steps:
@@ -135,7 +97,7 @@ def states_of(server: Server, steps: list[tuple[Any, int, bool]]) -> dict[int, d
 def test_it_knows_every_former_state(steps: list[tuple[Any, int, bool]]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
-        server = Server()
+        server = HistoryMachine()
         for index, content in states_of(server, steps).items():
             assert known(server, index) == content
 
@@ -146,7 +108,7 @@ def test_what_it_knows_is_true(steps: list[tuple[Any, int, bool]]) -> None:
     """Of what changed quickly, or under a lock, it need not know everything."""
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
-        server = Server()
+        server = HistoryMachine()
         server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
         server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
         for index, content in states_of(server, steps).items():
@@ -168,7 +130,7 @@ removals = st.one_of(
 def test_it_names_what_it_lacks_and_never_guesses(steps: list[tuple[Any, bool]], data: st.DataObject) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
-        server = Server()
+        server = HistoryMachine()
         states = {1: (server.now, server.content())}
         for command, is_restarted in steps:
             if command == "damage":
@@ -213,7 +175,7 @@ def test_snapshots_do_not_depend_on_the_deferred_work(steps: list[tuple[Any, int
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
         patch.setattr(history, "PAGES_AT_ONCE", 1)
-        idle, busy = Server(), Server()
+        idle, busy = HistoryMachine(), HistoryMachine()
         for command, rounds in steps:
             for each in (idle, busy):
                 each.do(command, HOUR)
@@ -226,7 +188,7 @@ def test_snapshots_do_not_depend_on_the_deferred_work(steps: list[tuple[Any, int
         assert busy.past().latest(3) == [each for each in whole if newest[each.change.key] is each][:3]
 
 
-def test_a_change_tells_who_when_and_what(server: Server) -> None:
+def test_a_change_tells_who_when_and_what(server: HistoryMachine) -> None:
     server.do(c.KVSet(b"dsn", b"old"), HOUR, "setup")
     made = server.do(c.KVSet(b"dsn", b"new", 7), HOUR, "deploy")
     server.do(c.KVSet(b"other", b"x"))
@@ -240,7 +202,7 @@ def test_a_change_tells_who_when_and_what(server: Server) -> None:
     assert (created.before, created.after) == (None, changed.before)
 
 
-def test_it_is_listed_page_by_page(server: Server, small: None) -> None:
+def test_it_is_listed_page_by_page(server: HistoryMachine, small: None) -> None:
     for number in range(20):
         server.do(c.KVSet(b"k%d" % number, b"v"))
     server.do(c.KVDeleteTree(b"k"))  # many changes with the same index
@@ -259,7 +221,7 @@ def test_it_is_listed_page_by_page(server: Server, small: None) -> None:
     assert [each.change.key for each in server.past().latest(3)] == [b"k0", b"k1", b"k10"]
 
 
-def test_locks_and_heartbeats_take_no_space(server: Server) -> None:
+def test_locks_and_heartbeats_take_no_space(server: HistoryMachine) -> None:
     server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     edited = server.do(c.KVSet(b"config", b"by a person"), HOUR)
@@ -279,7 +241,7 @@ def test_locks_and_heartbeats_take_no_space(server: Server) -> None:
 @pytest.mark.parametrize(
     "end", [c.SessionDestroy(SESSION), c.Deregister("n"), c.Register(NODE, None, [Check("n", "c", "c", "critical")])]
 )
-def test_the_end_of_a_session_deletes_keys_at_its_time(server: Server, end: Any) -> None:
+def test_the_end_of_a_session_deletes_keys_at_its_time(server: HistoryMachine, end: Any) -> None:
     server.do(c.Register(NODE, None, [Check("n", "c", "c", "passing")]))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", ["c"], None, ["c"])))
     server.do(c.KVSet(b"a", b"1"))
@@ -290,7 +252,7 @@ def test_the_end_of_a_session_deletes_keys_at_its_time(server: Server, end: Any)
 
 
 @pytest.mark.parametrize("delete", [c.KVDelete(b"beat/1"), c.KVDeleteTree(b"beat/")])
-def test_a_heartbeat_that_is_deleted_comes_back(server: Server, delete: Any) -> None:
+def test_a_heartbeat_that_is_deleted_comes_back(server: HistoryMachine, delete: Any) -> None:
     for number in range(30):
         server.do(c.KVSet(b"beat/1", b"%d" % number, 0), after_ms=1000)
     server.do(delete, after_ms=1000)
@@ -299,13 +261,13 @@ def test_a_heartbeat_that_is_deleted_comes_back(server: Server, delete: Any) -> 
     assert change.then is not None and change.then.value == b"29"
 
 
-def undone(server: Server, key: bytes) -> dict[bytes, bytes | None]:
+def undone(server: HistoryMachine, key: bytes) -> dict[bytes, bytes | None]:
     past = server.past(key, key.endswith(b"/"))
     return {step.key: step.then and step.then.value for step in past.undo(past.last_change()).changes}
 
 
 @pytest.mark.parametrize("asked", [b"app/state", b"app/"])
-def test_an_undo_takes_back_a_run_and_nothing_before_it(server: Server, asked: bytes) -> None:
+def test_an_undo_takes_back_a_run_and_nothing_before_it(server: HistoryMachine, asked: bytes) -> None:
     server.do(c.Register(NODE))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     server.do(c.KVSet(b"app/state", b"good"))
@@ -318,7 +280,7 @@ def test_an_undo_takes_back_a_run_and_nothing_before_it(server: Server, asked: b
     assert undone(server, asked.replace(b"state", b"quick")) == {b"app/quick": b"9"}
 
 
-def test_a_heartbeat_does_not_hide_the_last_edit_of_its_folder(server: Server) -> None:
+def test_a_heartbeat_does_not_hide_the_last_edit_of_its_folder(server: HistoryMachine) -> None:
     for number in range(60):
         server.do(c.KVSet(b"app/beat", b"%d" % number), 1000)
         if number in (30, 40):
@@ -326,7 +288,7 @@ def test_a_heartbeat_does_not_hide_the_last_edit_of_its_folder(server: Server) -
     assert undone(server, b"app/") == {b"app/dsn": b"30"}
 
 
-def test_large_values_keep_their_fact(server: Server) -> None:
+def test_large_values_keep_their_fact(server: HistoryMachine) -> None:
     made = server.do(c.KVSet(b"large", b"x" * (history_pages.VALUE_MAX + 1)), HOUR)
     server.do(c.KVSet(b"large", b"small"), HOUR)
     [change, _], _ = server.past().changes(10)
@@ -334,7 +296,7 @@ def test_large_values_keep_their_fact(server: Server) -> None:
     assert server.past().undo(made).left == [(b"large", TOO_LARGE)]
 
 
-def test_a_folder_comes_back(server: Server, small: None) -> None:
+def test_a_folder_comes_back(server: HistoryMachine, small: None) -> None:
     for number in range(9):
         server.do(c.KVSet(b"app/%d" % number, b"%d" % number, number), HOUR)
     before = server.content()
@@ -349,7 +311,7 @@ def test_a_folder_comes_back(server: Server, small: None) -> None:
     assert server.content() == {**before, b"elsewhere": (b"1", 0)}
 
 
-def test_an_undo_leaves_locked_keys(server: Server) -> None:
+def test_an_undo_leaves_locked_keys(server: HistoryMachine) -> None:
     server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))
     made = server.do(c.KVSet(b"leader", b"1"), HOUR)
@@ -357,7 +319,7 @@ def test_an_undo_leaves_locked_keys(server: Server) -> None:
     assert server.past().undo(made).left == [(b"leader", LOCKED)]
 
 
-def test_the_past_by_time(server: Server) -> None:
+def test_the_past_by_time(server: HistoryMachine) -> None:
     times = [(server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR), server.now) for n in range(10)]
     past = server.past()
     for index, at in times:
@@ -366,7 +328,7 @@ def test_the_past_by_time(server: Server) -> None:
         past.index_at(BEGUN - 1)
 
 
-def test_the_time_of_a_hidden_change_is_hidden(server: Server, small: None) -> None:
+def test_the_time_of_a_hidden_change_is_hidden(server: HistoryMachine, small: None) -> None:
     was = {}
     for number in range(9):
         server.do(c.KVSet(b"secret" if number % 3 else b"a", b"%d" % number * 100), HOUR)
@@ -379,7 +341,7 @@ def test_the_time_of_a_hidden_change_is_hidden(server: Server, small: None) -> N
     }
 
 
-def test_old_changes_are_dropped(server: Server, small: None) -> None:
+def test_old_changes_are_dropped(server: HistoryMachine, small: None) -> None:
     indexes = [server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR) for n in range(50)]
     assert expired(server.store.history, BEGUN, BEGUN + 999 * HOUR, FOREVER) is None
     assert excess(server.store.history, 1 << 20, False) is None
@@ -399,7 +361,7 @@ def test_old_changes_are_dropped(server: Server, small: None) -> None:
     assert not server.store.history.on and not server.store.history.open
 
 
-def test_what_is_forgotten_is_nowhere(server: Server, small: None) -> None:
+def test_what_is_forgotten_is_nowhere(server: HistoryMachine, small: None) -> None:
     for number in range(30):
         server.do(c.KVSet(b"app/secret", b"secret %d" % number), HOUR)
         server.do(c.KVSet(b"app/other", b"other %d" % number), HOUR)
@@ -416,15 +378,9 @@ def test_what_is_forgotten_is_nowhere(server: Server, small: None) -> None:
     assert any(b"other" in was for was in held if was) and not any(b"secret" in was for was in held if was)
 
 
-def holds(server: Server, text: bytes) -> bool:
-    """Whether a snapshot has this text."""
-    rows = filter(None, server.store.history.freeze())
-    return any(text in (zlib.decompress(row.data) if row.kind == PAGE else row.data) for row in rows)
-
-
 @pytest.mark.parametrize("later", [0, 1, 2000], ids=["open", "closed", "in a page"])
 @pytest.mark.parametrize("how", ["keep", "trim", "exclude"])
-def test_a_dropped_value_is_in_no_snapshot(server: Server, later: int, how: str) -> None:
+def test_a_dropped_value_is_in_no_snapshot(server: HistoryMachine, later: int, how: str) -> None:
     server.do(c.KVSet(b"db/password", b"hunter2"))
     gone = server.do(c.KVDelete(b"db/password"))
     for number in range(later):
@@ -435,7 +391,7 @@ def test_a_dropped_value_is_in_no_snapshot(server: Server, later: int, how: str)
     assert not holds(server, b"hunter2")
 
 
-def test_a_value_that_an_older_version_had_dropped_goes_at_the_start(server: Server) -> None:
+def test_a_value_that_an_older_version_had_dropped_goes_at_the_start(server: HistoryMachine) -> None:
     server.do(c.KVSet(b"db/password", b"hunter2"))
     server.store.history.since = server.do(c.KVDelete(b"db/password"))
     assert holds(server, b"hunter2")
@@ -444,7 +400,7 @@ def test_a_value_that_an_older_version_had_dropped_goes_at_the_start(server: Ser
 
 
 @pytest.mark.parametrize("deleted", [b"", b"app/", b"app/secret/"])
-def test_an_excluded_key_is_not_recorded_with_its_folder(server: Server, small: None, deleted: bytes) -> None:
+def test_an_excluded_key_is_not_recorded_with_its_folder(server: HistoryMachine, small: None, deleted: bytes) -> None:
     server.do(c.HistoryExclude([b"app/secret/"], BEGUN))
     for number in range(9):
         server.do(c.KVSet(b"app/secret/%d" % number, b"hunter2"))
@@ -457,12 +413,12 @@ def test_an_excluded_key_is_not_recorded_with_its_folder(server: Server, small: 
     assert not server.store.history.purges and not holds(server, b"hunter2")
 
 
-def test_a_failed_transaction_leaves_no_trace(server: Server) -> None:
+def test_a_failed_transaction_leaves_no_trace(server: HistoryMachine) -> None:
     server.do(c.Txn([c.KVOp("set", b"a"), c.KVOp("delete-tree", b""), c.KVOp("check-index", b"b", b"", 0, 7)]))
     assert server.past().changes(10) == ([], None)
 
 
-def test_it_begins_anew_with_a_restored_state(server: Server) -> None:
+def test_it_begins_anew_with_a_restored_state(server: HistoryMachine) -> None:
     server.do(c.HistoryExclude([b"secret/"], BEGUN))
     server.do(c.KVSet(b"a", b"before"), HOUR)
     [rows] = encode_rows([KVEntry(b"a", b"restored", 0, 900, 900)])

@@ -13,11 +13,11 @@ from pyconsul.state.history import PAGES_AT_ONCE
 from pyconsul.state.history_pages import Page
 from pyconsul.state.history_reader import HistoryReader, PageCursor
 from tests.support.steps import steps_of
-from tests.unit.state.test_history import HOUR, Server
+from tests.unit.state.history_machine import HOUR, HistoryMachine
 
 
-def filled(rounds: int) -> Server:
-    server, random = Server(), Random(1)
+def filled(rounds: int) -> HistoryMachine:
+    server, random = HistoryMachine(), Random(1)
     for _ in range(rounds):
         server.do(c.Txn([c.KVOp("set", b"app/%d" % n, random.randbytes(500)) for n in range(1000)]), HOUR)
     return server
@@ -66,9 +66,9 @@ def test_a_search_reads_only_pages_that_may_match(reads: list[Page]) -> None:
 
 
 @pytest.fixture(scope="module")
-def jobs() -> Server:
+def jobs() -> HistoryMachine:
     """300 values of 64 kB have come and gone, and 300 more have been replaced. Their pages are small."""
-    server = Server()
+    server = HistoryMachine()
     for number in range(600):
         server.do(c.KVSet(b"job/%d" % number, b"x" * 64_000))
     for number in range(600):
@@ -89,7 +89,7 @@ SEARCHES: dict[str, Callable[[HistoryReader], object]] = {
 
 
 @pytest.mark.parametrize("name", SEARCHES)
-def test_a_search_holds_only_the_values_of_its_result(jobs: Server, name: str) -> None:
+def test_a_search_holds_only_the_values_of_its_result(jobs: HistoryMachine, name: str) -> None:
     tracemalloc.start()
     try:
         SEARCHES[name](jobs.past(b"job/"))
@@ -100,7 +100,7 @@ def test_a_search_holds_only_the_values_of_its_result(jobs: Server, name: str) -
 
 
 def test_a_command_compresses_few_pages() -> None:
-    server, random = Server(), Random(1)
+    server, random = HistoryMachine(), Random(1)
     for _ in range(2):
         for number in range(300):
             server.do(c.KVSet(b"app/%d" % number, random.randbytes(20_000)), HOUR)

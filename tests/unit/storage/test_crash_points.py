@@ -18,29 +18,12 @@ from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.recovery import Replay
 from pyconsul.storage.wal import Wal
 from tests.support.memory_files import MemoryFiles
+from tests.unit.storage.faulty_files import Stopped, StoppingFiles
 
 ROOT = Path("/data/raft")
 SEGMENT_BYTES = 900
 CONFIGURATION = Configuration((Server("a", "127.0.0.1:8300", True),))
 CHANGES = ("create", "reserve", "write", "truncate", "sync", "rename", "remove", "sync_dir")
-
-
-class Stopped(BaseException):
-    """The process is gone. Not an Exception, so that nothing on the way catches it."""
-
-
-class StoppingFiles(MemoryFiles):
-    """Counts the operations that change the disk and stops before the one with number ``stop_at``."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.count = 0
-        self.stop_at: int | None = None
-
-    def _next(self) -> None:
-        if self.stop_at is not None and self.count >= self.stop_at:
-            raise Stopped
-        self.count += 1
 
 
 def _counted(name: str) -> Callable[..., object]:

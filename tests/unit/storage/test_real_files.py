@@ -1,12 +1,10 @@
-"""The real file system: rights, the lock between processes, durability calls, a whole life."""
+"""The real file system: rights, durability calls, a whole life."""
 
 from __future__ import annotations
 
 import errno
 import os
 import stat
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -17,14 +15,6 @@ from pyconsul.storage import raft_storage
 from pyconsul.storage.files import Files, Guard
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.steps import Steps
-
-HOLDER = """
-import sys
-from pyconsul.storage.raft_storage import RaftStorage
-storage = RaftStorage.open(sys.argv[1])
-print("open", flush=True)
-sys.stdin.read()
-"""
 
 
 def test_a_whole_life(tmp_path: Path) -> None:
@@ -55,26 +45,6 @@ def test_nobody_else_can_read_the_files(tmp_path: Path) -> None:
     assert len(found) == 8
     for item in found:
         assert stat.S_IMODE(item.stat().st_mode) == (0o700 if item.is_dir() else 0o600), item
-
-
-def test_two_processes_cannot_share_a_directory(tmp_path: Path) -> None:
-    path = tmp_path / "raft"
-    holder = subprocess.Popen(
-        [sys.executable, "-c", HOLDER, str(path)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-    )
-    assert holder.stdin is not None and holder.stdout is not None
-    try:
-        assert holder.stdout.readline() == "open\n"
-        with pytest.raises(LockedError) as caught:
-            RaftStorage.open(path)
-        assert str(caught.value) == (
-            f"{path} is in use by another pyconsul process (pid {holder.pid}): "
-            "stop that one or choose another data directory"
-        )
-    finally:
-        holder.kill()
-        holder.communicate()
-    RaftStorage.open(path).close()
 
 
 def test_a_second_open_in_the_same_process_is_refused_until_the_first_is_closed(tmp_path: Path) -> None:

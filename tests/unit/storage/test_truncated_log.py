@@ -17,9 +17,8 @@ from pyconsul.storage.inspect import ProblemFound, inspect
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.segment import HEADER_BYTES
 from tests.support.memory_files import MemoryFiles
-from tests.unit.storage.test_crash_points import Stopped, StoppingFiles
-from tests.unit.storage.test_faults import FaultyFiles
-from tests.unit.storage.test_recovery import ROOT, batch_starts, entries, replace, segments, written
+from tests.unit.storage.faulty_files import FaultyFiles, Stopped, StoppingFiles
+from tests.unit.storage.written_logs import ROOT, batch_starts, entries, replace, segments, written
 
 LOG_END = ROOT / "log-end"
 ACCEPT_LOSS = ROOT / "accept-loss"

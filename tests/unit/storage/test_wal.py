@@ -22,7 +22,8 @@ from pyconsul.storage.segment import (
 )
 from pyconsul.storage.stored_data import LARGE_BYTES
 from pyconsul.storage.wal import Wal
-from tests.unit.storage.test_faults import ROOT, FaultyFiles, entries
+from tests.unit.storage.faulty_files import FaultyFiles
+from tests.unit.storage.written_logs import ROOT, small_entries
 
 ROOMY, TINY = 4096, HEADER_BYTES + 1
 """Segment sizes: for all batches of a test, and for one batch each."""
@@ -40,7 +41,7 @@ def written(segment_bytes: int = ROOMY) -> tuple[FaultyFiles, Wal]:
     """A log with the entries 1 and 2 of term 1."""
     files = FaultyFiles()
     wal = open_log(files, segment_bytes)
-    wal.append(HardState(1, "me", 0), entries(1, 2))
+    wal.append(HardState(1, "me", 0), small_entries(1, 2))
     files.calls.clear()
     return files, wal
 
@@ -61,22 +62,22 @@ def test_a_restart_syncs_a_replayed_batch_before_it_appends_another() -> None:
     files, wal = written()
     files.fail("sync", errno.EIO)
     with pytest.raises(StorageError):
-        wal.append(None, entries(3, 3))
+        wal.append(None, small_entries(3, 3))
     files.kill()
     files.fail("write", errno.EIO)
     with pytest.raises(StorageError):
         open_log(files)
-    assert after_power_cut(files).entries == entries(1, 3)
+    assert after_power_cut(files).entries == small_entries(1, 3)
 
 
 def test_a_segment_whose_name_was_not_synced_is_durable_after_a_restart() -> None:
     files, wal = written(TINY)
     files.fail("sync_dir", errno.EIO)
     with pytest.raises(StorageError):
-        wal.append(None, entries(3, 3))
+        wal.append(None, small_entries(3, 3))
     files.kill()
-    open_log(files).append(None, entries(3, 3))
-    assert after_power_cut(files).entries == entries(1, 3)
+    open_log(files).append(None, small_entries(3, 3))
+    assert after_power_cut(files).entries == small_entries(1, 3)
 
 
 def test_only_the_last_batch_before_a_clean_stop_is_marked_as_closed() -> None:
@@ -90,14 +91,14 @@ def test_only_the_last_batch_before_a_clean_stop_is_marked_as_closed() -> None:
 
 def test_a_closed_log_has_no_open_file_and_refuses_entries() -> None:
     files, wal = written(TINY)
-    wal.append(None, entries(3, 3))
+    wal.append(None, small_entries(3, 3))
     wal.close()
     wal.close()
     assert files._handles == {}
     files, wal = written()
     wal.close()
     with pytest.raises(InvariantError, match="the log is open"):
-        wal.append(None, entries(3, 3))
+        wal.append(None, small_entries(3, 3))
 
 
 # ---- segments and their size
@@ -114,13 +115,13 @@ def test_a_segment_size_beyond_the_limits_is_refused(size: int) -> None:
 def test_a_new_segment_begins_when_the_last_one_has_reached_its_size(room: int, segments: int) -> None:
     files, _ = written()
     files, wal = written(replayed(files).end + room)
-    wal.append(None, entries(3, 3))
+    wal.append(None, small_entries(3, 3))
     assert len(replayed(files).segments) == segments
 
 
 def test_segments_are_numbered_from_one_and_name_their_first_index() -> None:
     files, wal = written(TINY)
-    wal.append(None, entries(3, 3))
+    wal.append(None, small_entries(3, 3))
     headers = [segment.header for segment in replayed(files).segments]
     assert [(header.serial, header.first_index) for header in headers] == [(1, 1), (2, 1), (3, 3)]
 
@@ -129,12 +130,12 @@ def test_space_is_preallocated_once_so_that_later_batches_do_not_grow_the_file()
     files = FaultyFiles()
     files.reserves = True
     wal = open_log(files)
-    wal.append(None, entries(1, 1))
+    wal.append(None, small_entries(1, 1))
     path = wal.segments[-1].path
     size = len(files.contents(path))
     assert size == replayed(files).end + ROOMY
     for index in range(2, 30):
-        wal.append(None, entries(index, index))
+        wal.append(None, small_entries(index, index))
     assert (files.calls.count("reserve"), len(files.contents(path))) == (1, size)
 
 
@@ -143,7 +144,7 @@ def test_more_space_is_preallocated_only_for_a_batch_that_does_not_fit(excess: i
     files = FaultyFiles()
     files.reserves = True
     wal = open_log(files)
-    wal.append(None, entries(1, 1))
+    wal.append(None, small_entries(1, 1))
     wal.append(None, [Entry(1, 2, NORMAL, bytes(ROOMY - FRAME_BYTES - COMMIT_FRAME_BYTES + excess))])
     assert files.calls.count("reserve") == reservations
 
@@ -170,27 +171,27 @@ def test_large_commands_are_returned_with_data_that_is_read_from_the_newest_segm
 def test_compaction_reports_the_last_index_of_each_deleted_segment() -> None:
     files, wal = written(TINY)
     for index in (3, 4):
-        wal.append(None, entries(index, index))
+        wal.append(None, small_entries(index, index))
     assert list(wal.compact_in_steps(3)) == [0, 2, 3]
-    assert after_power_cut(files).entries == entries(4, 4)
+    assert after_power_cut(files).entries == small_entries(4, 4)
 
 
 def test_a_segment_whose_only_entry_was_overwritten_is_deleted_at_once() -> None:
     _, wal = written(TINY)
-    wal.append(None, entries(3, 3))
-    wal.append(None, entries(3, 3, term=2))
+    wal.append(None, small_entries(3, 3))
+    wal.append(None, small_entries(3, 3, term=2))
     assert list(wal.compact_in_steps(2)) == [0, 2, 2]
 
 
 @pytest.mark.parametrize("segment_bytes", [TINY, 400])
 def test_all_segments_before_a_reset_hold_no_entry_any_more(segment_bytes: int) -> None:
     files, wal = written(segment_bytes)
-    wal.append(None, entries(3, 20))
+    wal.append(None, small_entries(3, 20))
     wal.reset(5, 2)
-    wal.append(None, entries(6, 6, term=2))
+    wal.append(None, small_entries(6, 6, term=2))
     assert set(wal.compact_in_steps(0)) == {0}
     found = after_power_cut(files)
-    assert (len(found.segments), found.base_index, found.entries) == (1, 5, entries(6, 6, term=2))
+    assert (len(found.segments), found.base_index, found.entries) == (1, 5, small_entries(6, 6, term=2))
 
 
 @pytest.mark.parametrize("first", [3, 5])
@@ -198,16 +199,20 @@ def test_all_segments_before_a_reset_hold_no_entry_any_more(segment_bytes: int) 
 def test_entries_that_an_installed_snapshot_covers_are_not_written(first: int, last: int) -> None:
     files, wal = written()
     wal.reset(5, 2)
-    wal.append(HardState(2, "you", 5), entries(first, last, term=2))
+    wal.append(HardState(2, "you", 5), small_entries(first, last, term=2))
     found = after_power_cut(files)
-    assert (found.hard_state, found.base_index, found.entries) == (HardState(2, "you", 5), 5, entries(6, last, term=2))
+    assert (found.hard_state, found.base_index, found.entries) == (
+        HardState(2, "you", 5),
+        5,
+        small_entries(6, last, term=2),
+    )
 
 
 @pytest.mark.parametrize("last", [4, 5])
 def test_a_batch_that_an_installed_snapshot_covers_completely_costs_no_write(last: int) -> None:
     files, wal = written()
     wal.reset(5, 2)
-    assert wal.append(None, entries(3, last, term=2)) == []
+    assert wal.append(None, small_entries(3, last, term=2)) == []
     assert files.calls == []
 
 
@@ -216,7 +221,7 @@ def test_entries_that_contradict_an_installed_snapshot_are_refused(first: int) -
     _, wal = written()
     wal.reset(5, 2)
     with pytest.raises(InvariantError, match="entries agree with the snapshot"):
-        wal.append(None, entries(first, 5))
+        wal.append(None, small_entries(first, 5))
 
 
 # ---- disk errors
@@ -234,11 +239,11 @@ def restart(files: FaultyFiles, wal: Wal) -> None:
 
 def append(files: FaultyFiles, wal: Wal) -> None:
     wal.segment_bytes = ROOMY
-    wal.append(None, entries(3, 3))
+    wal.append(None, small_entries(3, 3))
 
 
 def rotate(files: FaultyFiles, wal: Wal) -> None:
-    wal.append(None, entries(3, 3))
+    wal.append(None, small_entries(3, 3))
 
 
 def compact(files: FaultyFiles, wal: Wal) -> None:

@@ -1,11 +1,16 @@
 """Time limits for peers do not count the time in which this agent was behind."""
 
 import asyncio
-import time
+
+import pytest
 
 from pyconsul.system.fair_timers import TIMEOUT_STEPS, fair_timeout
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.clocks import SetClock
+from tests.kit.virtual_time import block
+
+pytestmark = pytest.mark.virtual_time
+
 
 SECONDS = 0.01
 
@@ -14,9 +19,7 @@ async def test_time_in_the_queue_does_not_count() -> None:
     time_slices, expired = TimeSlices(SetClock()), asyncio.Event()
     time_slices.hold()
     fair_timeout(time_slices, SECONDS, expired.set)
-    by_the_clock = asyncio.Event()
-    asyncio.get_running_loop().call_later(3 * SECONDS, by_the_clock.set)
-    await by_the_clock.wait()
+    await asyncio.sleep(3 * SECONDS)
     assert not expired.is_set()
     time_slices.release()
     await asyncio.wait_for(expired.wait(), 30)
@@ -25,9 +28,10 @@ async def test_time_in_the_queue_does_not_count() -> None:
 async def test_a_late_loop_has_several_more_iterations() -> None:
     expired = asyncio.Event()
     fair_timeout(TimeSlices(SetClock()), SECONDS, expired.set)
-    time.sleep(2 * SECONDS)
+    block(2 * SECONDS)
     iterations = 0
     while not expired.is_set():
         await asyncio.sleep(0)
+        block(2 * SECONDS)
         iterations += 1
     assert iterations >= TIMEOUT_STEPS

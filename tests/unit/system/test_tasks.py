@@ -10,6 +10,8 @@ from pyconsul.errors import InvariantError, StorageError
 from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks, errors_logged
 
+pytestmark = pytest.mark.virtual_time
+
 
 async def test_all_have_ended_after_stop() -> None:
     tasks, ended = Tasks(reported_as("a test")), []

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
-import sys
 
 import pytest
 
@@ -60,19 +58,3 @@ def test_two_servers_at_once() -> None:
     with server() as one, server() as two:
         one.client.kv["a"] = "1"
         assert two.client.kv.keys() == []
-
-
-def test_nothing_is_needed_that_windows_lacks() -> None:
-    code = """
-import asyncio, subprocess, sys  # for which Python has other parts there
-for name in ("fcntl", "grp", "pwd", "resource", "syslog", "termios", "uvloop"):
-    sys.modules[name] = None
-asyncio.new_event_loop().close()  # it looks at the platform once
-sys.platform = "win32"
-import pyconsul.testing
-with pyconsul.testing.server() as consul:
-    consul.client.kv["a"] = "1"
-    consul.advance(60)
-    print(consul.client.kv["a"].decode())
-"""
-    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "1\n"

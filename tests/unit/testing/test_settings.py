@@ -2,28 +2,16 @@
 
 from __future__ import annotations
 
-import re
-import subprocess
-import sys
-
 import msgspec
 import pytest
 
-import pyconsul
 from pyconsul.api.limits import HttpSettings
 from pyconsul.testing.config import agent_config, apply_settings
 from pyconsul.testing.local_api import LocalApi, response_of
 from pyconsul.testing.local_thread import running_in_thread, running_local_server
+from tests.unit.testing.harness import assert_limit_of_ten_bytes
 
 WITHOUT_EFFECT = {"chunked_body_max", "pipelined_max"}
-
-
-def assert_limit_of_ten_bytes(address):
-    with pyconsul.Client(address) as client:
-        client.kv["a"] = "x" * 10
-        with pytest.raises(pyconsul.StatusError) as refused:
-            client.kv["a"] = "x" * 11
-    assert refused.value.code == 413
 
 
 @pytest.mark.parametrize(
@@ -32,19 +20,6 @@ def assert_limit_of_ten_bytes(address):
 def test_a_server_in_a_thread(settings):
     with running_local_server(settings) as address:
         assert_limit_of_ten_bytes(address)
-
-
-@pytest.mark.parametrize("settings", ['{"kv_max_value_size": 10}', '{"limits": {"kv_max_value_size": 10}}'])
-def test_the_command(settings):
-    command = [sys.executable, "-m", "pyconsul.testing.local_backend", "--port", "0", "--settings", settings]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
-        try:
-            said = server.stderr.readline()
-            port = re.search(r"port=(\d+)", said)
-            assert port, said
-            assert_limit_of_ten_bytes(f"127.0.0.1:{port[1]}")
-        finally:
-            server.kill()
 
 
 def test_prepare_reaches_the_api_and_may_change_the_settings():

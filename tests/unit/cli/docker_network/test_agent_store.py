@@ -16,6 +16,7 @@ from pyconsul_cli.docker_network import agent_store
 from pyconsul_cli.docker_network.agent_store import AgentStore
 from pyconsul_cli.docker_network.overlay.records import Host
 from pyconsul_cli.docker_network.overlay.view import NETWORKS, PREFIX
+from tests.kit.virtual_time import until
 
 HOST = b'{"address": "192.0.2.1"}'
 NETWORK = b'{"networks": [{"vni": 7, "subnet": "10.77.0.0/24", "gateway": "10.77.0.1", "maker": "docker1"}]}'
@@ -52,8 +53,7 @@ async def test_a_change_whose_answer_is_lost_is_made_once(
     with consul.slow(100):
         monkeypatch.setattr(agent_store, "TIMEOUT_SECONDS", 0.05)
         change = asyncio.create_task(store.commit(TRANSACTION))
-        while tries() < 2:
-            await asyncio.sleep(0.01)
+        await until(lambda: tries() >= 2, "a second attempt")
         monkeypatch.undo()
     assert await change
     assert set((await store.read()).networks) == {7}

@@ -136,11 +136,11 @@ async def test_other_names_are_those_that_the_host_knows_at_that_moment(hosts: d
         assert (await ask(address, question))[3] & 0xF == wire.REFUSED
 
 
+@pytest.mark.virtual_time
 async def test_a_question_that_comes_back_goes_round_once(
     hosts: dict[str, Host], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The host's resolver is a container, which asks Docker's DNS, which asks us."""
-    monkeypatch.setattr(host_resolver, "TIMEOUT_SECONDS", 0.2)
     resolv_conf = tmp_path / "resolv.conf"
     resolv_conf.write_text("nameserver 127.0.41.2\n")
     resolver = HostResolver(seeded_random(1), "127.0.41.1", resolv_conf)

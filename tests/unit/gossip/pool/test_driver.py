@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from unittest.mock import Mock
 
 import msgspec
@@ -14,6 +13,7 @@ from pyconsul.gossip.probe import Prober
 from pyconsul.gossip.swim import Swim
 from pyconsul.gossip.timings import LAN
 from pyconsul.testing.clocks import SetClock
+from tests.kit.virtual_time import elapsed
 from tests.support.faults import raise_once
 from tests.unit.gossip.harness import Bench
 
@@ -40,14 +40,14 @@ async def test_a_late_timer_waits_for_the_acks_that_have_arrived() -> None:
 
 
 @pytest.mark.parametrize("place", ["choice of a target", "ping", "socket"])
+@pytest.mark.virtual_time
 async def test_a_member_goes_on_probing_after_an_exception(
     place: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     timings = msgspec.structs.replace(LAN, probe_interval=0.005, gossip_interval=0, push_pull_interval=0)
     bench, clock, pinged = Bench(timings), Mock(), asyncio.Event()
     bench.meet(1)
-    began = time.monotonic()
-    clock.monotonic = lambda: bench.now + time.monotonic() - began
+    clock.monotonic = lambda: bench.now + elapsed()
     udp = Mock(send=lambda *_: pinged.set())
     places = {
         "choice of a target": (Prober, "_next_target"),

@@ -4,13 +4,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.unit.server.replication.kit import Cluster
+from tests.unit.server.replication.kit import ReplicaSet
 
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
+def cluster() -> Iterator[ReplicaSet]:
     """Every test with it also shows that no server has stopped or raised, unless the test has fetched that error."""
-    cluster = Cluster()
+    cluster = ReplicaSet()
     yield cluster
     servers = cluster.servers.values()
     for server in servers:

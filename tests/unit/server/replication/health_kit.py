@@ -16,7 +16,7 @@ from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.server.rpc_methods import SERVER_HEALTH
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.tasks import Tasks
-from tests.unit.server.replication.kit import LOGGER, Cluster, Server
+from tests.unit.server.replication.kit import LOGGER, Replica, ReplicaSet
 
 
 class Disks:
@@ -25,7 +25,7 @@ class Disks:
     ``asked``: the queried servers so far. ``delays``: the seconds after which a server's response arrives.
     """
 
-    def __init__(self, cluster: Cluster, older: str = "") -> None:
+    def __init__(self, cluster: ReplicaSet, older: str = "") -> None:
         self.asked: list[str] = []
         self.delays: dict[str, float] = {}
         self.peers: dict[str, PeerHealth] = {}
@@ -35,7 +35,7 @@ class Disks:
         for server in cluster.servers.values():
             self._equip(server)
 
-    def _equip(self, server: Server) -> None:
+    def _equip(self, server: Replica) -> None:
         raft, clock = server.raft, server.process
         pool: Any = SimpleNamespace(client=lambda to: SimpleNamespace(invoke=partial(self._invoke, to)))
         health = ServerHealth(raft, clock, LOGGER)

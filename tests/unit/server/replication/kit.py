@@ -64,7 +64,7 @@ def logged(caplog: Any, text: str) -> list[dict[str, Any]]:
 class Thread:
     """Runs jobs in order. After ``hold``, they wait for ``step`` or ``release``."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Replica) -> None:
         self.jobs: deque[Callable[[], None]] = deque()
         self._process, self._settle = server.process, server.cluster.settle
         self._held = False
@@ -95,7 +95,7 @@ class _Process(Process):
 
 
 class _Loop(SimLoop):
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Replica) -> None:
         super().__init__(server.process)
         self._executor, self._unhandled = server.executor, server.unhandled
         self.is_starting = True
@@ -144,14 +144,14 @@ class _Writer(DiskWriter):
             self.report(self.on_failure, error)
 
 
-class Server:
+class Replica:
     """``disk``: the thread of the DiskWriter. ``executor``: that of the snapshots.
 
     ``failures``: the arguments of ``on_failure``. ``unhandled``: what the event loop would have logged.
     ``connections``: the addresses to which the transport may keep one.
     """
 
-    def __init__(self, cluster: Cluster, server_id: str, timing: RaftTiming) -> None:
+    def __init__(self, cluster: ReplicaSet, server_id: str, timing: RaftTiming) -> None:
         self.cluster = cluster
         self.id = server_id
         self.timing = timing
@@ -275,7 +275,7 @@ class Server:
         return self.files.names(self.path / "snapshots")
 
 
-class Cluster:
+class ReplicaSet:
     """The servers, their clock and their network.
 
     ``sent``: all messages so far. ``held``: those that wait for ``release``.
@@ -283,12 +283,12 @@ class Cluster:
 
     def __init__(self) -> None:
         self.runtime = Runtime(1)
-        self.servers: dict[str, Server] = {}
+        self.servers: dict[str, Replica] = {}
         self.sent: list[AnyMessage] = []
         self.held: list[AnyMessage] = []
         self._holds: Callable[[Any], object] = lambda message: False
 
-    def start(self, ids: str = "abc", **timing: Any) -> list[Server]:
+    def start(self, ids: str = "abc", **timing: Any) -> list[Replica]:
         """Bootstraps a voter for each letter. The first one becomes the leader."""
         configuration = Configuration(tuple(messages.Server(each, address(each), True) for each in ids))
         servers = [self.add(each, **timing) for each in ids]
@@ -299,9 +299,9 @@ class Cluster:
         assert servers[0].raft.leads_and_caught_up
         return servers
 
-    def add(self, server_id: str, **timing: Any) -> Server:
+    def add(self, server_id: str, **timing: Any) -> Replica:
         """A server with an empty disk, which is not started yet."""
-        server = Server(self, server_id, default(RaftTiming, **{"trailing_logs": TRAILING, **timing}))
+        server = Replica(self, server_id, default(RaftTiming, **{"trailing_logs": TRAILING, **timing}))
         self.servers[address(server_id)] = server
         server.open()
         return server
@@ -350,7 +350,7 @@ class Cluster:
     def hold(self, condition: Callable[[Any], object]) -> None:
         self._holds = condition
 
-    def isolate(self, server: Server) -> None:
+    def isolate(self, server: Replica) -> None:
         self.hold(lambda message: server.id in (message.sender, message.to))
 
     def deliver(self) -> None:
@@ -369,12 +369,12 @@ class Cluster:
         self.held.clear()
         self.release()
 
-    def sent_by(self, server: Server, kind: type) -> list[Any]:
+    def sent_by(self, server: Replica, kind: type) -> list[Any]:
         return [each for each in self.sent if each.sender == server.id and isinstance(each, kind)]
 
     # Common situations
 
-    def leave_behind(self, leader: Server, follower: Server) -> int:
+    def leave_behind(self, leader: Replica, follower: Replica) -> int:
         """Isolates the follower until it needs a snapshot, whose index is returned. That has the key ``missed``."""
         self.isolate(follower)
         leader.write(b"missed", *(b"%d" % number for number in range(TRAILING + 1)))

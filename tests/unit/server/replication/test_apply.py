@@ -16,7 +16,7 @@ from pyconsul.server.replication.apply import EntryApplier, entry_id
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import FormatSet, KVSet, encode
 from pyconsul.state.store import Store
-from tests.unit.server.replication.kit import LOGGER, Cluster, Server, logged, raising, types
+from tests.unit.server.replication.kit import LOGGER, Replica, ReplicaSet, logged, raising, types
 
 KEY, VALUE = b"private-key", b"private-value"
 Plant = Callable[[type[Exception] | None], None]
@@ -39,14 +39,14 @@ def plant(monkeypatch: pytest.MonkeyPatch) -> Plant:
     return plant
 
 
-def start(cluster: Cluster, ids: str = "a", number: int = FORMAT_5) -> list[Server]:
+def start(cluster: ReplicaSet, ids: str = "a", number: int = FORMAT_5) -> list[Replica]:
     """With a long trailing log: only a skipped entry makes a follower need a snapshot."""
     servers = cluster.start(ids, trailing_logs=100)
     assert servers[0].propose(FormatSet(number, RELEASES[number])) == [True]
     return servers
 
 
-def stop_at_entry(leader: Server) -> str:
+def stop_at_entry(leader: Replica) -> str:
     """Writes ``KEY`` between two other keys. Returns the ID of its entry."""
     leader.propose(KVSet(b"before", b"v"), KVSet(KEY, VALUE), KVSet(b"after", b"v"))
     assert type(leader.failure()) is InvariantError
@@ -59,7 +59,7 @@ def stop_at_entry(leader: Server) -> str:
 @pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
 @pytest.mark.parametrize("kind", [KeyError, MemoryError, OSError])
 def test_an_exception_in_apply_stops_every_running_server_at_that_entry(
-    cluster: Cluster, plant: Plant, kind: type[Exception], number: int
+    cluster: ReplicaSet, plant: Plant, kind: type[Exception], number: int
 ) -> None:
     servers = start(cluster, "abc", number)
     plant(kind)
@@ -79,7 +79,7 @@ def test_an_exception_in_apply_stops_every_running_server_at_that_entry(
 
 @pytest.mark.parametrize("kind", [KeyError, MemoryError])
 def test_the_message_names_the_entry_and_the_place_but_not_the_key_or_the_value(
-    cluster: Cluster, plant: Plant, kind: type[Exception], caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, plant: Plant, kind: type[Exception], caplog: pytest.LogCaptureFixture
 ) -> None:
     servers = start(cluster, "ab")
     plant(kind)
@@ -118,7 +118,7 @@ def test_an_entry_of_a_newer_version_is_never_dropped(entry: Entry) -> None:
 
 
 def test_an_entry_that_raises_in_a_replayed_log_of_format_4_is_dropped_with_the_effect_it_had(
-    cluster: Cluster, plant: Plant, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, plant: Plant, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = start(cluster, number=FORMAT_4)
     server.write(KEY, value=VALUE)
@@ -134,7 +134,7 @@ def test_an_entry_that_raises_in_a_replayed_log_of_format_4_is_dropped_with_the_
 
 @pytest.mark.parametrize(("number", "kind"), [(FORMAT_5, KeyError), (FORMAT_4, MemoryError), (FORMAT_4, OSError)])
 def test_a_replay_stops_in_format_5_and_at_an_error_of_the_host(
-    cluster: Cluster, plant: Plant, number: int, kind: type[Exception]
+    cluster: ReplicaSet, plant: Plant, number: int, kind: type[Exception]
 ) -> None:
     [server] = start(cluster, number=number)
     server.write(KEY, b"after")
@@ -143,7 +143,7 @@ def test_a_replay_stops_in_format_5_and_at_an_error_of_the_host(
     assert type(server.failure()) is InvariantError and server.value(b"after") is None
 
 
-def test_the_first_entry_after_a_replayed_log_of_format_4_is_not_dropped(cluster: Cluster, plant: Plant) -> None:
+def test_the_first_entry_after_a_replayed_log_of_format_4_is_not_dropped(cluster: ReplicaSet, plant: Plant) -> None:
     leader, follower = start(cluster, "ab", FORMAT_4)
     follower.restart()
     plant(KeyError)
@@ -155,7 +155,7 @@ def test_the_first_entry_after_a_replayed_log_of_format_4_is_not_dropped(cluster
 
 
 def test_a_skipped_entry_has_no_effect_and_stays_skipped_without_the_setting(
-    cluster: Cluster, plant: Plant, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, plant: Plant, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = start(cluster)
     plant(KeyError)
@@ -167,7 +167,7 @@ def test_a_skipped_entry_has_no_effect_and_stays_skipped_without_the_setting(
 
 
 @pytest.mark.parametrize("part", range(3), ids=["index", "term", "size"])
-def test_a_setting_that_differs_in_one_part_skips_nothing(cluster: Cluster, plant: Plant, part: int) -> None:
+def test_a_setting_that_differs_in_one_part_skips_nothing(cluster: ReplicaSet, plant: Plant, part: int) -> None:
     [server] = start(cluster)
     plant(KeyError)
     numbers = stop_at_entry(server).split("-")
@@ -176,7 +176,7 @@ def test_a_setting_that_differs_in_one_part_skips_nothing(cluster: Cluster, plan
     assert type(server.failure()) is InvariantError
 
 
-def test_the_writer_of_a_skipped_entry_gets_an_error(cluster: Cluster) -> None:
+def test_the_writer_of_a_skipped_entry_gets_an_error(cluster: ReplicaSet) -> None:
     [server] = start(cluster)
     core = server.core
     server.restart((f"{core.last_index + 2}-{core.term + 1}-{len(encode(KVSet(KEY, VALUE)))}",))
@@ -188,7 +188,7 @@ def test_the_writer_of_a_skipped_entry_gets_an_error(cluster: Cluster) -> None:
     assert server.value(KEY) is None and server.raft.machine.applied_index == server.core.last_index
 
 
-def test_one_snapshot_follows_a_skipped_entry(cluster: Cluster, plant: Plant) -> None:
+def test_one_snapshot_follows_a_skipped_entry(cluster: ReplicaSet, plant: Plant) -> None:
     [server] = start(cluster)
     plant(KeyError)
     server.restart((stop_at_entry(server),))
@@ -199,7 +199,7 @@ def test_one_snapshot_follows_a_skipped_entry(cluster: Cluster, plant: Plant) ->
     assert server.snapshots.last_index == index
 
 
-def test_a_snapshot_that_began_before_a_skipped_entry_is_followed_by_another(cluster: Cluster) -> None:
+def test_a_snapshot_that_began_before_a_skipped_entry_is_followed_by_another(cluster: ReplicaSet) -> None:
     [server] = start(cluster)
     index = server.core.last_index + 2
     server.restart((f"{index}-{server.core.term + 1}-{len(encode(KVSet(KEY, VALUE)))}",))
@@ -215,7 +215,7 @@ def test_a_snapshot_that_began_before_a_skipped_entry_is_followed_by_another(clu
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_lagging_follower_without_the_setting_gets_the_snapshot_instead_of_the_skipped_entry(
-    cluster: Cluster, plant: Plant, restarts: bool
+    cluster: ReplicaSet, plant: Plant, restarts: bool
 ) -> None:
     leader, second, lagging = start(cluster, "abc")
     cluster.isolate(lagging)
@@ -236,7 +236,7 @@ def test_a_lagging_follower_without_the_setting_gets_the_snapshot_instead_of_the
     assert skipped not in map(entry_id, sent)
 
 
-def test_a_damaged_list_of_skipped_entries_prevents_the_start(cluster: Cluster) -> None:
+def test_a_damaged_list_of_skipped_entries_prevents_the_start(cluster: ReplicaSet) -> None:
     [server] = start(cluster)
     server.restart(("9-9-9",))
     server.files.damage(server.path / "skipped-entries", 0, b"?")

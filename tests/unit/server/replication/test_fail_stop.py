@@ -13,10 +13,10 @@ from pyconsul.raft.messages import NORMAL, AppendReply, AppendRequest, Entry, Sn
 from pyconsul.server.replication import snapshotter
 from pyconsul.server.replication.failures import FRAMES_MAX, describe, locate
 from pyconsul.state.fsm.commands import KVSet, encode
-from tests.unit.server.replication.kit import Cluster, Server, address, raising, types
+from tests.unit.server.replication.kit import Replica, ReplicaSet, address, raising, types
 
 ERRORS = pytest.mark.parametrize("kind", [KeyError, MemoryError])
-Place = Callable[[Server], tuple[Any, str]]
+Place = Callable[[Replica], tuple[Any, str]]
 """An object of a server, and the name of its method that raises."""
 
 AT_THE_LEADER: dict[str, Place] = {
@@ -43,7 +43,7 @@ AT_THE_RECEIVER: dict[str, Place] = {
 }
 
 
-def assert_stays_stopped(cluster: Cluster, server: Server) -> None:
+def assert_stays_stopped(cluster: ReplicaSet, server: Replica) -> None:
     """It applies, serves, sends and snapshots nothing, whatever happens around it."""
     state = server.raft.machine.applied_index, server.core.last_index, server.core.ticks, server.snapshot_files()
     cluster.sent.clear()
@@ -62,7 +62,7 @@ def assert_stays_stopped(cluster: Cluster, server: Server) -> None:
 @ERRORS
 @pytest.mark.parametrize("place", AT_THE_LEADER)
 def test_an_exception_stops_the_leader_once_and_a_restart_recovers(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, place: str, kind: type[Exception]
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, place: str, kind: type[Exception]
 ) -> None:
     leader, _, follower = cluster.start()
     assert leader.write(b"acknowledged") == [True]
@@ -81,7 +81,7 @@ def test_an_exception_stops_the_leader_once_and_a_restart_recovers(
 @ERRORS
 @pytest.mark.parametrize("place", AT_THE_RECEIVER)
 def test_an_exception_stops_the_receiver_of_a_snapshot_once_and_a_restart_recovers(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, place: str, kind: type[Exception]
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, place: str, kind: type[Exception]
 ) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
@@ -96,7 +96,7 @@ def test_an_exception_stops_the_receiver_of_a_snapshot_once_and_a_restart_recove
     cluster.until(lambda: follower.value(b"missed"))
 
 
-def test_a_failure_fails_the_pending_requests_and_later_failures_are_not_reported(cluster: Cluster) -> None:
+def test_a_failure_fails_the_pending_requests_and_later_failures_are_not_reported(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     write, read, first = leader.write(b"k"), leader.read(), KeyError()
@@ -105,7 +105,7 @@ def test_a_failure_fails_the_pending_requests_and_later_failures_are_not_reporte
     assert (types(write), read, leader.failure()) == ([LeadershipLostError], [False], first)
 
 
-def test_a_save_that_ends_after_a_failure_commits_nothing(cluster: Cluster) -> None:
+def test_a_save_that_ends_after_a_failure_commits_nothing(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.disk.hold()
     server.write(b"k")
@@ -115,7 +115,7 @@ def test_a_save_that_ends_after_a_failure_commits_nothing(cluster: Cluster) -> N
 
 
 def test_a_snapshot_that_a_tick_has_started_is_not_taken_after_a_failure(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
     monkeypatch.setattr(server.raft.machine, "tidy", raising(KeyError()))
@@ -123,7 +123,7 @@ def test_a_snapshot_that_a_tick_has_started_is_not_taken_after_a_failure(
     assert server.failure() and server.snapshot_files() == []
 
 
-def test_the_next_tick_finds_a_failure_that_the_disk_thread_could_not_report(cluster: Cluster) -> None:
+def test_the_next_tick_finds_a_failure_that_the_disk_thread_could_not_report(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     error = server.raft.writer.failure = MemoryError()
     cluster.tick()
@@ -132,7 +132,7 @@ def test_the_next_tick_finds_a_failure_that_the_disk_thread_could_not_report(clu
 
 @pytest.mark.parametrize("operation", ["write", "sync"])
 def test_an_io_error_of_the_log_stops_the_server_and_the_write_is_not_acknowledged(
-    cluster: Cluster, operation: str
+    cluster: ReplicaSet, operation: str
 ) -> None:
     leader, follower = cluster.start("ab")
     follower.fail_disk(errno.EIO, operation)
@@ -141,7 +141,7 @@ def test_an_io_error_of_the_log_stops_the_server_and_the_write_is_not_acknowledg
 
 
 @pytest.mark.parametrize("operation", ["create", "rename"])
-def test_an_io_error_stops_the_server_that_takes_or_receives_a_snapshot(cluster: Cluster, operation: str) -> None:
+def test_an_io_error_stops_the_server_that_takes_or_receives_a_snapshot(cluster: ReplicaSet, operation: str) -> None:
     leader, taker, receiver = cluster.start()
     cluster.leave_behind(leader, receiver)
     for server in (taker, receiver):
@@ -152,7 +152,7 @@ def test_an_io_error_stops_the_server_that_takes_or_receives_a_snapshot(cluster:
     assert types([taker.failure(), receiver.failure()]) == [StorageError] * 2
 
 
-def test_a_snapshot_of_a_newer_version_stops_its_receiver(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_snapshot_of_a_newer_version_stops_its_receiver(cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch) -> None:
     leader, _, follower = cluster.start()
     monkeypatch.setattr(leader.raft.machine, "snapshot", lambda: iter([b"in an unknown format"]))
     cluster.leave_behind(leader, follower)
@@ -165,14 +165,14 @@ def test_a_snapshot_of_a_newer_version_stops_its_receiver(cluster: Cluster, monk
 
 
 @pytest.mark.parametrize("payload", [b"", b"\xc1", b"\x91\x63", b"\x94\x0b\xa1\xff\xa1a\x01", b"\x91" * 100_000])
-def test_an_undecodable_message_is_refused(cluster: Cluster, payload: bytes) -> None:
+def test_an_undecodable_message_is_refused(cluster: ReplicaSet, payload: bytes) -> None:
     leader, *_ = cluster.start()
     with pytest.raises(DecodeError, match=r"^unreadable Raft message: ."):
         leader.receive(payload)
     assert leader.write(b"k") == [True]
 
 
-def test_a_message_that_violates_the_protocol_is_refused(cluster: Cluster) -> None:
+def test_a_message_that_violates_the_protocol_is_refused(cluster: ReplicaSet) -> None:
     leader, follower = cluster.start("ab")
     term, meta = leader.core.term, leader.core.snapshot_meta(1)
     for receiver, message, why in (
@@ -185,11 +185,11 @@ def test_a_message_that_violates_the_protocol_is_refused(cluster: Cluster) -> No
     assert leader.write(b"k") == [True]
 
 
-def test_an_exception_in_the_callback_of_a_request_concerns_that_request_alone(cluster: Cluster) -> None:
+def test_an_exception_in_the_callback_of_a_request_concerns_that_request_alone(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     command, error, outcomes = KVSet(b"k", b"v"), KeyError(), []
 
-    def request(server: Server) -> None:
+    def request(server: Replica) -> None:
         for done in (raising(error), outcomes.append):
             server.raft.propose(command, encode(command), done)
             server.raft.read_index(done, False)
@@ -233,7 +233,7 @@ def test_an_error_that_was_raised_on_purpose_is_described_by_its_text() -> None:
     assert describe(StorageError("check the disk")) == "check the disk"
 
 
-def test_a_write_whose_batch_fails_and_a_read_after_the_failure_are_answered(cluster: Cluster) -> None:
+def test_a_write_whose_batch_fails_and_a_read_after_the_failure_are_answered(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.raft.on_applied = raising(MemoryError())
     assert types(server.write(b"k")) == [LeadershipLostError]

@@ -21,9 +21,9 @@ from pyconsul.state.history_rows import PAGE
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.memory_files import MemoryFiles
 from tests.unit.server.replication.kit import logged
-from tests.unit.state.test_history import HOUR, Server, holds
-from tests.unit.storage.test_crash_points import Stopped, StoppingFiles
-from tests.unit.storage.test_faults import ROOT, FaultyFiles
+from tests.unit.state.history_machine import HOUR, HistoryMachine, holds
+from tests.unit.storage.faulty_files import FaultyFiles, Stopped, StoppingFiles
+from tests.unit.storage.written_logs import ROOT
 
 FOLDER = ROOT / "history"
 WRITES = 60
@@ -38,7 +38,7 @@ class Writer:
     free = run
 
 
-class PagedServer(Server):
+class PagedServer(HistoryMachine):
     """Has written ``a`` and ``b`` many times; ``values`` are those of ``a``, by index."""
 
     def __init__(self, files: MemoryFiles, number: int = FORMAT_4) -> None:

@@ -10,10 +10,10 @@ from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.leadership.autopilot_runner import NEWCOMER_UPDATE_SECONDS
 from pyconsul.server.peer_health import CALL_SECONDS_MAX, POLL_SECONDS, PeerHealth
 from tests.unit.server.replication.health_kit import Disks
-from tests.unit.server.replication.kit import Cluster, Server, address
+from tests.unit.server.replication.kit import Replica, ReplicaSet, address
 
 
-def watched(disks: Disks, server: Server) -> PeerHealth:
+def watched(disks: Disks, server: Replica) -> PeerHealth:
     server.spawn(disks.peers[server.id].watch())
     return disks.peers[server.id]
 
@@ -23,7 +23,7 @@ def kinds(peers: PeerHealth) -> dict[str, list[str]]:
 
 
 @pytest.mark.parametrize("older", ["", "b"])
-def test_a_problem_is_known_with_its_beginning_until_it_ends(cluster: Cluster, older: str) -> None:
+def test_a_problem_is_known_with_its_beginning_until_it_ends(cluster: ReplicaSet, older: str) -> None:
     leader, sick, healthy = cluster.start()
     peers = watched(Disks(cluster, older), leader)
     assert peers.problems() == {} and peers.successor() == sick.id
@@ -38,7 +38,7 @@ def test_a_problem_is_known_with_its_beginning_until_it_ends(cluster: Cluster, o
     assert peers.problems() == {}
 
 
-def test_the_leader_lists_its_own_problems_with_the_cause_first(cluster: Cluster) -> None:
+def test_the_leader_lists_its_own_problems_with_the_cause_first(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     peers = Disks(cluster).peers[leader.id]
     leader.call(leader.raft.take_out_of_service, "it differs")
@@ -46,7 +46,7 @@ def test_the_leader_lists_its_own_problems_with_the_cause_first(cluster: Cluster
     assert kinds(peers) == {leader.id: [DISK_FULL, OUT_OF_SERVICE]} and peers.successor() is None
 
 
-def test_a_silent_server_keeps_its_problem_and_does_not_delay_the_report_of_another(cluster: Cluster) -> None:
+def test_a_silent_server_keeps_its_problem_and_does_not_delay_the_report_of_another(cluster: ReplicaSet) -> None:
     leader, silent, other = cluster.start()
     disks = Disks(cluster)
     silent.call(silent.on_full, True)
@@ -59,7 +59,7 @@ def test_a_silent_server_keeps_its_problem_and_does_not_delay_the_report_of_anot
     assert set(peers.problems()) == {silent.id, other.id}
 
 
-def test_a_server_without_contact_is_not_asked_and_is_no_successor(cluster: Cluster) -> None:
+def test_a_server_without_contact_is_not_asked_and_is_no_successor(cluster: ReplicaSet) -> None:
     leader, lost, other = cluster.start()
     disks = Disks(cluster)
     lost.call(lost.on_full, True)
@@ -71,7 +71,7 @@ def test_a_server_without_contact_is_not_asked_and_is_no_successor(cluster: Clus
     assert (disks.asked, peers.problems(), peers.successor()) == ([other.id], {}, other.id)
 
 
-def test_a_follower_asks_nobody(cluster: Cluster) -> None:
+def test_a_follower_asks_nobody(cluster: ReplicaSet) -> None:
     _, follower, _ = cluster.start()
     disks = Disks(cluster)
     watched(disks, follower)
@@ -79,7 +79,7 @@ def test_a_follower_asks_nobody(cluster: Cluster) -> None:
     assert disks.asked == []
 
 
-def test_a_new_leader_asks_at_once(cluster: Cluster) -> None:
+def test_a_new_leader_asks_at_once(cluster: ReplicaSet) -> None:
     leader, follower, sick = cluster.start()
     peers = watched(Disks(cluster), follower)
     sick.call(sick.raft.take_out_of_service, "it differs")
@@ -89,7 +89,7 @@ def test_a_new_leader_asks_at_once(cluster: Cluster) -> None:
     assert kinds(peers) == {sick.id: [OUT_OF_SERVICE]}
 
 
-def test_a_new_server_is_asked_before_autopilot_looks_at_it(cluster: Cluster) -> None:
+def test_a_new_server_is_asked_before_autopilot_looks_at_it(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     newcomer = cluster.add("b")
     newcomer.start()

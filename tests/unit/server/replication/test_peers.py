@@ -10,10 +10,10 @@ from pyconsul.raft.messages import AppendRequest, TimeoutNow, VoteReply
 from pyconsul.raft.progress import SendState
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.replication.peers import LOSSY_TIMEOUTS
-from tests.unit.server.replication.kit import Cluster, Server, address
+from tests.unit.server.replication.kit import Replica, ReplicaSet, address
 
 
-def change(leader: Server, what: MembershipChange) -> None:
+def change(leader: Replica, what: MembershipChange) -> None:
     leader.call(leader.core.propose_configuration, what)
     leader.call(leader.raft.wake)
 
@@ -24,7 +24,7 @@ def later_term(sender: str, to: str) -> AppendRequest:
 
 @pytest.mark.parametrize(("sender", "is_accepted"), [("a", True), ("gossiped", True), ("b", False), ("other", False)])
 def test_a_member_accepts_messages_only_from_peers_and_servers_that_gossip_knows(
-    cluster: Cluster, sender: str, is_accepted: bool
+    cluster: ReplicaSet, sender: str, is_accepted: bool
 ) -> None:
     _, follower = cluster.start("ab")
     cluster.isolate(follower)
@@ -34,14 +34,16 @@ def test_a_member_accepts_messages_only_from_peers_and_servers_that_gossip_knows
 
 
 @pytest.mark.parametrize("ignored", [later_term("other", "b"), later_term("a", "other")])
-def test_an_ignored_message_does_not_affect_the_next_one_of_its_batch(cluster: Cluster, ignored: AppendRequest) -> None:
+def test_an_ignored_message_does_not_affect_the_next_one_of_its_batch(
+    cluster: ReplicaSet, ignored: AppendRequest
+) -> None:
     _, follower = cluster.start("ab")
     cluster.isolate(follower)
     follower.receive(ignored, AppendRequest("a", "b", 5, 0, 0, 0, []))
     assert follower.core.term == 5
 
 
-def test_a_new_server_follows_any_leader_and_replies_once_gossip_knows_its_address(cluster: Cluster) -> None:
+def test_a_new_server_follows_any_leader_and_replies_once_gossip_knows_its_address(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     new = cluster.add("b")
     new.start()
@@ -53,7 +55,7 @@ def test_a_new_server_follows_any_leader_and_replies_once_gossip_knows_its_addre
     assert (leader.connections, new.connections) == ({address(new.id)}, {address(leader.id)})
 
 
-def test_a_message_goes_to_the_address_from_gossip_rather_than_that_of_the_configuration(cluster: Cluster) -> None:
+def test_a_message_goes_to_the_address_from_gossip_rather_than_that_of_the_configuration(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     sent = []
     leader.transport.send = lambda to, payload: sent.append((to, msgspec.msgpack.decode(payload, type=VoteReply).to))
@@ -63,7 +65,7 @@ def test_a_message_goes_to_the_address_from_gossip_rather_than_that_of_the_confi
     assert sent == [("moved:8300", "b"), (address("c"), "c")]
 
 
-def test_a_broken_connection_makes_the_leader_probe_only_the_follower_at_that_address(cluster: Cluster) -> None:
+def test_a_broken_connection_makes_the_leader_probe_only_the_follower_at_that_address(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     cluster.isolate(follower)
     leader.write(b"k")
@@ -73,7 +75,9 @@ def test_a_broken_connection_makes_the_leader_probe_only_the_follower_at_that_ad
     assert states == {"b": SendState.PROBE, "c": SendState.REPLICATE}
 
 
-def test_the_leader_keeps_the_connection_to_a_removed_server_until_that_knows_of_its_removal(cluster: Cluster) -> None:
+def test_the_leader_keeps_the_connection_to_a_removed_server_until_that_knows_of_its_removal(
+    cluster: ReplicaSet,
+) -> None:
     leader, follower, removed = cluster.start()
     leader.raft.peers.known_addresses[removed.id] = address(removed.id)
     cluster.isolate(removed)
@@ -87,7 +91,7 @@ def test_the_leader_keeps_the_connection_to_a_removed_server_until_that_knows_of
 
 
 def test_a_removed_server_that_gossip_does_not_know_learns_of_its_removal_at_its_former_address(
-    cluster: Cluster,
+    cluster: ReplicaSet,
 ) -> None:
     leader, _, removed = cluster.start()
     change(leader, RemoveServer(removed.id))
@@ -97,7 +101,7 @@ def test_a_removed_server_that_gossip_does_not_know_learns_of_its_removal_at_its
 
 
 def test_the_connections_to_removed_servers_that_are_silent_are_closed_each_after_an_election_timeout(
-    cluster: Cluster,
+    cluster: ReplicaSet,
 ) -> None:
     leader, *_ = cluster.start("abcde")
     cluster.hold(lambda message: message.to in "de")
@@ -109,7 +113,7 @@ def test_the_connections_to_removed_servers_that_are_silent_are_closed_each_afte
     assert leader.connections == set(map(address, "bc"))
 
 
-def test_connections_are_not_reviewed_while_the_set_of_peers_stays_the_same(cluster: Cluster) -> None:
+def test_connections_are_not_reviewed_while_the_set_of_peers_stays_the_same(cluster: ReplicaSet) -> None:
     leader, _, removed = cluster.start()
     cluster.isolate(removed)
     change(leader, RemoveServer(removed.id))
@@ -119,7 +123,7 @@ def test_connections_are_not_reviewed_while_the_set_of_peers_stays_the_same(clus
     assert reviews == [{address("b")}]
 
 
-def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_announced_once(cluster: Cluster) -> None:
+def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_announced_once(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     seen = []
     leader.raft.on_configuration = lambda: seen.append(leader.connections)
@@ -128,7 +132,7 @@ def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_annou
     assert seen == [{address("b"), "moved:8300"}]
 
 
-def lose_packets(server: Server, to: str) -> None:
+def lose_packets(server: Replica, to: str) -> None:
     for each in to:
         server.call(server.transport.on_lossy, address(each))
 
@@ -138,7 +142,7 @@ def lose_packets(server: Server, to: str) -> None:
     [("abc", "bc", False), ("abc", "b", True), ("abcde", "bcd", False), ("abcde", "bc", True), ("ab", "b", True)],
 )
 def test_a_leader_transfers_leadership_if_each_quorum_needs_one_of_its_lossy_links(
-    cluster: Cluster, ids: str, lossy: str, stays: bool
+    cluster: ReplicaSet, ids: str, lossy: str, stays: bool
 ) -> None:
     leader, *others = cluster.start(ids)
     lose_packets(leader, lossy)
@@ -146,7 +150,7 @@ def test_a_leader_transfers_leadership_if_each_quorum_needs_one_of_its_lossy_lin
     assert (leader.raft.is_leader, any(each.raft.is_leader for each in others)) == (stays, not stays)
 
 
-def test_a_link_that_was_lossy_long_ago_does_not_count_towards_a_transfer(cluster: Cluster) -> None:
+def test_a_link_that_was_lossy_long_ago_does_not_count_towards_a_transfer(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     lose_packets(leader, "b")
     cluster.tick(LOSSY_TIMEOUTS * ELECTION_TICKS)
@@ -155,7 +159,7 @@ def test_a_link_that_was_lossy_long_ago_does_not_count_towards_a_transfer(cluste
     assert leader.raft.is_leader
 
 
-def test_leadership_does_not_circulate_while_all_links_are_lossy(cluster: Cluster) -> None:
+def test_leadership_does_not_circulate_while_all_links_are_lossy(cluster: ReplicaSet) -> None:
     first, *others = servers = cluster.start()
     term = first.core.term
     for _ in range(2 * LOSSY_TIMEOUTS):
@@ -165,7 +169,7 @@ def test_leadership_does_not_circulate_while_all_links_are_lossy(cluster: Cluste
     assert [each.core.term for each in others if each.raft.is_leader] == [term + 1]
 
 
-def test_a_leader_with_lossy_links_accepts_writes_between_transfers_that_fail(cluster: Cluster) -> None:
+def test_a_leader_with_lossy_links_accepts_writes_between_transfers_that_fail(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.hold(lambda message: isinstance(message, TimeoutNow))
     transferring = []

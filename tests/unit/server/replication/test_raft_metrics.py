@@ -10,7 +10,7 @@ from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, FormatS
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_APPLY, FSM_ACL
-from tests.unit.server.replication.kit import TICK, Cluster
+from tests.unit.server.replication.kit import TICK, ReplicaSet
 
 
 class Measured:
@@ -109,7 +109,7 @@ def test_changes_of_the_role_are_counted_and_a_follower_that_campaigns_counts_a_
     assert [server.metrics.count(each).total for each in counters] == expected
 
 
-def test_a_leader_measures_its_own_sync_and_the_commit_of_a_batch_separately(cluster: Cluster) -> None:
+def test_a_leader_measures_its_own_sync_and_the_commit_of_a_batch_separately(cluster: ReplicaSet) -> None:
     leader, follower = cluster.start("ab")
     leader.metrics.end_interval(0.0)
     leader.disk.hold()
@@ -128,7 +128,7 @@ def test_a_leader_measures_its_own_sync_and_the_commit_of_a_batch_separately(clu
     assert (leader.raft.times.written_together, leader.raft.times.committed_together) == (3, 3)
 
 
-def test_the_commit_time_of_a_batch_does_not_end_with_the_commit_of_the_entry_before_it(cluster: Cluster) -> None:
+def test_the_commit_time_of_a_batch_does_not_end_with_the_commit_of_the_entry_before_it(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     leader.disk.hold()
     leader.write(b"x")
@@ -137,7 +137,7 @@ def test_the_commit_time_of_a_batch_does_not_end_with_the_commit_of_the_entry_be
     assert leader.metrics.sample(names.RAFT_COMMIT_TIME).totals[0] == 1
 
 
-def test_a_leader_measures_the_time_since_its_last_contact_with_a_quorum_at_each_tick(cluster: Cluster) -> None:
+def test_a_leader_measures_the_time_since_its_last_contact_with_a_quorum_at_each_tick(cluster: ReplicaSet) -> None:
     leader, follower = cluster.start("ab")
     leader.write(b"k")
     cluster.isolate(leader)
@@ -148,7 +148,7 @@ def test_a_leader_measures_the_time_since_its_last_contact_with_a_quorum_at_each
     assert follower.metrics.sample(names.RAFT_LAST_CONTACT).summary() is None
 
 
-def test_a_leader_that_is_the_only_voter_measures_no_contact(cluster: Cluster) -> None:
+def test_a_leader_that_is_the_only_voter_measures_no_contact(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     cluster.tick(3)
     assert leader.metrics.sample(names.RAFT_LAST_CONTACT).summary() is None

@@ -9,10 +9,10 @@ from pyconsul.raft.messages import AppendReply, AppendRequest, ReadIndexReply, R
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.read_rounds import WAIT_SECONDS_MAX
 from pyconsul.server.replication.ticks import LATE_TICKS_MAX
-from tests.unit.server.replication.kit import TICK, Cluster, Server, types
+from tests.unit.server.replication.kit import TICK, Replica, ReplicaSet, types
 
 
-def confirmation(server: Server) -> list[bool]:
+def confirmation(server: Replica) -> list[bool]:
     outcomes: list[bool] = []
     server.call(server.raft.confirm_leadership, outcomes.append)
     return outcomes
@@ -21,7 +21,7 @@ def confirmation(server: Server) -> list[bool]:
 # The lease
 
 
-def test_only_the_leader_has_a_lease_and_reads_without_a_message(cluster: Cluster) -> None:
+def test_only_the_leader_has_a_lease_and_reads_without_a_message(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     cluster.isolate(leader)
     assert leader.raft.lease_is_valid and not follower.raft.lease_is_valid
@@ -29,7 +29,7 @@ def test_only_the_leader_has_a_lease_and_reads_without_a_message(cluster: Cluste
     assert cluster.held == []
 
 
-def test_the_lease_is_invalid_until_all_committed_entries_are_applied(cluster: Cluster) -> None:
+def test_the_lease_is_invalid_until_all_committed_entries_are_applied(cluster: ReplicaSet) -> None:
     """A client may have seen the entry at a follower already."""
     leader, follower, _ = cluster.start()
     pause = leader.snapshots.paused()
@@ -43,7 +43,7 @@ def test_the_lease_is_invalid_until_all_committed_entries_are_applied(cluster: C
     assert leader.raft.lease_is_valid and read == confirmed == [True]
 
 
-def test_the_lease_is_invalid_while_a_tick_is_overdue(cluster: Cluster) -> None:
+def test_the_lease_is_invalid_while_a_tick_is_overdue(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.block(LATE_TICKS_MAX * TICK - TICK / 16)
     assert leader.raft.lease_is_valid
@@ -52,7 +52,7 @@ def test_the_lease_is_invalid_while_a_tick_is_overdue(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("ticks", [LATE_TICKS_MAX, 3 * ELECTION_TICKS])
-def test_a_leased_read_that_is_handled_before_an_overdue_tick_needs_a_quorum(cluster: Cluster, ticks: float) -> None:
+def test_a_leased_read_that_is_handled_before_an_overdue_tick_needs_a_quorum(cluster: ReplicaSet, ticks: float) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     outcomes: list[bool] = []
@@ -62,7 +62,7 @@ def test_a_leased_read_that_is_handled_before_an_overdue_tick_needs_a_quorum(clu
 
 
 @pytest.mark.parametrize("ticks", [1, 2, 5])
-def test_a_leader_counts_the_ticks_of_a_pause_and_a_follower_does_not(cluster: Cluster, ticks: int) -> None:
+def test_a_leader_counts_the_ticks_of_a_pause_and_a_follower_does_not(cluster: ReplicaSet, ticks: int) -> None:
     """The lease runs out meanwhile. A follower that was paused has no reason to start an election."""
     leader, follower, _ = cluster.start()
     before = leader.core.ticks, follower.core.ticks
@@ -71,7 +71,7 @@ def test_a_leader_counts_the_ticks_of_a_pause_and_a_follower_does_not(cluster: C
     assert (leader.core.ticks - before[0], follower.core.ticks - before[1]) == (ticks, 1)
 
 
-def test_a_new_leader_is_caught_up_only_when_it_has_applied_an_entry_of_its_term(cluster: Cluster) -> None:
+def test_a_new_leader_is_caught_up_only_when_it_has_applied_an_entry_of_its_term(cluster: ReplicaSet) -> None:
     former, leader, _ = cluster.start()
     cluster.hold(lambda message: message.to == leader.id and type(message) is AppendReply)
     pause = leader.snapshots.paused()
@@ -89,7 +89,7 @@ def test_a_new_leader_is_caught_up_only_when_it_has_applied_an_entry_of_its_term
     assert leader.raft.lease_is_valid and not former.raft.leads_and_caught_up
 
 
-def test_without_a_lease_a_quorum_confirms_leadership(cluster: Cluster) -> None:
+def test_without_a_lease_a_quorum_confirms_leadership(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     leader.core.lease_given_up = True
     cluster.isolate(leader)
@@ -99,7 +99,9 @@ def test_without_a_lease_a_quorum_confirms_leadership(cluster: Cluster) -> None:
     assert outcomes == [True]
 
 
-def test_a_lease_confirms_leadership_without_a_quorum_once_the_committed_entries_are_applied(cluster: Cluster) -> None:
+def test_a_lease_confirms_leadership_without_a_quorum_once_the_committed_entries_are_applied(
+    cluster: ReplicaSet,
+) -> None:
     leader, *_ = cluster.start()
     pause = leader.snapshots.paused()
     leader.run(pause.__aenter__())
@@ -111,7 +113,7 @@ def test_a_lease_confirms_leadership_without_a_quorum_once_the_committed_entries
     assert outcomes == [True]
 
 
-def test_leadership_is_not_confirmed_without_a_lease_and_a_quorum(cluster: Cluster) -> None:
+def test_leadership_is_not_confirmed_without_a_lease_and_a_quorum(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     cluster.until(lambda: not leader.raft.lease_is_valid)
@@ -124,7 +126,7 @@ def test_leadership_is_not_confirmed_without_a_lease_and_a_quorum(cluster: Clust
 # ReadIndex
 
 
-def test_a_consistent_read_waits_for_a_quorum_in_spite_of_the_lease(cluster: Cluster) -> None:
+def test_a_consistent_read_waits_for_a_quorum_in_spite_of_the_lease(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     outcomes = leader.read()
@@ -133,7 +135,7 @@ def test_a_consistent_read_waits_for_a_quorum_in_spite_of_the_lease(cluster: Clu
     assert outcomes == [True]
 
 
-def test_a_read_at_a_follower_waits_until_it_has_applied_the_leaders_commit_index(cluster: Cluster) -> None:
+def test_a_read_at_a_follower_waits_until_it_has_applied_the_leaders_commit_index(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     cluster.hold(lambda message: message.to == follower.id and type(message) is AppendRequest)
     assert leader.write(b"k") == [True]
@@ -143,7 +145,7 @@ def test_a_read_at_a_follower_waits_until_it_has_applied_the_leaders_commit_inde
     assert outcomes == [True] and follower.value(b"k") == b"v"
 
 
-def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_share_the_next(cluster: Cluster) -> None:
+def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_share_the_next(cluster: ReplicaSet) -> None:
     _, follower, _ = cluster.start()
     cluster.hold(lambda message: type(message) is ReadIndexReply)
     reads = [follower.read(lease=True), follower.read(lease=True), follower.read(lease=True), follower.read()]
@@ -154,7 +156,7 @@ def test_a_follower_has_one_request_for_the_lease_in_flight_and_later_reads_shar
     assert reads == [[True]] * 4 and len(cluster.sent_by(follower, ReadIndexRequest)) == 3
 
 
-def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_is_repeated(cluster: Cluster) -> None:
+def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_is_repeated(cluster: ReplicaSet) -> None:
     _, follower, _ = cluster.start()
     cluster.hold(lambda message: type(message) is ReadIndexRequest)
     lost, later = follower.read(lease=True), follower.read(lease=True)
@@ -167,7 +169,7 @@ def test_a_lost_request_for_the_lease_delays_the_next_by_one_tick_and_is_repeate
     assert lost == [True]
 
 
-def test_a_read_that_no_quorum_confirms_fails_in_the_end(cluster: Cluster) -> None:
+def test_a_read_that_no_quorum_confirms_fails_in_the_end(cluster: ReplicaSet) -> None:
     """The followers reply, so the leader stays. But it cannot commit an entry of its term."""
     former, leader, third = cluster.start()
     cluster.hold(lambda message: type(message) is AppendRequest and message.entries)
@@ -186,7 +188,7 @@ def test_a_read_that_no_quorum_confirms_fails_in_the_end(cluster: Cluster) -> No
 # The age of stale reads
 
 
-def test_last_contact_is_the_last_message_of_the_leader_or_the_end_of_its_lease(cluster: Cluster) -> None:
+def test_last_contact_is_the_last_message_of_the_leader_or_the_end_of_its_lease(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     now = leader.process.monotonic
     cluster.tick(3)
@@ -201,7 +203,7 @@ def test_last_contact_is_the_last_message_of_the_leader_or_the_end_of_its_lease(
     assert (leader.raft.last_contact, follower.raft.last_contact) == (now() - TICK, written)
 
 
-def test_a_restarted_server_has_not_heard_from_a_leader_until_it_follows_or_leads(cluster: Cluster) -> None:
+def test_a_restarted_server_has_not_heard_from_a_leader_until_it_follows_or_leads(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     follower.restart()
     assert not follower.raft.heard_from_leader and follower.raft.last_contact == follower.process.monotonic()
@@ -212,7 +214,7 @@ def test_a_restarted_server_has_not_heard_from_a_leader_until_it_follows_or_lead
 # Out of service
 
 
-def test_a_server_out_of_service_ends_its_reads_and_watches_and_refuses_writes(cluster: Cluster) -> None:
+def test_a_server_out_of_service_ends_its_reads_and_watches_and_refuses_writes(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     cluster.isolate(leader)
     read, woken = leader.read(), []
@@ -224,7 +226,7 @@ def test_a_server_out_of_service_ends_its_reads_and_watches_and_refuses_writes(c
     assert confirmation(leader) == [False]
 
 
-def test_a_server_that_is_back_in_service_serves_again(cluster: Cluster) -> None:
+def test_a_server_that_is_back_in_service_serves_again(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     leader.call(leader.raft.take_out_of_service, "diverged")
     cluster.isolate(leader)
@@ -234,7 +236,7 @@ def test_a_server_that_is_back_in_service_serves_again(cluster: Cluster) -> None
     assert read == leader.write(b"k") == [True] and leader.raft.lease_is_valid
 
 
-def test_a_server_out_of_service_still_counts_for_commits_and_elections(cluster: Cluster) -> None:
+def test_a_server_out_of_service_still_counts_for_commits_and_elections(cluster: ReplicaSet) -> None:
     leader, quarantined, successor = cluster.start()
     quarantined.call(quarantined.raft.take_out_of_service, "diverged")
     cluster.isolate(successor)
@@ -245,7 +247,7 @@ def test_a_server_out_of_service_still_counts_for_commits_and_elections(cluster:
     cluster.until(lambda: successor.raft.leads_and_caught_up)
 
 
-def test_a_leader_out_of_service_sends_no_snapshot(cluster: Cluster) -> None:
+def test_a_leader_out_of_service_sends_no_snapshot(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     leader.call(leader.raft.take_out_of_service, "diverged")

@@ -22,26 +22,26 @@ from pyconsul.state.fsm.commands import FormatSet, KVSet
 from pyconsul.state.timeline import RECOVERED
 from pyconsul.storage.files import Guard, replace_file
 from pyconsul.storage.raft_storage import RaftStorage
-from tests.unit.server.replication.kit import LOGGER, SEGMENT_BYTES, Cluster, Server, address, logged, raising
+from tests.unit.server.replication.kit import LOGGER, SEGMENT_BYTES, Replica, ReplicaSet, address, logged, raising
 
 
-def stop_with_peers(server: Server, ids: str) -> None:
+def stop_with_peers(server: Replica, ids: str) -> None:
     """Stops the server, and writes a ``peers.json`` with a voter for each letter."""
     server.crash()
     peers = [{"id": each, "address": address(each)} for each in ids]
     replace_file(server.files, Guard(), server.path / "peers.json", json.dumps(peers).encode())
 
 
-def has_peers_file(server: Server) -> bool:
+def has_peers_file(server: Replica) -> bool:
     return "peers.json" in server.files.names(server.path)
 
 
-def opened(server: Server) -> RaftStorage:
+def opened(server: Replica) -> RaftStorage:
     """Without a crash before it, so it fails if an earlier attempt has kept the lock."""
     return open_storage(partial(RaftStorage.open, server.path, server.files, None, SEGMENT_BYTES), LOGGER, server.id)
 
 
-def survivor(cluster: Cluster) -> Server:
+def survivor(cluster: ReplicaSet) -> Replica:
     """The leader of three, after the other two were lost. It has committed ``committed``, but not ``appended``."""
     leader, *lost = cluster.start()
     leader.propose(FormatSet(FORMAT_5, RELEASES[FORMAT_5]))
@@ -57,7 +57,7 @@ def survivor(cluster: Cluster) -> Server:
 
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_a_recovered_server_leads_alone_with_all_entries_of_its_log_as_committed(
-    cluster: Cluster, has_snapshot: bool
+    cluster: ReplicaSet, has_snapshot: bool
 ) -> None:
     server = survivor(cluster)
     if has_snapshot:
@@ -75,7 +75,9 @@ def test_a_recovered_server_leads_alone_with_all_entries_of_its_log_as_committed
     assert [server.value(key) for key in (b"committed", b"appended", b"later")] == [b"v"] * 3
 
 
-def test_a_recovery_at_the_index_of_a_snapshot_leaves_no_snapshot_with_the_old_configuration(cluster: Cluster) -> None:
+def test_a_recovery_at_the_index_of_a_snapshot_leaves_no_snapshot_with_the_old_configuration(
+    cluster: ReplicaSet,
+) -> None:
     server, *_ = cluster.start()
     index, term = server.take_snapshot(), server.core.term
     old = server.snapshot_files()
@@ -85,7 +87,7 @@ def test_a_recovery_at_the_index_of_a_snapshot_leaves_no_snapshot_with_the_old_c
     assert server.core.voters == ("a",) and set(old).isdisjoint(server.snapshot_files())
 
 
-def test_a_recovery_after_the_index_of_a_snapshot_writes_only_one(cluster: Cluster) -> None:
+def test_a_recovery_after_the_index_of_a_snapshot_writes_only_one(cluster: ReplicaSet) -> None:
     server = survivor(cluster)
     server.take_snapshot()
     [old] = server.snapshot_files()
@@ -94,7 +96,7 @@ def test_a_recovery_after_the_index_of_a_snapshot_writes_only_one(cluster: Clust
     assert old in server.snapshot_files() and len(server.snapshot_files()) == 2
 
 
-def test_recovered_servers_with_logs_of_different_length_agree_on_the_longer_one(cluster: Cluster) -> None:
+def test_recovered_servers_with_logs_of_different_length_agree_on_the_longer_one(cluster: ReplicaSet) -> None:
     ahead, behind, *lost = cluster.start("abcd")
     cluster.isolate(behind)
     ahead.write(b"k")
@@ -112,7 +114,7 @@ def test_recovered_servers_with_logs_of_different_length_agree_on_the_longer_one
 
 @pytest.mark.parametrize("term", [2, TERM_GAP - 1, TERM_GAP, 5 * TERM_GAP + 7])
 def test_a_recovery_skips_more_than_the_gap_of_terms_and_another_list_leads_to_another_term(
-    cluster: Cluster, term: int
+    cluster: ReplicaSet, term: int
 ) -> None:
     servers = cluster.start()
     for server in servers:
@@ -124,7 +126,7 @@ def test_a_recovery_skips_more_than_the_gap_of_terms_and_another_list_leads_to_a
     assert len(terms) == 3 and {each // TERM_GAP for each in terms} == {term // TERM_GAP + 2}
 
 
-def test_a_list_without_this_server_is_refused_and_can_be_corrected(cluster: Cluster) -> None:
+def test_a_list_without_this_server_is_refused_and_can_be_corrected(cluster: ReplicaSet) -> None:
     server = survivor(cluster)
     stop_with_peers(server, "bc")
     with pytest.raises(ConfigError, match=r"peers\.json: this server is missing; its id is a$"):
@@ -133,7 +135,7 @@ def test_a_list_without_this_server_is_refused_and_can_be_corrected(cluster: Clu
     assert opened(server).recovered.snapshot is None
 
 
-def test_a_server_without_a_log_refuses_a_recovery(cluster: Cluster) -> None:
+def test_a_server_without_a_log_refuses_a_recovery(cluster: ReplicaSet) -> None:
     server = cluster.add("a")
     stop_with_peers(server, "a")
     with pytest.raises(ConfigError, match=r"peers\.json: there is nothing to recover"):
@@ -141,7 +143,7 @@ def test_a_server_without_a_log_refuses_a_recovery(cluster: Cluster) -> None:
     assert has_peers_file(server) and server.snapshot_files() == []
 
 
-def test_a_log_with_only_the_first_configuration_can_be_recovered(cluster: Cluster) -> None:
+def test_a_log_with_only_the_first_configuration_can_be_recovered(cluster: ReplicaSet) -> None:
     server = cluster.add("a")
     server.core.bootstrap(Configuration(tuple(messages.Server(each, address(each), True) for each in "ab")))
     server.start()
@@ -151,7 +153,9 @@ def test_a_log_with_only_the_first_configuration_can_be_recovered(cluster: Clust
 
 
 @pytest.mark.parametrize("operation", ["create", "write", "sync", "rename", "remove"])
-def test_a_recovery_that_an_io_error_interrupts_is_repeated_at_the_next_start(cluster: Cluster, operation: str) -> None:
+def test_a_recovery_that_an_io_error_interrupts_is_repeated_at_the_next_start(
+    cluster: ReplicaSet, operation: str
+) -> None:
     server = survivor(cluster)
     stop_with_peers(server, "a")
     server.fail_disk(errno.EIO, operation)
@@ -164,7 +168,7 @@ def test_a_recovery_that_an_io_error_interrupts_is_repeated_at_the_next_start(cl
 
 
 def test_a_recovery_whose_state_cannot_be_encoded_leaves_no_snapshot_file(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = survivor(cluster)
     stop_with_peers(server, "a")
@@ -178,7 +182,7 @@ def test_a_recovery_whose_state_cannot_be_encoded_leaves_no_snapshot_file(
 
 
 def test_a_recovery_stops_at_an_entry_that_raises_until_the_operator_skips_it(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = survivor(cluster)
     skipped = entry_id(server.core.log.entries[-1])
@@ -193,7 +197,7 @@ def test_a_recovery_stops_at_an_entry_that_raises_until_the_operator_skips_it(
     assert [server.value(key) for key in (b"committed", b"appended", b"after")] == [b"v", None, b"v"]
 
 
-def test_a_recovery_skips_an_entry_that_an_earlier_start_was_told_to_skip(cluster: Cluster) -> None:
+def test_a_recovery_skips_an_entry_that_an_earlier_start_was_told_to_skip(cluster: ReplicaSet) -> None:
     server = survivor(cluster)
     server.restart(skip=(entry_id(server.core.log.entries[-1]),))
     stop_with_peers(server, "a")
@@ -202,7 +206,7 @@ def test_a_recovery_skips_an_entry_that_an_earlier_start_was_told_to_skip(cluste
 
 
 def test_a_recovery_of_a_log_of_format_4_drops_an_entry_that_raises(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server, *_ = cluster.start()
     server.write(b"k")
@@ -216,7 +220,7 @@ def test_a_recovery_of_a_log_of_format_4_drops_an_entry_that_raises(
 
 
 def test_the_instructions_are_written_at_a_start_and_a_full_disk_only_postpones_them(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = cluster.start("a")
     server.crash()
@@ -240,7 +244,7 @@ def test_the_instructions_are_written_at_a_start_and_a_full_disk_only_postpones_
     ],
 )
 def test_damage_that_a_start_has_repaired_is_logged(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture, field: str, value: object, expected: list[Any]
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture, field: str, value: object, expected: list[Any]
 ) -> None:
     server = cluster.add("a")
     setattr(server.storage.recovered, field, value)
@@ -262,7 +266,7 @@ def test_the_progress_of_reading_a_long_log_is_logged_once_a_second(caplog: pyte
 
 
 def test_a_slow_start_logs_how_much_of_the_log_it_has_read(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = cluster.start("a")
     read = server.files.read

@@ -10,7 +10,7 @@ import pytest
 from pyconsul.errors import DecodeError, DiskFullError, RetryError
 from pyconsul.raft.messages import SnapshotChunk, SnapshotMeta
 from pyconsul.server.replication import snapshotter
-from tests.unit.server.replication.kit import TRAILING, Cluster, Server, raising
+from tests.unit.server.replication.kit import TRAILING, Replica, ReplicaSet, raising
 
 
 @pytest.fixture(autouse=True)
@@ -19,14 +19,14 @@ def small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @contextmanager
-def paused(server: Server) -> Iterator[None]:
+def paused(server: Replica) -> Iterator[None]:
     pause = server.snapshots.paused()
     server.run(pause.__aenter__())
     yield
     server.run(pause.__aexit__(None, None, None))
 
 
-def diverged(cluster: Cluster) -> tuple[Server, Server]:
+def diverged(cluster: ReplicaSet) -> tuple[Replica, Replica]:
     """The leader, and a follower that has the wrong value for ``k``."""
     leader, follower, _ = cluster.start()
     leader.write(b"k", value=b"right")
@@ -35,7 +35,7 @@ def diverged(cluster: Cluster) -> tuple[Server, Server]:
     return leader, follower
 
 
-def download(donor: Server, server: Server) -> SnapshotMeta:
+def download(donor: Replica, server: Replica) -> SnapshotMeta:
     index, offset = donor.take_snapshot(), 0
     while True:
         meta, data, size = donor.run(donor.snapshots.read_part(server.id, index, offset))
@@ -49,7 +49,7 @@ def download(donor: Server, server: Server) -> SnapshotMeta:
 # At the donor
 
 
-def test_covering_names_a_snapshot_with_the_entry_and_takes_one_as_soon_as_it_is_applied(cluster: Cluster) -> None:
+def test_covering_names_a_snapshot_with_the_entry_and_takes_one_as_soon_as_it_is_applied(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     index = server.core.applied_index + 1
     assert server.snapshots.covering(index) == 0
@@ -63,13 +63,13 @@ def test_covering_names_a_snapshot_with_the_entry_and_takes_one_as_soon_as_it_is
     assert server.snapshots.covering(index + 1) == 0
 
 
-def test_read_part_of_a_snapshot_that_does_not_exist_asks_for_a_retry(cluster: Cluster) -> None:
+def test_read_part_of_a_snapshot_that_does_not_exist_asks_for_a_retry(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     with pytest.raises(RetryError, match="no snapshot at index 7"):
         server.run(server.snapshots.read_part("b", 7, 0))
 
 
-def test_a_snapshot_that_is_being_downloaded_outlasts_newer_ones(cluster: Cluster) -> None:
+def test_a_snapshot_that_is_being_downloaded_outlasts_newer_ones(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     index = server.take_snapshot()
     first = server.run(server.snapshots.read_part("b", index, 0))
@@ -82,7 +82,9 @@ def test_a_snapshot_that_is_being_downloaded_outlasts_newer_ones(cluster: Cluste
 # At the server that is repaired
 
 
-def test_a_paused_server_stores_entries_but_applies_them_and_takes_a_snapshot_only_afterwards(cluster: Cluster) -> None:
+def test_a_paused_server_stores_entries_but_applies_them_and_takes_a_snapshot_only_afterwards(
+    cluster: ReplicaSet,
+) -> None:
     leader, follower = cluster.start("ab")
     with paused(follower):
         assert leader.write(b"k") == [True]
@@ -94,7 +96,7 @@ def test_a_paused_server_stores_entries_but_applies_them_and_takes_a_snapshot_on
     assert follower.snapshots.last_index == leader.core.last_index
 
 
-def test_a_pause_begins_when_the_snapshot_in_progress_is_complete(cluster: Cluster) -> None:
+def test_a_pause_begins_when_the_snapshot_in_progress_is_complete(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.executor.hold()
     index = server.take_snapshot()
@@ -108,7 +110,7 @@ def test_a_pause_begins_when_the_snapshot_in_progress_is_complete(cluster: Clust
     assert task.result() == index
 
 
-def test_a_second_pause_is_refused_and_does_not_end_the_first(cluster: Cluster) -> None:
+def test_a_second_pause_is_refused_and_does_not_end_the_first(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     with paused(server):
         with pytest.raises(RetryError, match=r"^a snapshot from the leader is being installed$"), paused(server):
@@ -116,7 +118,7 @@ def test_a_second_pause_is_refused_and_does_not_end_the_first(cluster: Cluster) 
         assert server.write(b"k") == []
 
 
-def test_a_pause_is_refused_once_the_last_chunk_of_the_leaders_snapshot_has_arrived(cluster: Cluster) -> None:
+def test_a_pause_is_refused_once_the_last_chunk_of_the_leaders_snapshot_has_arrived(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     cluster.held.clear()
@@ -132,7 +134,7 @@ def test_a_pause_is_refused_once_the_last_chunk_of_the_leaders_snapshot_has_arri
     assert follower.value(b"missed") == b"v"
 
 
-def test_a_paused_server_accepts_the_leaders_snapshot_only_afterwards(cluster: Cluster) -> None:
+def test_a_paused_server_accepts_the_leaders_snapshot_only_afterwards(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     with paused(follower):
@@ -142,7 +144,7 @@ def test_a_paused_server_accepts_the_leaders_snapshot_only_afterwards(cluster: C
     cluster.until(lambda: follower.value(b"missed"))
 
 
-def test_replace_state_keeps_the_vote_and_applies_only_the_entries_after_the_snapshot(cluster: Cluster) -> None:
+def test_replace_state_keeps_the_vote_and_applies_only_the_entries_after_the_snapshot(cluster: ReplicaSet) -> None:
     leader, follower = diverged(cluster)
     seen = []
     follower.raft.machine.store.watches.key(b"k", lambda: seen.append(follower.value(b"k")))
@@ -160,7 +162,7 @@ def test_replace_state_keeps_the_vote_and_applies_only_the_entries_after_the_sna
 
 
 def test_the_entries_that_a_snapshot_covers_are_passed_over_in_the_batch_that_applies_the_next(
-    cluster: Cluster,
+    cluster: ReplicaSet,
 ) -> None:
     leader, follower = diverged(cluster)
     batches = []
@@ -173,7 +175,7 @@ def test_the_entries_that_a_snapshot_covers_are_passed_over_in_the_batch_that_ap
     assert batches == [b"v"]
 
 
-def test_replace_state_removes_an_own_snapshot_at_the_same_index(cluster: Cluster) -> None:
+def test_replace_state_removes_an_own_snapshot_at_the_same_index(cluster: ReplicaSet) -> None:
     leader, follower = diverged(cluster)
     index = follower.take_snapshot()
     with paused(follower):
@@ -184,7 +186,7 @@ def test_replace_state_removes_an_own_snapshot_at_the_same_index(cluster: Cluste
     assert follower.value(b"k") == b"right"
 
 
-def test_replace_state_with_an_incomplete_snapshot_changes_nothing(cluster: Cluster) -> None:
+def test_replace_state_with_an_incomplete_snapshot_changes_nothing(cluster: ReplicaSet) -> None:
     leader, follower = diverged(cluster)
     with paused(follower):
         meta = download(leader, follower)
@@ -195,7 +197,7 @@ def test_replace_state_with_an_incomplete_snapshot_changes_nothing(cluster: Clus
 
 
 @pytest.mark.parametrize("operation", ["write", "rename"])
-def test_a_repair_on_a_full_disk_changes_nothing(cluster: Cluster, operation: str) -> None:
+def test_a_repair_on_a_full_disk_changes_nothing(cluster: ReplicaSet, operation: str) -> None:
     leader, follower = diverged(cluster)
     follower.fail_disk(operation=operation)
     with paused(follower), pytest.raises(DiskFullError):
@@ -204,7 +206,7 @@ def test_a_repair_on_a_full_disk_changes_nothing(cluster: Cluster, operation: st
 
 
 def test_an_error_after_the_snapshot_is_stored_stops_the_server_and_a_restart_completes_the_repair(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, follower = diverged(cluster)
     with paused(follower), monkeypatch.context() as patch:

@@ -16,19 +16,19 @@ from pyconsul.server.peer_health import CALL_SECONDS_MAX
 from pyconsul.server.replication import sick_leader
 from pyconsul.server.replication.sick_leader import FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS
 from tests.unit.server.replication.health_kit import Disks
-from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Cluster, Server, logged, types
+from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Replica, ReplicaSet, logged, types
 
 
-def report_full(*servers: Server, full: bool = True) -> None:
+def report_full(*servers: Replica, full: bool = True) -> None:
     for server in servers:
         server.call(server.on_full, full)
 
 
-def successors(cluster: Cluster) -> list[str]:
+def successors(cluster: ReplicaSet) -> list[str]:
     return [message.to for message in cluster.sent if type(message) is TimeoutNow]
 
 
-def test_a_leader_that_cannot_append_transfers_leadership_and_catches_up_when_it_has_space(cluster: Cluster) -> None:
+def test_a_leader_that_cannot_append_transfers_leadership_and_catches_up_when_it_has_space(cluster: ReplicaSet) -> None:
     leader, successor, _ = cluster.start()
     Disks(cluster)
     leader.fail_disk()
@@ -39,7 +39,7 @@ def test_a_leader_that_cannot_append_transfers_leadership_and_catches_up_when_it
     cluster.until(lambda: leader.value(b"later") and not leader.raft.disk_full)
 
 
-def test_the_successor_is_the_voter_with_the_longest_log_among_those_with_space(cluster: Cluster) -> None:
+def test_the_successor_is_the_voter_with_the_longest_log_among_those_with_space(cluster: ReplicaSet) -> None:
     leader, full, short, _, long = cluster.start("abcde")
     Disks(cluster)
     cluster.hold(lambda message: type(message) is AppendRequest and message.to in (short.id, "d"))
@@ -52,7 +52,7 @@ def test_the_successor_is_the_voter_with_the_longest_log_among_those_with_space(
     ("ids", "also_full", "transfers"), [("a", 0, 0), ("ab", 0, 0), ("abc", 1, 0), ("abcd", 0, 1), ("abcd", 1, 0)]
 )
 def test_leadership_is_transferred_only_if_the_voters_with_space_are_a_quorum(
-    cluster: Cluster, ids: str, also_full: int, transfers: int
+    cluster: ReplicaSet, ids: str, also_full: int, transfers: int
 ) -> None:
     leader, *followers = cluster.start(ids)
     Disks(cluster)
@@ -60,7 +60,7 @@ def test_leadership_is_transferred_only_if_the_voters_with_space_are_a_quorum(
     assert (len(successors(cluster)), leader.raft.lease_is_valid) == (transfers, not transfers)
 
 
-def test_a_non_voter_with_space_does_not_count_for_the_quorum(cluster: Cluster) -> None:
+def test_a_non_voter_with_space_does_not_count_for_the_quorum(cluster: ReplicaSet) -> None:
     leader, full, _, non_voter = cluster.start("abcd")
     leader.call(leader.core.propose_configuration, DemoteVoter(non_voter.id))
     cluster.tick()
@@ -69,7 +69,7 @@ def test_a_non_voter_with_space_does_not_count_for_the_quorum(cluster: Cluster) 
     assert successors(cluster) == []
 
 
-def test_a_voter_that_does_not_respond_in_time_counts_as_full(cluster: Cluster) -> None:
+def test_a_voter_that_does_not_respond_in_time_counts_as_full(cluster: ReplicaSet) -> None:
     leader, slow, _ = cluster.start()
     Disks(cluster).delays[slow.id] = 2 * CALL_SECONDS_MAX
     report_full(leader)
@@ -77,7 +77,7 @@ def test_a_voter_that_does_not_respond_in_time_counts_as_full(cluster: Cluster) 
     assert successors(cluster) == [] and types(leader.write(b"k")) == [OverloadedError]
 
 
-def test_the_leader_asks_again_until_a_quorum_has_space(cluster: Cluster) -> None:
+def test_the_leader_asks_again_until_a_quorum_has_space(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     Disks(cluster)
     report_full(follower, leader)
@@ -88,7 +88,7 @@ def test_the_leader_asks_again_until_a_quorum_has_space(cluster: Cluster) -> Non
     assert successors(cluster) == [follower.id]
 
 
-def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(cluster: Cluster) -> None:
+def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(cluster: ReplicaSet) -> None:
     leader, follower = cluster.start("ab")
     disks = Disks(cluster)
     for full in (True, False, True, False):
@@ -99,7 +99,7 @@ def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(c
     assert disks.asked == [follower.id] * 2
 
 
-def test_a_follower_with_a_full_disk_asks_nobody_until_it_is_elected(cluster: Cluster) -> None:
+def test_a_follower_with_a_full_disk_asks_nobody_until_it_is_elected(cluster: ReplicaSet) -> None:
     leader, follower, other = cluster.start()
     disks = Disks(cluster)
     report_full(follower)
@@ -109,7 +109,7 @@ def test_a_follower_with_a_full_disk_asks_nobody_until_it_is_elected(cluster: Cl
     assert disks.asked == [leader.id, other.id] and leader.raft.is_leader
 
 
-def test_a_transfer_in_progress_is_not_replaced(cluster: Cluster) -> None:
+def test_a_transfer_in_progress_is_not_replaced(cluster: ReplicaSet) -> None:
     leader, _, chosen = cluster.start()
     disks = Disks(cluster)
     cluster.isolate(chosen)
@@ -118,7 +118,7 @@ def test_a_transfer_in_progress_is_not_replaced(cluster: Cluster) -> None:
     assert disks.asked == [] and leader.core.transfer.to == chosen.id
 
 
-def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster: Cluster) -> None:
+def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster: ReplicaSet) -> None:
     leader, slow, _ = cluster.start()
     Disks(cluster).delays[slow.id] = 0.5
     report_full(leader)
@@ -127,7 +127,7 @@ def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster
     assert successors(cluster) == [] and leader.raft.is_leader
 
 
-def test_a_successor_that_has_lost_its_vote_meanwhile_is_passed_over(cluster: Cluster) -> None:
+def test_a_successor_that_has_lost_its_vote_meanwhile_is_passed_over(cluster: ReplicaSet) -> None:
     leader, demoted, successor, _ = cluster.start("abcd")
     Disks(cluster).delays[demoted.id] = 0.5
     report_full(leader)
@@ -137,7 +137,7 @@ def test_a_successor_that_has_lost_its_vote_meanwhile_is_passed_over(cluster: Cl
 
 
 def test_a_full_disk_is_logged_as_an_error_with_its_effect_on_the_role(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, follower = cluster.start("ab")
     Disks(cluster)
@@ -152,7 +152,7 @@ def test_a_full_disk_is_logged_as_an_error_with_its_effect_on_the_role(
 
 
 def test_a_leader_that_cannot_open_its_next_segment_transfers_leadership_and_logs_the_cause(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, successor, _ = cluster.start()
     Disks(cluster)
@@ -164,14 +164,14 @@ def test_a_leader_that_cannot_open_its_next_segment_transfers_leadership_and_log
     assert line["error"].endswith("raise the limit of open files")
 
 
-def test_servers_of_an_older_release_are_asked_for_their_disk_space(cluster: Cluster) -> None:
+def test_servers_of_an_older_release_are_asked_for_their_disk_space(cluster: ReplicaSet) -> None:
     leader, full, successor, _, _ = cluster.start("abcde")
     Disks(cluster, older="bcde")
     report_full(full, leader)
     assert successors(cluster) == [successor.id]
 
 
-def test_a_server_that_is_out_of_service_does_not_get_the_leadership(cluster: Cluster) -> None:
+def test_a_server_that_is_out_of_service_does_not_get_the_leadership(cluster: ReplicaSet) -> None:
     leader, quarantined, successor, _, _ = cluster.start("abcde")
     Disks(cluster)
     quarantined.call(quarantined.raft.take_out_of_service, "it differs")
@@ -180,7 +180,7 @@ def test_a_server_that_is_out_of_service_does_not_get_the_leadership(cluster: Cl
     assert successors(cluster) == [successor.id]
 
 
-def stall(cluster: Cluster, leader: Server, *others: Server) -> list[object]:
+def stall(cluster: ReplicaSet, leader: Replica, *others: Replica) -> list[object]:
     """Holds their disks until they count as stalled. Returns the outcome of the write that waits for them."""
     for server in (leader, *others):
         server.disk.hold()
@@ -190,7 +190,7 @@ def stall(cluster: Cluster, leader: Server, *others: Server) -> list[object]:
 
 
 def test_a_leader_with_a_hung_disk_transfers_leadership_and_says_why(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, successor, _ = cluster.start()
     Disks(cluster)
@@ -201,7 +201,7 @@ def test_a_leader_with_a_hung_disk_transfers_leadership_and_says_why(
     assert line["id"] == successor.id and "stalled" in line["reason"]
 
 
-def test_writes_in_flight_are_committed_before_the_successor_takes_over(cluster: Cluster) -> None:
+def test_writes_in_flight_are_committed_before_the_successor_takes_over(cluster: ReplicaSet) -> None:
     leader, successor, slower = cluster.start()
     Disks(cluster)
     leader.disk.hold()
@@ -214,7 +214,7 @@ def test_writes_in_flight_are_committed_before_the_successor_takes_over(cluster:
     assert outcome == [True] and successor.raft.is_leader
 
 
-def test_a_write_that_cannot_be_committed_does_not_prevent_a_transfer(cluster: Cluster) -> None:
+def test_a_write_that_cannot_be_committed_does_not_prevent_a_transfer(cluster: ReplicaSet) -> None:
     leader, successor, hung = cluster.start()
     leader.disk.hold()
     hung.disk.hold()
@@ -227,7 +227,7 @@ def test_a_write_that_cannot_be_committed_does_not_prevent_a_transfer(cluster: C
 
 
 @pytest.mark.parametrize("also_stalled", [1, 2])
-def test_leadership_stays_if_the_disks_of_a_quorum_stall(cluster: Cluster, also_stalled: int) -> None:
+def test_leadership_stays_if_the_disks_of_a_quorum_stall(cluster: ReplicaSet, also_stalled: int) -> None:
     leader, *followers = cluster.start()
     Disks(cluster)
     stall(cluster, leader, *followers[:also_stalled])
@@ -235,7 +235,7 @@ def test_leadership_stays_if_the_disks_of_a_quorum_stall(cluster: Cluster, also_
     assert successors(cluster) == [] and leader.raft.lease_is_valid
 
 
-def test_disks_that_stall_a_moment_later_than_that_of_the_leader_do_not_count_as_healthy(cluster: Cluster) -> None:
+def test_disks_that_stall_a_moment_later_than_that_of_the_leader_do_not_count_as_healthy(cluster: ReplicaSet) -> None:
     leader, *followers = cluster.start()
     disks = Disks(cluster)
     for server in (leader, *followers):
@@ -250,7 +250,7 @@ def test_disks_that_stall_a_moment_later_than_that_of_the_leader_do_not_count_as
 
 
 def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = (STALLED_TICKS + RECOVERY_TICKS) * TICK + 2
     monkeypatch.setattr(sick_leader, "BACKOFF_SECONDS_MIN", first)
@@ -269,7 +269,7 @@ def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
     assert 2 * first <= times[2] - times[1] <= 2 * first + RETRY_SECONDS
 
 
-def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: Cluster) -> None:
+def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: ReplicaSet) -> None:
     slow, other, _ = cluster.start()
     Disks(cluster)
     stall(cluster, slow)
@@ -285,7 +285,7 @@ def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: Clu
     ("followers_wait", "followers_starve", "transfers"), [(True, False, 1), (False, False, 0), (True, True, 0)]
 )
 def test_a_starved_leader_hands_over_only_to_followers_that_run_and_wait_for_it(
-    cluster: Cluster, followers_wait: bool, followers_starve: bool, transfers: int
+    cluster: ReplicaSet, followers_wait: bool, followers_starve: bool, transfers: int
 ) -> None:
     leader, *followers = cluster.start()
     for server in [leader, *followers] if followers_starve else [leader]:

@@ -18,7 +18,7 @@ from pyconsul.server.replication import snapshot_policy, snapshotter
 from pyconsul.server.replication.snapshotter import REST_SECONDS_MAX, REST_SHARE, RETAIN_SECONDS, Snapshotter
 from pyconsul.state.fsm.commands import RestoreEnd
 from pyconsul.state.store import PendingRestore, Store
-from tests.unit.server.replication.kit import LOGGER, TRAILING, Cluster, Server, logged, raising
+from tests.unit.server.replication.kit import LOGGER, TRAILING, Replica, ReplicaSet, logged, raising
 
 CHUNK_BYTES = 100
 
@@ -32,7 +32,9 @@ def keys(count: int) -> list[bytes]:
     return [b"%d" % number for number in range(count)]
 
 
-def snapshots_while_writing(cluster: Cluster, leader: Server, writes: int, value: bytes = b"v") -> dict[str, list[int]]:
+def snapshots_while_writing(
+    cluster: ReplicaSet, leader: Replica, writes: int, value: bytes = b"v"
+) -> dict[str, list[int]]:
     """Writes once per tick, and returns the indexes of each server's snapshots."""
     taken: dict[str, dict[int, None]] = {server.id: {} for server in cluster.servers.values()}
     for _ in range(writes):
@@ -46,18 +48,18 @@ def snapshots_while_writing(cluster: Cluster, leader: Server, writes: int, value
 # Taking
 
 
-def test_a_snapshotter_cannot_be_used_before_it_is_attached(cluster: Cluster) -> None:
+def test_a_snapshotter_cannot_be_used_before_it_is_attached(cluster: ReplicaSet) -> None:
     server = cluster.add("a")
     with pytest.raises(StorageError, match=r"^open the log before using snapshots$"):
         Snapshotter(server.storage, LOGGER, server.timing, server.process).tick(0.0)
 
 
-def test_the_servers_take_their_snapshots_at_the_threshold_and_at_different_indexes(cluster: Cluster) -> None:
+def test_the_servers_take_their_snapshots_at_the_threshold_and_at_different_indexes(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start(snapshot_threshold=6, snapshot_interval_seconds=0.0)
     assert snapshots_while_writing(cluster, leader, 16) == {"a": [6, 12, 18], "b": [10, 16], "c": [8, 14]}
 
 
-def test_the_first_entry_of_a_log_counts_towards_the_threshold(cluster: Cluster) -> None:
+def test_the_first_entry_of_a_log_counts_towards_the_threshold(cluster: ReplicaSet) -> None:
     server = cluster.add("a", snapshot_threshold=1, snapshot_interval_seconds=0.0)
     server.core.bootstrap(Configuration((Member("a", "a:8300", True), Member("b", "b:8300", True))))
     server.start()
@@ -66,12 +68,12 @@ def test_the_first_entry_of_a_log_counts_towards_the_threshold(cluster: Cluster)
     assert server.snapshots.last_index == 1
 
 
-def test_a_snapshot_waits_for_the_interval_since_the_last_one(cluster: Cluster) -> None:
+def test_a_snapshot_waits_for_the_interval_since_the_last_one(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a", snapshot_threshold=4, snapshot_interval_seconds=0.5)
     assert snapshots_while_writing(cluster, server, 18) == {"a": [4, 12, 20]}
 
 
-def test_a_large_state_needs_more_entries_for_a_snapshot(cluster: Cluster) -> None:
+def test_a_large_state_needs_more_entries_for_a_snapshot(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a", snapshot_threshold=2, snapshot_interval_seconds=0.0)
     server.write(*keys(8 * snapshot_policy.KEYS_PER_ENTRY - 2))
     server.write(b"x", b"y", b"z", b"k")
@@ -81,7 +83,7 @@ def test_a_large_state_needs_more_entries_for_a_snapshot(cluster: Cluster) -> No
 
 
 def test_large_entries_cause_a_snapshot_when_they_outweigh_the_last_one(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshot_policy, "LOG_BYTES", 3000)
     leader, *_ = cluster.start("ab")
@@ -94,7 +96,7 @@ def test_large_entries_cause_a_snapshot_when_they_outweigh_the_last_one(
 
 @pytest.mark.parametrize(("missing", "snapshots"), [(1, 0), (0, 1)])
 def test_the_first_snapshot_is_due_when_the_bytes_in_the_log_reach_the_limit(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, missing: int, snapshots: int
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, missing: int, snapshots: int
 ) -> None:
     [server] = cluster.start("a")
     server.write(b"k")
@@ -103,7 +105,7 @@ def test_the_first_snapshot_is_due_when_the_bytes_in_the_log_reach_the_limit(
     assert len(server.snapshot_files()) == snapshots
 
 
-def test_no_snapshot_is_taken_while_a_restore_is_only_partly_in_the_log(cluster: Cluster) -> None:
+def test_no_snapshot_is_taken_while_a_restore_is_only_partly_in_the_log(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.raft.machine.store.restoring = PendingRestore("id")
     server.take_snapshot()
@@ -113,7 +115,7 @@ def test_no_snapshot_is_taken_while_a_restore_is_only_partly_in_the_log(cluster:
     assert server.snapshots.last_index == server.core.last_index
 
 
-def test_a_restart_loads_the_snapshot_and_replays_the_log_after_it(cluster: Cluster) -> None:
+def test_a_restart_loads_the_snapshot_and_replays_the_log_after_it(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     assert (server.snapshots.last_index, server.snapshots.last_term) == (0, 0)
     server.write(*keys(5))
@@ -129,7 +131,7 @@ def test_a_restart_loads_the_snapshot_and_replays_the_log_after_it(cluster: Clus
     assert server.value(b"later") == b"v" and len(server.snapshot_files()) == 1
 
 
-def test_a_snapshot_has_the_state_at_its_index_although_writes_go_on(cluster: Cluster) -> None:
+def test_a_snapshot_has_the_state_at_its_index_although_writes_go_on(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.write(b"k", value=b"before")
     server.executor.hold()
@@ -143,13 +145,13 @@ def test_a_snapshot_has_the_state_at_its_index_although_writes_go_on(cluster: Cl
 
 
 @pytest.mark.parametrize("writes", [1, 2, 10])
-def test_a_snapshot_drops_all_but_the_trailing_entries_from_memory(cluster: Cluster, writes: int) -> None:
+def test_a_snapshot_drops_all_but_the_trailing_entries_from_memory(cluster: ReplicaSet, writes: int) -> None:
     [server] = cluster.start("a")
     server.write(*keys(writes))
     assert server.take_snapshot() - TRAILING + 1 == server.core.first_index
 
 
-def test_compaction_deletes_one_segment_per_job_and_lets_writes_pass_in_between(cluster: Cluster) -> None:
+def test_compaction_deletes_one_segment_per_job_and_lets_writes_pass_in_between(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     for key in keys(24):
         server.write(key, value=b"x" * 3000)
@@ -166,7 +168,7 @@ def test_compaction_deletes_one_segment_per_job_and_lets_writes_pass_in_between(
 
 @pytest.mark.parametrize(("step", "rest"), [(2**-8, REST_SHARE * 2**-8), (2**-5, REST_SECONDS_MAX)])
 def test_a_snapshot_rests_after_each_step_in_proportion_to_its_duration(
-    cluster: Cluster, step: float, rest: float
+    cluster: ReplicaSet, step: float, rest: float
 ) -> None:
     [server] = cluster.start("a")
     server.executor.hold()
@@ -183,7 +185,7 @@ def test_a_snapshot_rests_after_each_step_in_proportion_to_its_duration(
 
 @pytest.mark.usefixtures("small_chunks")
 def test_small_pieces_of_a_snapshot_are_written_together_up_to_a_size_and_a_count(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
     sizes = [60, 39, 1, 99, 0, 1, 150, *[0] * snapshotter.GROUP_PIECES_MAX, 7]
@@ -196,7 +198,7 @@ def test_small_pieces_of_a_snapshot_are_written_together_up_to_a_size_and_a_coun
 
 @pytest.mark.parametrize("operation", ["create", "write", "rename"])
 def test_a_snapshot_on_a_full_disk_leaves_no_file_and_the_next_one_succeeds(
-    cluster: Cluster, operation: str, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, operation: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     [server] = cluster.start("a")
     server.write(*keys(5))
@@ -209,7 +211,7 @@ def test_a_snapshot_on_a_full_disk_leaves_no_file_and_the_next_one_succeeds(
     assert server.take_snapshot() == server.snapshots.last_index
 
 
-def test_stop_removes_the_file_of_an_unfinished_snapshot(cluster: Cluster) -> None:
+def test_stop_removes_the_file_of_an_unfinished_snapshot(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     server.executor.hold()
     server.take_snapshot()
@@ -221,7 +223,7 @@ def test_stop_removes_the_file_of_an_unfinished_snapshot(cluster: Cluster) -> No
 
 
 def test_each_tick_lets_the_state_machine_do_its_deferred_cleanup(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
     tidied: list[None] = []
@@ -233,11 +235,11 @@ def test_each_tick_lets_the_state_machine_do_its_deferred_cleanup(
 # Sending and installing
 
 
-def chunks(cluster: Cluster, leader: Server) -> list[SnapshotChunk]:
+def chunks(cluster: ReplicaSet, leader: Replica) -> list[SnapshotChunk]:
     return cluster.sent_by(leader, SnapshotChunk)
 
 
-def hold_chunks(cluster: Cluster) -> None:
+def hold_chunks(cluster: ReplicaSet) -> None:
     """Heals the network, and waits until the first chunk of a snapshot is held."""
     cluster.held.clear()
     cluster.hold(lambda message: type(message) is SnapshotChunk)
@@ -245,7 +247,7 @@ def hold_chunks(cluster: Cluster) -> None:
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_lagging_follower_gets_the_snapshot_in_chunks_and_then_the_log(cluster: Cluster) -> None:
+def test_a_lagging_follower_gets_the_snapshot_in_chunks_and_then_the_log(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     index = cluster.leave_behind(leader, follower)
     leader.write(b"later")
@@ -260,7 +262,7 @@ def test_a_lagging_follower_gets_the_snapshot_in_chunks_and_then_the_log(cluster
     assert follower.value(b"missed") == b"v"
 
 
-def test_an_installed_snapshot_wakes_the_watches_which_then_see_the_new_state(cluster: Cluster) -> None:
+def test_an_installed_snapshot_wakes_the_watches_which_then_see_the_new_state(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     leader.write(b"old")
     cluster.leave_behind(leader, follower)
@@ -272,7 +274,7 @@ def test_an_installed_snapshot_wakes_the_watches_which_then_see_the_new_state(cl
     assert old.kv.get(b"old") is None, "the replaced state is freed"
 
 
-def test_a_large_replaced_state_is_freed_in_steps_but_without_a_pause(cluster: Cluster) -> None:
+def test_a_large_replaced_state_is_freed_in_steps_but_without_a_pause(cluster: ReplicaSet) -> None:
     [server] = cluster.start("a")
     store, steps = Store(), []
 
@@ -288,7 +290,7 @@ def test_a_large_replaced_state_is_freed_in_steps_but_without_a_pause(cluster: C
 
 
 def test_the_operator_can_follow_a_snapshot_from_the_leader_to_the_follower_in_the_logs(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, _, follower = cluster.start()
     at = {"index": cluster.leave_behind(leader, follower)}
@@ -304,7 +306,7 @@ def test_the_operator_can_follow_a_snapshot_from_the_leader_to_the_follower_in_t
     ]
 
 
-def test_entries_that_waited_to_be_applied_are_not_applied_again_after_a_snapshot(cluster: Cluster) -> None:
+def test_entries_that_waited_to_be_applied_are_not_applied_again_after_a_snapshot(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     follower.snapshots.installing = True  # so that the committed entry waits
     leader.write(b"k", value=b"old")
@@ -320,7 +322,7 @@ def test_entries_that_waited_to_be_applied_are_not_applied_again_after_a_snapsho
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_chunk_is_acknowledged_only_when_it_is_stored(cluster: Cluster) -> None:
+def test_a_chunk_is_acknowledged_only_when_it_is_stored(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     hold_chunks(cluster)
@@ -332,7 +334,7 @@ def test_a_chunk_is_acknowledged_only_when_it_is_stored(cluster: Cluster) -> Non
     assert [reply.next_offset for reply in cluster.sent_by(follower, SnapshotReply)] == [CHUNK_BYTES]
 
 
-def test_an_installation_is_acknowledged_at_once_when_the_state_is_restored_and_not_before(cluster: Cluster) -> None:
+def test_an_installation_is_acknowledged_at_once_when_the_state_is_restored_and_not_before(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     follower.executor.hold()
@@ -343,7 +345,7 @@ def test_an_installation_is_acknowledged_at_once_when_the_state_is_restored_and_
     assert [reply.installed for reply in cluster.sent_by(follower, SnapshotReply)] == [True]
 
 
-def test_the_state_that_an_own_snapshot_still_reads_is_not_freed_by_an_installation(cluster: Cluster) -> None:
+def test_the_state_that_an_own_snapshot_still_reads_is_not_freed_by_an_installation(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     leader.write(b"old")
     old = follower.raft.machine.store
@@ -362,7 +364,7 @@ def test_the_state_that_an_own_snapshot_still_reads_is_not_freed_by_an_installat
 
 
 def test_the_bytes_before_an_installed_snapshot_do_not_count_for_the_next_one(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader, _, follower = cluster.start()
     leader.write(b"k", value=b"x" * 3000)
@@ -377,7 +379,9 @@ def test_the_bytes_before_an_installed_snapshot_do_not_count_for_the_next_one(
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_transfer_ends_with_its_snapshot_and_the_log_after_it_although_newer_ones_are_taken(cluster: Cluster) -> None:
+def test_a_transfer_ends_with_its_snapshot_and_the_log_after_it_although_newer_ones_are_taken(
+    cluster: ReplicaSet,
+) -> None:
     leader, _, follower = cluster.start()
     index = cluster.leave_behind(leader, follower)
     hold_chunks(cluster)
@@ -393,7 +397,7 @@ def test_a_transfer_ends_with_its_snapshot_and_the_log_after_it_although_newer_o
 
 @pytest.mark.parametrize(("seconds", "is_retained"), [(RETAIN_SECONDS, True), (RETAIN_SECONDS + 1, False)])
 def test_the_log_is_retained_for_a_receiver_until_it_is_silent_for_too_long(
-    cluster: Cluster, seconds: float, is_retained: bool
+    cluster: ReplicaSet, seconds: float, is_retained: bool
 ) -> None:
     [server] = cluster.start("a")
     index = server.take_snapshot()
@@ -405,7 +409,7 @@ def test_the_log_is_retained_for_a_receiver_until_it_is_silent_for_too_long(
     assert server.core.first_index == (index + 1 if is_retained else index + 6 - TRAILING)
 
 
-def test_a_request_for_a_snapshot_that_is_gone_gets_the_beginning_of_the_newest(cluster: Cluster) -> None:
+def test_a_request_for_a_snapshot_that_is_gone_gets_the_beginning_of_the_newest(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     index = leader.take_snapshot()
     leader.call(leader.snapshots.send_chunk, ChunkRequest(follower.id, leader.core.term, index - 1, 50))
@@ -413,7 +417,7 @@ def test_a_request_for_a_snapshot_that_is_gone_gets_the_beginning_of_the_newest(
 
 
 def test_a_request_for_a_chunk_without_any_snapshot_is_logged(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     [leader] = cluster.start("a")
     leader.call(leader.snapshots.send_chunk, ChunkRequest("b", leader.core.term, 1, 0))
@@ -422,7 +426,7 @@ def test_a_request_for_a_chunk_without_any_snapshot_is_logged(
 
 @pytest.mark.parametrize("is_elected_again", [False, True])
 def test_a_chunk_that_was_read_for_a_leadership_that_has_ended_is_not_sent(
-    cluster: Cluster, is_elected_again: bool
+    cluster: ReplicaSet, is_elected_again: bool
 ) -> None:
     [leader] = cluster.start("a")
     leader.raft.peers.known_addresses["b"] = "b:8300"
@@ -442,7 +446,7 @@ def test_a_chunk_that_was_read_for_a_leadership_that_has_ended_is_not_sent(
 @pytest.mark.usefixtures("small_chunks")
 @pytest.mark.parametrize("operation", ["create", "write", "rename"])
 def test_a_snapshot_is_sent_again_after_the_followers_disk_was_full(
-    cluster: Cluster, operation: str, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, operation: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
@@ -455,7 +459,7 @@ def test_a_snapshot_is_sent_again_after_the_followers_disk_was_full(
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_transfer_starts_over_when_the_earlier_chunks_are_gone(cluster: Cluster) -> None:
+def test_a_transfer_starts_over_when_the_earlier_chunks_are_gone(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     hold_chunks(cluster)
@@ -468,7 +472,7 @@ def test_a_transfer_starts_over_when_the_earlier_chunks_are_gone(cluster: Cluste
 
 
 def test_a_snapshot_that_was_damaged_on_the_way_is_refused_and_sent_again(
-    cluster: Cluster, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, _, follower = cluster.start()
     index = cluster.leave_behind(leader, follower)
@@ -484,7 +488,7 @@ def test_a_snapshot_that_was_damaged_on_the_way_is_refused_and_sent_again(
 
 
 @pytest.mark.usefixtures("small_chunks")
-def test_a_leader_replaces_its_damaged_snapshot_when_the_follower_starts_over(cluster: Cluster) -> None:
+def test_a_leader_replaces_its_damaged_snapshot_when_the_follower_starts_over(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)
     _, size, path = leader.storage.snapshots.newest()
@@ -495,7 +499,7 @@ def test_a_leader_replaces_its_damaged_snapshot_when_the_follower_starts_over(cl
 
 
 def test_a_leader_that_cannot_read_its_snapshot_goes_on_and_tries_again(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     leader, _, follower = cluster.start()
     cluster.leave_behind(leader, follower)

@@ -7,13 +7,13 @@ from collections.abc import Callable
 import pytest
 
 from pyconsul.server.replication.withheld_votes import AFTER_SECONDS, MESSAGE, REPEAT_SECONDS, WithheldVotes
-from tests.unit.server.replication.kit import LOGGER, Cluster, Server, logged
+from tests.unit.server.replication.kit import LOGGER, Replica, ReplicaSet, logged
 
 Check = Callable[[float], int]
 
 
 @pytest.fixture
-def empty(cluster: Cluster) -> Server:
+def empty(cluster: ReplicaSet) -> Replica:
     """The leader ``a`` is down, and this server ``c`` has lost its disk. It has refused its vote to ``b``."""
     leader, _, lost = cluster.start()
     leader.crash()
@@ -26,7 +26,7 @@ def empty(cluster: Cluster) -> Server:
 
 
 @pytest.fixture
-def check(cluster: Cluster, empty: Server, caplog: pytest.LogCaptureFixture) -> Check:
+def check(cluster: ReplicaSet, empty: Replica, caplog: pytest.LogCaptureFixture) -> Check:
     """Checks after so many seconds, and returns the number of warnings so far."""
     votes = WithheldVotes(empty.raft, empty.process, LOGGER)
 
@@ -46,12 +46,12 @@ def test_a_withheld_vote_is_reported_when_an_election_should_be_over_and_then_at
     assert logged(caplog, MESSAGE) == [{"asked_by": "b"}] * 2
 
 
-def test_an_empty_server_that_no_candidate_has_asked_does_not_warn(empty: Server, check: Check) -> None:
+def test_an_empty_server_that_no_candidate_has_asked_does_not_warn(empty: Replica, check: Check) -> None:
     empty.core.withheld_from = ""
     assert [check(AFTER_SECONDS) for _ in range(3)] == [0, 0, 0]
 
 
-def test_a_leader_ends_the_wait_and_the_next_withheld_vote_begins_it_anew(empty: Server, check: Check) -> None:
+def test_a_leader_ends_the_wait_and_the_next_withheld_vote_begins_it_anew(empty: Replica, check: Check) -> None:
     check(0)
     empty.core.leader_id = "b"
     assert check(AFTER_SECONDS) == 0
@@ -62,7 +62,7 @@ def test_a_leader_ends_the_wait_and_the_next_withheld_vote_begins_it_anew(empty:
 
 
 def test_a_server_that_has_caught_up_does_not_warn_when_the_leader_is_lost_again(
-    cluster: Cluster, empty: Server, check: Check
+    cluster: ReplicaSet, empty: Replica, check: Check
 ) -> None:
     check(0)
     others = [server for server in cluster.servers.values() if server is not empty]

@@ -17,10 +17,10 @@ from pyconsul.server.replication import cascading_deletes, raft_loop
 from pyconsul.server.replication.raft_loop import APPLY_SECONDS_MAX, FULL_DISK, FULL_DISK_UNKNOWN, STALLED
 from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.fsm.commands import Deregister, KVCas, KVLock, KVSet, Register, Txn, decode, encode
-from tests.unit.server.replication.kit import TICK, Cluster, Server, logged, types
+from tests.unit.server.replication.kit import TICK, Replica, ReplicaSet, logged, types
 
 
-def test_writes_of_one_batch_are_replicated_together_and_each_gets_its_result(cluster: Cluster) -> None:
+def test_writes_of_one_batch_are_replicated_together_and_each_gets_its_result(cluster: ReplicaSet) -> None:
     leader, *followers = cluster.start()
     cluster.sent.clear()
     outcomes = leader.propose(KVSet(b"k", b"1"), KVCas(b"k", b"2", 0, 0), KVLock(b"k", b"3", 0, "no session"))
@@ -29,7 +29,7 @@ def test_writes_of_one_batch_are_replicated_together_and_each_gets_its_result(cl
     assert [server.value(b"k") for server in (leader, *followers)] == [b"1"] * 3
 
 
-def test_a_write_is_pending_until_a_majority_has_synced_it(cluster: Cluster) -> None:
+def test_a_write_is_pending_until_a_majority_has_synced_it(cluster: ReplicaSet) -> None:
     leader, b, c = cluster.start()
     b.disk.hold()
     c.disk.hold()
@@ -39,7 +39,7 @@ def test_a_write_is_pending_until_a_majority_has_synced_it(cluster: Cluster) -> 
     assert outcomes == [True] and not leader.raft.is_writing
 
 
-def test_the_leader_counts_itself_towards_the_majority_only_after_its_own_sync(cluster: Cluster) -> None:
+def test_the_leader_counts_itself_towards_the_majority_only_after_its_own_sync(cluster: ReplicaSet) -> None:
     leader, _, c = cluster.start()
     cluster.isolate(c)
     leader.disk.hold()
@@ -51,7 +51,7 @@ def test_the_leader_counts_itself_towards_the_majority_only_after_its_own_sync(c
     assert second == [True]
 
 
-def test_an_acknowledged_write_survives_a_power_cut_of_all_servers(cluster: Cluster) -> None:
+def test_an_acknowledged_write_survives_a_power_cut_of_all_servers(cluster: ReplicaSet) -> None:
     servers = cluster.start()
     assert servers[0].write(b"k") == [True]
     for server in servers:
@@ -59,7 +59,7 @@ def test_an_acknowledged_write_survives_a_power_cut_of_all_servers(cluster: Clus
     cluster.until(lambda: all(server.value(b"k") for server in servers))
 
 
-def test_the_acknowledgement_of_a_repeated_append_waits_for_the_save_in_flight(cluster: Cluster) -> None:
+def test_the_acknowledgement_of_a_repeated_append_waits_for_the_save_in_flight(cluster: ReplicaSet) -> None:
     leader, follower, c = cluster.start()
     cluster.isolate(c)
     follower.disk.hold()
@@ -72,7 +72,7 @@ def test_the_acknowledgement_of_a_repeated_append_waits_for_the_save_in_flight(c
     assert [reply.match for reply in cluster.sent_by(follower, AppendReply)][:2] == [append.entries[0].index] * 2
 
 
-def test_the_acknowledgement_of_a_repeated_append_waits_for_the_last_of_several_saves(cluster: Cluster) -> None:
+def test_the_acknowledgement_of_a_repeated_append_waits_for_the_last_of_several_saves(cluster: ReplicaSet) -> None:
     leader, follower = cluster.start("ab")
     follower.disk.hold()
     leader.write(b"first")
@@ -86,7 +86,7 @@ def test_the_acknowledgement_of_a_repeated_append_waits_for_the_last_of_several_
     assert [reply.match for reply in cluster.held[1:]] == [leader.core.last_index] * 2
 
 
-def test_a_repeated_append_is_acknowledged_without_the_disk_if_no_save_is_in_flight(cluster: Cluster) -> None:
+def test_a_repeated_append_is_acknowledged_without_the_disk_if_no_save_is_in_flight(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     leader.write(b"k")
     append = [each for each in cluster.sent_by(leader, AppendRequest) if each.to == follower.id and each.entries][-1]
@@ -96,7 +96,7 @@ def test_a_repeated_append_is_acknowledged_without_the_disk_if_no_save_is_in_fli
     assert len(cluster.sent_by(follower, AppendReply)) == 1
 
 
-def test_a_vote_is_sent_only_when_it_is_on_disk(cluster: Cluster) -> None:
+def test_a_vote_is_sent_only_when_it_is_on_disk(cluster: ReplicaSet) -> None:
     leader, candidate, voter = cluster.start()
     voter.disk.hold()
     cluster.hold(lambda message: message.to == voter.id and type(message) is AppendRequest)
@@ -110,7 +110,7 @@ def test_a_vote_is_sent_only_when_it_is_on_disk(cluster: Cluster) -> None:
     assert (voter.core.term, voter.core.vote) == (candidate.core.term, candidate.id)
 
 
-def test_a_large_entry_leaves_the_memory_and_is_read_from_disk_for_a_lagging_follower(cluster: Cluster) -> None:
+def test_a_large_entry_leaves_the_memory_and_is_read_from_disk_for_a_lagging_follower(cluster: ReplicaSet) -> None:
     leader, _, follower = cluster.start()
     cluster.isolate(follower)
     leader.write(b"k", value=b"x" * 5000)
@@ -120,7 +120,7 @@ def test_a_large_entry_leaves_the_memory_and_is_read_from_disk_for_a_lagging_fol
 
 
 def test_the_leader_applies_its_own_command_with_the_header_of_its_entry(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The header has the author for the history of keys. The command is not decoded again."""
     [leader] = cluster.start("a")
@@ -132,7 +132,7 @@ def test_the_leader_applies_its_own_command_with_the_header_of_its_entry(
 
 
 def test_a_large_cascading_delete_is_split_and_its_caller_is_answered_once(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cascading_deletes, "ROWS_AT_ONCE", 2)
     leader, follower, _ = cluster.start(trailing_logs=100)
@@ -145,7 +145,7 @@ def test_a_large_cascading_delete_is_split_and_its_caller_is_answered_once(
 # Refused and failed writes
 
 
-def test_a_follower_refuses_a_write(cluster: Cluster) -> None:
+def test_a_follower_refuses_a_write(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     assert types(follower.write(b"1", b"2")) == [NotLeaderError] * 2
     leader.raft.check_leads()
@@ -153,14 +153,14 @@ def test_a_follower_refuses_a_write(cluster: Cluster) -> None:
         follower.raft.check_leads()
 
 
-def test_a_write_during_a_leadership_transfer_is_refused_as_by_a_follower(cluster: Cluster) -> None:
+def test_a_write_during_a_leadership_transfer_is_refused_as_by_a_follower(cluster: ReplicaSet) -> None:
     leader, successor, _ = cluster.start()
     cluster.isolate(successor)
     leader.core.transfer_leadership(successor.id)
     assert types(leader.write(b"k")) == [NotLeaderError]
 
 
-def test_writes_beyond_the_limit_of_pending_ones_are_refused(cluster: Cluster) -> None:
+def test_writes_beyond_the_limit_of_pending_ones_are_refused(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     leader.raft.proposals_max = 3
     leader.disk.hold()
@@ -170,7 +170,7 @@ def test_writes_beyond_the_limit_of_pending_ones_are_refused(cluster: Cluster) -
     assert pending + more[1:] == [True] * 3 and leader.value(b"4") is None
 
 
-def test_a_write_beyond_the_limit_of_uncommitted_bytes_is_refused_as_overload(cluster: Cluster) -> None:
+def test_a_write_beyond_the_limit_of_uncommitted_bytes_is_refused_as_overload(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     leader.disk.hold()
     leader.write(b"1")
@@ -178,7 +178,7 @@ def test_a_write_beyond_the_limit_of_uncommitted_bytes_is_refused_as_overload(cl
     assert types(leader.write(b"2")) == [OverloadedError]
 
 
-def test_a_pending_write_has_an_unknown_outcome_when_the_leader_steps_down(cluster: Cluster) -> None:
+def test_a_pending_write_has_an_unknown_outcome_when_the_leader_steps_down(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
     changes: list[SoftState] = []
     leader.raft.on_soft_state = changes.append
@@ -188,7 +188,7 @@ def test_a_pending_write_has_an_unknown_outcome_when_the_leader_steps_down(clust
     assert types(outcomes) == [LeadershipLostError] and changes == [SoftState(RaftRole.FOLLOWER, "")]
 
 
-def test_a_write_whose_entry_a_new_leader_overwrites_never_succeeds(cluster: Cluster) -> None:
+def test_a_write_whose_entry_a_new_leader_overwrites_never_succeeds(cluster: ReplicaSet) -> None:
     leader, successor, _ = cluster.start()
     cluster.isolate(leader)
     term, index = leader.core.term, leader.core.last_index
@@ -199,7 +199,7 @@ def test_a_write_whose_entry_a_new_leader_overwrites_never_succeeds(cluster: Clu
     assert leader.core.applied_index == index + 1 and leader.value(b"k") is None
 
 
-def test_stop_fails_the_pending_requests_and_ends_all_work(cluster: Cluster) -> None:
+def test_stop_fails_the_pending_requests_and_ends_all_work(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     cluster.isolate(leader)
     leader.disk.hold()
@@ -220,14 +220,14 @@ def test_stop_fails_the_pending_requests_and_ends_all_work(cluster: Cluster) -> 
     assert leader.value(b"1") is None and leader.core.ticks == ticks and not leader.raft.has_failed
 
 
-def test_a_server_that_is_stopped_before_its_start_ignores_a_leader(cluster: Cluster) -> None:
+def test_a_server_that_is_stopped_before_its_start_ignores_a_leader(cluster: ReplicaSet) -> None:
     server = cluster.add("b")
     server.call(server.raft.stop)
     server.receive(AppendRequest("a", "b", 2, 0, 0, 0, []))
     assert server.core.term == 0
 
 
-def test_the_last_voter_that_resigns_fails_its_requests_and_never_campaigns_again(cluster: Cluster) -> None:
+def test_the_last_voter_that_resigns_fails_its_requests_and_never_campaigns_again(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     leader.disk.hold()
     outcomes, reads = leader.write(b"k"), []
@@ -241,7 +241,7 @@ def test_the_last_voter_that_resigns_fails_its_requests_and_never_campaigns_agai
 # Writes that cannot be committed
 
 
-def test_a_full_disk_refuses_new_writes_and_fails_pending_ones_after_a_second(cluster: Cluster) -> None:
+def test_a_full_disk_refuses_new_writes_and_fails_pending_ones_after_a_second(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     leader.fail_disk()
     pending, refused = leader.write(b"pending"), leader.write(b"refused")
@@ -257,7 +257,7 @@ def test_a_full_disk_refuses_new_writes_and_fails_pending_ones_after_a_second(cl
 
 
 def test_a_write_fails_when_nothing_was_committed_for_too_long(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(raft_loop, "STALLED_SECONDS", 2.0)
     [leader] = cluster.start("a")
@@ -272,7 +272,7 @@ def test_a_write_fails_when_nothing_was_committed_for_too_long(
     assert [(type(error), str(error)) for error in second] == [(LeadershipLostError, STALLED)]
 
 
-def test_uncommitted_seconds_count_while_the_commit_index_stays_behind_the_log(cluster: Cluster) -> None:
+def test_uncommitted_seconds_count_while_the_commit_index_stays_behind_the_log(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     cluster.tick(3)
     assert leader.raft.uncommitted_seconds == 0
@@ -289,13 +289,13 @@ def test_uncommitted_seconds_count_while_the_commit_index_stays_behind_the_log(c
 # Applying
 
 
-def slow_down(server: Server, seconds: float, monkeypatch: pytest.MonkeyPatch) -> None:
+def slow_down(server: Replica, seconds: float, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each entry takes this long to apply."""
     apply = server.raft.applier.apply
     monkeypatch.setattr(server.raft.applier, "apply", lambda *given: (server.cluster.block(seconds), apply(*given))[1])
 
 
-def applied_per_iteration(server: Server, last: int) -> list[int]:
+def applied_per_iteration(server: Replica, last: int) -> list[int]:
     """Starts the server, and counts the entries that it applies in each iteration of its event loop."""
     seen = [server.core.applied_index]
 
@@ -310,7 +310,7 @@ def applied_per_iteration(server: Server, last: int) -> list[int]:
 
 
 def test_a_long_log_is_applied_in_slices_with_other_work_in_between(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
     server.write(*(b"%d" % number for number in range(20)))
@@ -322,7 +322,7 @@ def test_a_long_log_is_applied_in_slices_with_other_work_in_between(
 
 
 def test_resuming_while_a_slice_is_scheduled_adds_no_second_one_to_an_iteration(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     [server] = cluster.start("a")
     server.write(*(b"%d" % number for number in range(20)))
@@ -334,7 +334,7 @@ def test_resuming_while_a_slice_is_scheduled_adds_no_second_one_to_an_iteration(
     assert applied_per_iteration(server, 24) == [2] * 12
 
 
-def test_the_writes_of_one_iteration_schedule_one_callback(cluster: Cluster) -> None:
+def test_the_writes_of_one_iteration_schedule_one_callback(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     command, loop, outcomes = KVSet(b"k", b"v"), leader.process.loop, []
 
@@ -348,7 +348,7 @@ def test_the_writes_of_one_iteration_schedule_one_callback(cluster: Cluster) -> 
 
 
 def test_the_progress_of_a_long_replay_is_logged_once_a_second(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(raft_loop, "PROGRESS_FROM", 3)
     [server] = cluster.start("a")
@@ -358,7 +358,7 @@ def test_the_progress_of_a_long_replay_is_logged_once_a_second(
     assert logged(caplog, "applying the log") == [{"index": first + n, "of": first + 7} for n in (0, 2, 4)]
 
 
-def test_on_noop_sees_the_state_exactly_at_each_noop_entry(cluster: Cluster) -> None:
+def test_on_noop_sees_the_state_exactly_at_each_noop_entry(cluster: ReplicaSet) -> None:
     leader, follower, _ = cluster.start()
     seen: list[Any] = []
     follower.raft.on_noop = lambda: seen.append((follower.raft.machine.applied_index, follower.value(b"k")))
@@ -368,7 +368,7 @@ def test_on_noop_sees_the_state_exactly_at_each_noop_entry(cluster: Cluster) -> 
     assert seen == [(index, b"before")] and follower.value(b"k") == b"after"
 
 
-def test_on_applied_runs_before_the_writes_of_a_batch_are_answered(cluster: Cluster) -> None:
+def test_on_applied_runs_before_the_writes_of_a_batch_are_answered(cluster: ReplicaSet) -> None:
     [leader] = cluster.start("a")
     events: list[Any] = []
     leader.raft.on_applied = lambda: events.append(leader.value(b"k"))

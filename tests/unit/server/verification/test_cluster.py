@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from pyconsul.config.sections import RaftVerification
@@ -22,41 +21,17 @@ from pyconsul.state.archive.container import ArchiveReader, state_in
 from pyconsul.state.fsm.commands import KVSet
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until
+from tests.unit.server.verification.harness import NO_REPAIR, corrupt, repaired, start_with_key, value
 
 pytestmark = pytest.mark.virtual_time
-
-
-NO_REPAIR = default(RaftVerification, repair=False)
-
-
-async def three(cluster: Cluster) -> tuple[ConsensusServer, ConsensusServer, ConsensusServer]:
-    """The leader and two followers, all with the key ``k``."""
-    leader = await cluster.start_voters()
-    await leader.consensus.write(KVSet(b"k", b"right"))
-    await until(lambda: all(value(each) == b"right" for each in cluster.running), "the key")
-    one, other = (each for each in cluster.running if each is not leader)
-    return leader, one, other
-
-
-def value(server: ConsensusServer, key: bytes = b"k") -> bytes | None:
-    entry = server.consensus.store.kv.get(key)
-    return entry.value if entry is not None else None
-
-
-def corrupt(server: ConsensusServer, wrong: bytes = b"wrong") -> None:
-    msgspec.structs.force_setattr(server.consensus.store.kv.get(b"k"), "value", wrong)
 
 
 def verdict(verification: Verification, server: ConsensusServer) -> ServerVerdict:
     return next(each for each in verification.servers if each.id == server.config.node_id)
 
 
-async def repaired(server: ConsensusServer) -> None:
-    await until(lambda: server.verifier.repair.count == 1, "the repair")
-
-
 async def test_equal_servers_agree_and_only_a_noop_is_logged(cluster: Cluster) -> None:
-    leader, follower, _ = await three(cluster)
+    leader, follower, _ = await start_with_key(cluster)
     number = leader.consensus.store.format
     found = await follower.operators.verify()
     assert [each.status for each in found.servers] == [AGREES] * 3
@@ -69,7 +44,7 @@ async def test_a_follower_that_differs_saves_a_copy_and_takes_the_majoritys_stat
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 100)
-    leader, follower, _ = await three(cluster)
+    leader, follower, _ = await start_with_key(cluster)
     corrupt(follower)
     term, vote = follower.raft.core.term, follower.raft.core.vote
     found = verdict(await leader.operators.verify(), follower)
@@ -90,7 +65,7 @@ async def test_a_follower_that_differs_saves_a_copy_and_takes_the_majoritys_stat
 
 
 async def test_a_repaired_server_restarts_with_the_majoritys_state(cluster: Cluster) -> None:
-    leader, follower, _ = await three(cluster)
+    leader, follower, _ = await start_with_key(cluster)
     corrupt(follower)
     await leader.operators.verify()
     await repaired(follower)
@@ -101,7 +76,7 @@ async def test_a_repaired_server_restarts_with_the_majoritys_state(cluster: Clus
 
 
 async def test_a_leader_that_differs_transfers_leadership_and_is_repaired(cluster: Cluster) -> None:
-    leader, follower, _ = await three(cluster)
+    leader, follower, _ = await start_with_key(cluster)
     corrupt(leader)
     assert verdict(await follower.operators.verify(), leader).status == DIFFERS
     await repaired(leader)
@@ -109,7 +84,7 @@ async def test_a_leader_that_differs_transfers_leadership_and_is_repaired(cluste
 
 
 async def test_without_a_majority_nothing_is_replaced_and_all_serve(cluster: Cluster) -> None:
-    leader, one, other = await three(cluster)
+    leader, one, other = await start_with_key(cluster)
     corrupt(one)
     corrupt(other, b"otherwise wrong")
     found = await leader.operators.verify()
@@ -123,7 +98,7 @@ async def test_with_repair_off_a_server_serves_nothing_also_after_a_restart_but_
     cluster: Cluster,
 ) -> None:
     cluster.configure(raft_verification=NO_REPAIR)
-    leader, follower, other = await three(cluster)
+    leader, follower, other = await start_with_key(cluster)
     corrupt(follower)
     assert verdict(await leader.operators.verify(), follower).detail == comparison.REPAIR_OFF
     assert value(follower) == b"wrong"
@@ -152,7 +127,7 @@ async def test_with_repair_off_a_server_serves_nothing_also_after_a_restart_but_
 async def test_if_the_copy_fails_nothing_is_replaced_until_it_succeeds(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    leader, follower, _ = await three(cluster)
+    leader, follower, _ = await start_with_key(cluster)
     corrupt(follower)
 
     def full(*_: object) -> None:
@@ -171,13 +146,13 @@ async def test_if_the_copy_fails_nothing_is_replaced_until_it_succeeds(
 
 async def test_servers_verify_by_themselves(cluster: Cluster) -> None:
     cluster.configure(raft_verification=default(RaftVerification, interval_seconds=0.2))
-    _, follower, _ = await three(cluster)
+    _, follower, _ = await start_with_key(cluster)
     corrupt(follower)
     await repaired(follower)
 
 
 async def test_a_server_that_is_down_or_older_is_unverified_and_no_alarm(cluster: Cluster) -> None:
-    leader, one, other = await three(cluster)
+    leader, one, other = await start_with_key(cluster)
     corrupt(one)
     cluster.announce(cluster.servers.index(one), format=str(FORMAT_4))
     found = await leader.operators.verify()
@@ -190,7 +165,7 @@ async def test_a_server_that_is_down_or_older_is_unverified_and_no_alarm(cluster
 
 
 async def test_an_older_leader_is_not_asked_to_verify(cluster: Cluster) -> None:
-    leader, follower, _ = await three(cluster)
+    leader, follower, _ = await start_with_key(cluster)
     cluster.announce(cluster.servers.index(leader), format=str(FORMAT_4))
     with pytest.raises(NotYetError, match="upgraded first"):
         await follower.operators.verify()

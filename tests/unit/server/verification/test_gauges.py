@@ -13,7 +13,7 @@ from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry.metrics import Metrics
 from tests.kit.cluster import Cluster
-from tests.unit.server.verification.test_cluster import NO_REPAIR, corrupt, repaired, three
+from tests.unit.server.verification.harness import NO_REPAIR, corrupt, repaired, start_with_key
 
 pytestmark = pytest.mark.virtual_time
 
@@ -30,7 +30,7 @@ def gauges(server: ConsensusServer) -> dict[str, float]:
 
 async def test_gauges_follow_a_difference_and_its_repair(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.agent.gauges.time", SimpleNamespace(time=SystemClock().wall))
-    leader, follower, other = await three(cluster)
+    leader, follower, other = await start_with_key(cluster)
     assert gauges(follower) == {"out_of_service": 0, "repairs": 0}
     follower.verifier.settings = NO_REPAIR
     corrupt(follower)

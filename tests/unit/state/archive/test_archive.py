@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import msgpack
@@ -14,48 +12,20 @@ from pyconsul.codec.times import unpack_time
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.proxy import PROXY
-from pyconsul.state.archive.container import ArchiveReader, ArchiveWriter, Meta
 from pyconsul.state.archive.state_reader import StateReader
-from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.store import INDEX_TABLE, NODES, SERVICES, Contents, Store
-from pyconsul.testing.local_api import LocalApi
+from tests.kit.memory import MemoryAgent
 from tests.unit.state.archive import consul_format
+from tests.unit.state.archive.harness import DATA, archive_of, contents_of
 
-DATA = Path(__file__).parent / "data"
 NAMES = ("kv", "locks", "full", "consul116", "entries116")
 """The last two are from Consul 1.16.1, the others are from 1.10.7. ``entries116`` has config entries of all kinds."""
 TIME_BYTES = 15
 
 
-def pieces(data: bytes, size: int) -> Iterator[bytes]:
-    for at in range(0, len(data), size):
-        yield data[at : at + size]
-
-
-def contents_of(archive: bytes, size: int = 1 << 20) -> Contents:
-    outer, inner = ArchiveReader(), StateReader()
-    rows: dict[int, list[Any]] = {kind: [] for kind in Store().parts}
-    for piece in pieces(archive, size):
-        for part in outer.feed(piece):
-            for kind, row in inner.feed(part):
-                rows[kind].append(row)
-    outer.end()
-    for kind, row in inner.end():
-        rows[kind].append(row)
-    rows[INDEX_TABLE].sort()
-    rows[3].reverse()
-    return Contents(inner.index, inner.key_index, rows)
-
-
-def archive_of(contents: Contents) -> bytes:
-    state = b"".join(write_state(contents, contents.index))
-    writer = ArchiveWriter(0)
-    return writer.begin(Meta(index=contents.index, size=len(state))) + writer.write(state) + writer.end()
-
-
 async def told(contents: Contents, expected: dict[str, Any]) -> dict[str, Any]:
     """What the HTTP API says of the same things as in ``expected``."""
-    api = LocalApi()
+    api = MemoryAgent()
     api.backend.consensus.machine.store.replace(contents)
     ask = api.ask
     nodes = [node["Node"] for node in expected["nodes"]]

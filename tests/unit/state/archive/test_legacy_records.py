@@ -28,7 +28,7 @@ from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
 from pyconsul.state.archive.state_reader import SKIPPED
 from pyconsul.state.store import CONFIG_ENTRIES, FOREIGN, TOKENS, Contents, Store
 from tests.unit.state.archive import consul_format
-from tests.unit.state.archive.test_archive import DATA, archive_of, contents_of
+from tests.unit.state.archive.harness import DATA, archive_of, contents_of
 
 Record = tuple[int, Any]
 LAST_INDEX = 90

@@ -1,0 +1,29 @@
+"""What modules import in a fresh interpreter."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+
+def test_the_import_is_cheap() -> None:
+    code = "import sys, pyconsul.codec.go_flags; print(' '.join(sys.modules))"
+    done = subprocess.run([sys.executable, "-S", "-c", code], capture_output=True, text=True, check=True)
+    loaded = set(done.stdout.split())
+    assert not loaded & {"re", "typing", "dataclasses", "enum", "asyncio", "aiohttp", "msgspec", "json", "inspect"}
+
+
+def test_nothing_is_needed_that_windows_lacks() -> None:
+    code = """
+import asyncio, subprocess, sys  # for which Python has other parts there
+for name in ("fcntl", "grp", "pwd", "resource", "syslog", "termios", "uvloop"):
+    sys.modules[name] = None
+asyncio.new_event_loop().close()  # it looks at the platform once
+sys.platform = "win32"
+import pyconsul.testing
+with pyconsul.testing.server() as consul:
+    consul.client.kv["a"] = "1"
+    consul.advance(60)
+    print(consul.client.kv["a"].decode())
+"""
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "1\n"

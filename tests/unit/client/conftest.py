@@ -1,0 +1,15 @@
+"""The client for the fixture ``address`` of a test file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+import pyconsul
+
+
+@pytest.fixture
+def client(address: str) -> Iterator[pyconsul.Client]:
+    with pyconsul.Client(address) as client:
+        yield client

@@ -1,0 +1,20 @@
+"""Builds an agent's configuration on an invented host."""
+
+from __future__ import annotations
+
+import ipaddress
+
+from pyconsul.config.addresses import HostNetwork
+from pyconsul.config.build import load
+from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.runtime_config import RuntimeConfig
+
+HOST = HostNetwork(
+    lambda: [InterfaceAddress("eth0", ipaddress.ip_address("10.1.2.3"), 24)],
+    lambda: [DefaultRoute("eth0")],
+    lambda: True,
+)
+
+
+def agent(*argv: str, host: HostNetwork = HOST) -> RuntimeConfig:
+    return load(["-data-dir=nowhere", *argv], network=host, hostname=lambda: "host1")
