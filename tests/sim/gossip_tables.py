@@ -135,13 +135,16 @@ class Watch:
 
 @contextmanager
 def collector_spared() -> Iterator[None]:
-    """A cluster of n has n * n records that live as long as it does: the garbage collector need not visit them."""
-    gc.collect()
-    gc.freeze()
+    """A cluster of n has n * n records that live as long as it does: the garbage collector need not visit them.
+
+    Not by ``gc.freeze``: its undoing would also thaw all that pytest has collected, for the rest of the test run.
+    """
+    young, middle, old = gc.get_threshold()
+    gc.set_threshold(young, middle, 10**9)
     try:
         yield
     finally:
-        gc.unfreeze()
+        gc.set_threshold(young, middle, old)
 
 
 def measure(size: int, loss: float, seed: int, watched: float = WATCHED_SECONDS) -> Measured:

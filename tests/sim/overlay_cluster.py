@@ -43,6 +43,8 @@ class Runtime:
     def __init__(self, seed: int) -> None:
         self.random: Random = seeded_random(seed)
         self.entries: dict[str, KVEntry] = {}
+        self._viewed: dict[str, KVEntry] = {}
+        self._view = View([])
         self.index = 0
         self.faults = 0.0
         self.seen: Counter[str] = Counter()
@@ -66,7 +68,9 @@ class Runtime:
             check()
 
     def view(self) -> View:
-        return View(list(self.entries.values()))
+        if self._viewed != self.entries:
+            self._viewed, self._view = dict(self.entries), View(self.entries.values())
+        return self._view
 
     def apply(self, transaction: Sequence[RepairWrite]) -> bool:
         for change in transaction:

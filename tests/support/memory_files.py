@@ -7,10 +7,13 @@ simulated: half-written sectors, bytes that change by themselves, and syncs that
 
 from __future__ import annotations
 
+import copy
 import errno
 import os
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
+from typing import Self
 
 from pyconsul.storage.files import Files
 
@@ -28,6 +31,11 @@ class _File:
         self.synced = bytearray()
         self.unsynced: list[tuple[int, bytes | None]] = []
         self.locked = False
+
+    def copy(self) -> _File:
+        other = _File()
+        other.now, other.synced, other.unsynced = self.now.copy(), self.synced.copy(), self.unsynced.copy()
+        return other
 
 
 class MemoryFiles(Files):
@@ -71,6 +79,15 @@ class MemoryFiles(Files):
         for file in self._names.values():
             file.locked = False
 
+    def copy(self) -> Self:
+        """An independent disk with the same synced and unsynced data, as ``kill`` would leave it."""
+        other, copied = copy.copy(self), cache(_File.copy)
+        other._names = {name: copied(file) for name, file in self._names.items()}
+        other._synced_names = {name: copied(file) for name, file in self._synced_names.items()}
+        other._unsynced_names = [(name, new, copied(file)) for name, new, file in self._unsynced_names]
+        other._handles = {}
+        return other
+
     def contents(self, path: Path) -> bytes:
         """What a file holds now."""
         return bytes(self._find(path).now)
@@ -85,7 +102,8 @@ class MemoryFiles(Files):
         pass
 
     def names(self, path: Path) -> list[str]:
-        return sorted(name.name for name in self._names if name.parent == path)
+        folder = path.parts  # several times faster than comparing parents
+        return sorted(name.name for name in self._names if name.parts[:-1] == folder)
 
     def lock(self, path: Path) -> int | None:
         file = self._names.get(path)

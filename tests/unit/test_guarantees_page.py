@@ -11,6 +11,7 @@ SECTION = (ROOT / "docs" / "guarantees.md").read_text().partition("## What expir
 ROWS = [line.strip("|").split("|") for line in SECTION.splitlines() if line.startswith("|")][2:]
 REGRESSIONS = (ROOT / "docs" / "design" / "regressions.md").read_text()
 ROWS += [line.strip("|").split("|") for line in re.findall(r"^\| (?!mistake |---).*", REGRESSIONS, re.MULTILINE)]
+SOURCES = [path for folder in ("tests", "compat") for path in (ROOT / folder).rglob("*.py")]
 NAMED = re.compile(r"`([\w/]+\.py)::(\w+)`")
 
 
@@ -30,7 +31,7 @@ def test_a_row_names_tests_that_are_there(row: list[str]) -> None:
     named = NAMED.findall(row[-1])
     assert named
     for file, name in named:
-        paths = [path for folder in ("tests", "compat") for path in (ROOT / folder).rglob(Path(file).name)]
+        paths = [path for path in SOURCES if path.name == Path(file).name]
         assert any(name in names_in(path.read_text()) for path in paths if path.match(file)), f"{file}::{name}"
 
 

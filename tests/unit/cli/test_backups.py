@@ -247,7 +247,7 @@ def test_a_store_that_wants_plain_bodies(
     use_pem(context, (made.key_pem + made.certificate_pem).decode())
     store = ThreadingHTTPServer(("127.0.0.1", 0), PlainStore)
     store.socket = context.wrap_socket(store.socket, server_side=True)
-    threading.Thread(target=store.serve_forever, daemon=True).start()
+    threading.Thread(target=store.serve_forever, args=(0.01,), daemon=True).start()
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.setenv(name, "test")
     monkeypatch.setenv("AWS_CA_BUNDLE", str(tmp_path / "ca.pem"))

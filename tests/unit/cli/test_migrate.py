@@ -255,6 +255,7 @@ def test_what_cannot_be_done_is_said(two: tuple[TestServer, TestServer], run: Ru
     )
 
 
+@pytest.mark.virtual_time
 async def test_an_interrupted_read_ends_although_it_misses_a_cancellation() -> None:
     waiting = asyncio.Event()
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import json
 import re
 import resource
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +21,7 @@ from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import load, validate_files
 from pyconsul.config.checks import check_start
 from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.storage.text_file import TextFile
@@ -112,18 +115,42 @@ def network_of(case: dict[str, Any]) -> HostNetwork:
     return HostNetwork(lambda: interfaces, lambda: [DefaultRoute("v0")])
 
 
-@pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+Loaded = Callable[[dict[str, Any]], RuntimeConfig]
+
+
+def with_files(folder: Path) -> Path:
     for name, text in FILES.items():
-        path = tmp_path / name
+        path = folder / name
         path.parent.mkdir(exist_ok=True)
         path.write_text(text, encoding="utf-8")
     for name in ("uidir", "logs", "data", "tls"):
-        (tmp_path / name).mkdir()
+        (folder / name).mkdir()
     for kind, pem in AUTHORITY.items():
-        (tmp_path / "tls" / kind).write_bytes(pem)
+        (folder / "tls" / kind).write_bytes(pem)
+    return folder
+
+
+@pytest.fixture
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
-    return tmp_path
+    return with_files(tmp_path)
+
+
+@pytest.fixture(scope="module")
+def loaded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Loaded]:
+    """Loads the configuration of a recording once, in a folder that no test changes."""
+    folder = with_files(tmp_path_factory.mktemp("banners"))
+    configs: dict[int, RuntimeConfig] = {}
+
+    def config_of(case: dict[str, Any]) -> RuntimeConfig:
+        if id(case) not in configs:
+            configs[id(case)] = load(
+                argv_of(case, folder), network=network_of(case), hostname=lambda: "myhost.example.org"
+            )
+        return configs[id(case)]
+
+    with contextlib.chdir(folder):
+        yield config_of
 
 
 def argv_of(case: dict[str, Any], folder: Path) -> list[str]:
@@ -166,18 +193,18 @@ def test_an_agent_that_does_not_start(case: dict[str, Any], folder: Path) -> Non
 
 
 @pytest.mark.parametrize("case", BANNERS, ids=case_id)
-def test_the_banner_of_an_agent_that_starts(case: dict[str, Any], folder: Path) -> None:
+def test_the_banner_of_an_agent_that_starts(case: dict[str, Any], loaded: Loaded) -> None:
     shown = case["stdout"].partition(f"{LOG_FOLLOWS}\n\n")[0] + f"{LOG_FOLLOWS}\n\n"
     node_id = shown.partition("Node ID: '")[2].partition("'")[0]
-    config = load(argv_of(case, folder), network=network_of(case), hostname=lambda: "myhost.example.org")
+    config = loaded(case)
     assert banner(config, node_id) == re.sub(r"gRPC: .*, DNS", "gRPC: -1, gRPC-TLS: -1, DNS", shown)
     if case["argv"].count("-node-id=11111111-2222-3333-4444-AAAAAAAAAAAA"):
         assert config.node_id == node_id
 
 
 @pytest.mark.parametrize("case", BANNERS, ids=case_id)
-def test_what_fails_right_after_the_banner(case: dict[str, Any], folder: Path) -> None:
-    config = load(argv_of(case, folder), network=network_of(case), hostname=lambda: "myhost.example.org")
+def test_what_fails_right_after_the_banner(case: dict[str, Any], loaded: Loaded) -> None:
+    config = loaded(case)
     marks = ("Failed to configure keyring", "Protocol version", "Unsupported default ACL policy")
     if any(mark in case["stdout"] for mark in marks):
         with pytest.raises(ConfigError) as caught:
@@ -188,8 +215,8 @@ def test_what_fails_right_after_the_banner(case: dict[str, Any], folder: Path) -
 
 
 @pytest.mark.parametrize("case", BANNERS, ids=case_id)
-def test_warnings_are_those_of_the_log(case: dict[str, Any], folder: Path) -> None:
-    config = load(argv_of(case, folder), network=network_of(case), hostname=lambda: "myhost.example.org")
+def test_warnings_are_those_of_the_log(case: dict[str, Any], loaded: Loaded) -> None:
+    config = loaded(case)
     if config.log.level not in ("warn", "info", "INFO"):
         return
     # Consul logs them once more below another name: that is how the log tells which lines they are (a reload repeats).

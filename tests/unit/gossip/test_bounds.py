@@ -47,11 +47,13 @@ SWIM: dict[str, Callable[[int], SimpleMessage]] = {
 def test_a_flood_is_not_kept(bench: Bench, message: Callable[[int], UserMessage | SimpleMessage]) -> None:
     bench.meet(1)
     bench.forget()
+    sender = address_of(1), 8301
+    flood = [bytearray(message(number).encode()) for number in range(FLOOD)]
     tracemalloc.start()
     try:
-        for number in range(FLOOD):
+        for datagram in flood:
             with contextlib.suppress(DecodeError):
-                bench.core.receive(bench.now, message(number).encode(), (address_of(1), 8301))
+                bench.core.receive(bench.now, bytes(datagram), sender)  # a copy, which counts if it is kept
             bench.core.effects()
         held, _ = tracemalloc.get_traced_memory()
     finally:

@@ -17,6 +17,7 @@ def chain(text: str) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(text.encode())
 
 
+@pytest.mark.virtual_time
 async def test_a_certificate_and_the_one_after_a_rotation() -> None:
     agent = MemoryAgent()
     first, same = await asyncio.gather(*(agent.ask("GET", "/v1/agent/connect/ca/leaf/web") for _ in range(2)))
@@ -69,10 +70,12 @@ async def test_with_connect_off(path: str) -> None:
     assert await agent.ask("GET", f"/v1/{path}", status=500) == "Connect must be enabled in order to use this endpoint"
 
 
+@pytest.mark.virtual_time
 async def test_the_least_recently_requested_certificate_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(leaf_certificates, "CERTIFICATES_MAX", 2)
     agent = MemoryAgent()
     for service in ("a", "b", "a", "c"):
         await agent.ask("GET", f"/v1/agent/connect/ca/leaf/{service}")
+        await asyncio.sleep(1)
     certificates = agent.api.backend.certificates
     assert [service for service in "abc" if certificates.get(service)] == sorted(certificates.secrets) == ["a", "c"]

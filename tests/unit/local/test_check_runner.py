@@ -142,6 +142,7 @@ class Soon:
         return a
 
 
+@pytest.mark.virtual_time
 async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 

@@ -133,6 +133,7 @@ async def test_a_registration_that_the_disk_refuses_is_not_there(
     assert await here.sync.sync_full() and set(replicated.services()) == {"old"}
 
 
+@pytest.mark.virtual_time
 async def test_a_check_that_a_reload_takes_away_ends() -> None:
     here, asked = local(Replicated()), asyncio.Event()
 

@@ -7,7 +7,6 @@ import logging
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from itertools import pairwise
 
 import pytest
 
@@ -44,19 +43,24 @@ def many(count=MANY, **check):
 
 
 @asynccontextmanager
-async def turns() -> AsyncIterator[list[set[asyncio.Task]]]:
-    """The tasks that there are in each turn that others get meanwhile."""
-    seen = [asyncio.all_tasks()]
+async def turns() -> AsyncIterator[list[int]]:
+    """For each iteration of the event loop meanwhile: how many tasks were created in it."""
+    loop, seen = asyncio.get_running_loop(), [0]
+
+    def counted_task(loop, coroutine, **options):
+        seen[-1] += 1
+        return asyncio.Task(coroutine, loop=loop, **options)
 
     async def other():
         while True:
-            seen.append(asyncio.all_tasks())
+            seen.append(0)
             await asyncio.sleep(0)
 
     task = asyncio.create_task(other())
+    loop.set_task_factory(counted_task)
     yield seen
     task.cancel()
-    seen.append(asyncio.all_tasks())
+    loop.set_task_factory(None)
 
 
 async def test_others_come_between_while_many_services_are_configured_and_compared():
@@ -71,13 +75,12 @@ async def test_others_come_between_while_many_services_are_configured_and_compar
 async def test_checks_begin_to_run_some_at_a_time():
     here, never = local(), 10**9 * SECOND
     await here.configure(many(tcp="127.0.0.1:1", interval_ns=never), [])
-    async with turns() as seen, asyncio.timeout(60):
+    async with turns() as new, asyncio.timeout(60):
         here.start()
-        while len(asyncio.all_tasks()) < MANY:
+        while sum(new) < MANY:
             await asyncio.sleep(0)
         await here.configure(many(tcp="127.0.0.1:1", interval_ns=2 * never), [])
     await here.stop()
-    new = [len(after - before) for before, after in pairwise(seen)]
     assert sum(new) >= 2 * MANY and max(new) < MANY / 2
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import random
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -187,17 +188,23 @@ def keepers() -> dict[str, Callable[[], Callable[[], bool]]]:
     }
 
 
+@cache
+def stopped_story(kind: type[StoppingFiles], point: int, points: int) -> Story:
+    """It has stopped before this operation, or is complete. Tests share it, so they copy its files."""
+    files = kind()
+    files.stop_at = point
+    story = Story(files)
+    with contextlib.suppress(Stopped):
+        story.tell()
+        assert point == points
+    files.stop_at = None
+    return story
+
+
 def stop_everywhere(kind: type[StoppingFiles], keeping: str, points: int) -> None:
     for point in range(points + 1):
-        files = kind()
-        files.stop_at = point
-        story = Story(files)
-        try:
-            story.tell()
-            assert point == points
-        except Stopped:
-            pass
-        files.stop_at = None
+        story = stopped_story(kind, point, points)
+        files = story.files.copy()
         files.crash(keepers()[keeping]())
         storage = RaftStorage.open(ROOT, files, segment_bytes=SEGMENT_BYTES)
         agreeing = [state for state in (story.sure, story.maybe) if state.agrees(storage)]
@@ -254,11 +261,8 @@ def _new_segment_without_hard_state(real: Callable[[Wal], None]) -> Callable[[Wa
 
 def test_a_stop_during_recovery_changes_nothing() -> None:
     for point in range(POINTS + 1):
-        files = StoppingFiles()
-        files.stop_at = point
-        story = Story(files)
-        with contextlib.suppress(Stopped):
-            story.tell()
+        story = stopped_story(StoppingFiles, point, POINTS)
+        files = story.files.copy()
         source = random.Random(point)
         files.crash(lambda source=source: source.random() < 0.5)  # type: ignore[misc]
         # Each attempt to start gets one operation further than the one before.

@@ -60,11 +60,11 @@ def assert_goes_on(storage: RaftStorage, files: MemoryFiles) -> None:
 def test_after_a_clean_stop_a_loss_from_any_byte_on_is_refused_until_it_is_accepted(
     loss: str, segment_bytes: int
 ) -> None:
-    files = written(True, segment_bytes)
-    data = files.contents(segments(files)[-1])
+    whole = written(True, segment_bytes)
+    path = segments(whole)[-1]
+    data = whole.contents(path)
     for size in range(len(data[: batch_starts(data)[-1]].rstrip(b"\0"))):
-        files = written(True, segment_bytes)
-        path = segments(files)[-1]
+        files = whole.copy()
         replace(files, path, LOSSES[loss](data, size))
         assert_refused(files, path)
         storage = accept_loss(files)
