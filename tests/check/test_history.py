@@ -28,7 +28,7 @@ def test_a_history_survives_saving_and_is_judged(tmp_path: Path) -> None:
     }  # fmt: skip
 
 
-def test_an_acknowledged_write_that_vanished(tmp_path: Path) -> None:
+def test_a_lost_acknowledged_write_is_a_violation(tmp_path: Path) -> None:
     book = Book()
     book.answered(book.call(1, "write", "a", "1", ""), True)
     book.answered(book.call(9, "read", "a", None, "consistent"), None)
@@ -46,7 +46,7 @@ def test_a_lock_held_twice(tmp_path: Path) -> None:
         judge(load(tmp_path / "history.jsonl"))
 
 
-def test_a_key_gives_way_to_the_next_after_enough_operations() -> None:
+def test_the_workload_moves_to_the_next_key_after_enough_operations() -> None:
     book = Book()
     chance = random.Random(1)
     keys = [book.key(chance, 10) for _ in range(200)]

@@ -48,12 +48,12 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_good_histories_are_explained(name: str) -> None:
+def test_linearizable_histories_are_accepted(name: str) -> None:
     assert linearizable(GOOD[name], None, register)
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_bad_histories_are_not(name: str) -> None:
+def test_histories_that_are_not_linearizable_are_rejected(name: str) -> None:
     assert not linearizable(BAD[name], None, register)
 
 
@@ -101,7 +101,7 @@ def small_history(chance: random.Random) -> list[Operation]:
     return operations
 
 
-def test_it_agrees_with_trying_everything() -> None:
+def test_the_checker_agrees_with_a_brute_force_search() -> None:
     chance = random.Random(1)
     verdicts = {True: 0, False: 0}
     for _ in range(500):

@@ -70,7 +70,7 @@ ALLOWED = {
 
 
 @pytest.mark.parametrize("received", ALLOWED.values(), ids=list(ALLOWED))
-def test_allowed(received: list[Line]) -> None:
+def test_a_stream_with_permitted_deviations_passes_the_check(received: list[Line]) -> None:
     assert judge([*WRITES, *received])["f"]["snapshots"]
 
 
@@ -102,6 +102,6 @@ FAULTS = {
 
 
 @pytest.mark.parametrize(("received", "message"), FAULTS.values(), ids=list(FAULTS))
-def test_found(received: list[Line], message: str) -> None:
+def test_each_kind_of_faulty_stream_is_a_violation(received: list[Line], message: str) -> None:
     with pytest.raises(Violated, match=message):
         judge([*WRITES, *received])

@@ -32,7 +32,7 @@ esac
         ("none", CRITICAL, "Failed to connect to bus: Host is down\n"),
     ],
 )
-async def test_states(
+async def test_the_state_of_a_systemd_unit_decides_the_status_of_its_check(
     unit: str, status: str, output: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:  # fmt: skip
     program = tmp_path / "systemctl"
@@ -43,7 +43,9 @@ async def test_states(
     assert await run_os_service(CheckDefinition(os_service=unit), 60.0) == (status, output)
 
 
-def test_a_host_without_systemd_refuses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_os_service_check_is_refused_on_a_host_without_systemctl(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(CallerError, match="This agent cannot run os_service checks: there is no systemctl"):
         must_be_runnable(CheckDefinition(os_service="web"), scripts_enabled=True)

@@ -44,7 +44,7 @@ async def test_the_end_of_a_long_output_is_shown() -> None:
     assert len(output) == 4096 + len("Captured 4096 of 3000000 bytes\n...\n")
 
 
-async def test_output_that_is_no_text() -> None:
+async def test_binary_output_of_a_script_is_tolerated() -> None:
     assert await shell(r"printf 'a\377b'") == (PASSING, "a�b")
 
 
@@ -60,7 +60,7 @@ async def test_a_program_that_cannot_be_started_is_critical(words: list[str], wh
     assert await run_program(words, LONG_S, 4096) == (CRITICAL, why)
 
 
-async def test_it_reads_nothing() -> None:
+async def test_a_script_gets_an_empty_standard_input() -> None:
     assert await shell("cat") == (PASSING, "")
 
 
@@ -86,7 +86,7 @@ def _lives(pid: int) -> bool:
     return False
 
 
-async def test_when_the_time_is_over_all_of_it_is_killed(tmp_path: Path) -> None:
+async def test_a_timeout_kills_the_script_and_its_children(tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     for pid in await timed_out(f"sleep 1000 & echo $! $$ > {pids}; wait", pids):
         await gone(pid)
@@ -102,7 +102,7 @@ def open_files() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
-async def test_nothing_stays_open_however_it_ends() -> None:
+async def test_no_descriptor_leaks_however_a_script_ends() -> None:
     async def rounds() -> None:
         await shell("true")
         await shell("sleep 1000", timeout_s=0.1)

@@ -30,7 +30,7 @@ async def until(what: Any) -> None:
 
 
 @pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="looks at processes as Linux shows them")
-async def test_who_is_cancelled_during_the_start_leaves_nothing(
+async def test_a_cancellation_during_the_start_leaves_no_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pids, start, is_told = tmp_path / "pids", asyncio.create_subprocess_exec, asyncio.Event()

@@ -6,14 +6,14 @@ import subprocess
 import sys
 
 
-def test_the_import_is_cheap() -> None:
+def test_the_flag_parser_imports_no_heavy_modules() -> None:
     code = "import sys, pyconsul.codec.go_flags; print(' '.join(sys.modules))"
     done = subprocess.run([sys.executable, "-S", "-c", code], capture_output=True, text=True, check=True)
     loaded = set(done.stdout.split())
     assert not loaded & {"re", "typing", "dataclasses", "enum", "asyncio", "aiohttp", "msgspec", "json", "inspect"}
 
 
-def test_nothing_is_needed_that_windows_lacks() -> None:
+def test_the_pytest_plugin_needs_no_module_that_windows_lacks() -> None:
     code = """
 import asyncio, subprocess, sys  # for which Python has other parts there
 for name in ("fcntl", "grp", "pwd", "resource", "syslog", "termios", "uvloop"):

@@ -37,7 +37,7 @@ loop.run_forever()
 """
 
 
-def test_a_real_loop_that_is_held_up_tells_where() -> None:
+def test_a_blocked_event_loop_is_logged_with_the_blocking_function() -> None:
     run = subprocess.run([sys.executable, "-c", HELD_UP], capture_output=True, text=True, timeout=60, check=False)
     assert MESSAGE in run.stdout, run
     assert "compute_for_long" in run.stdout

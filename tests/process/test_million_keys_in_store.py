@@ -112,7 +112,7 @@ def without_collector() -> Iterator[None]:
 
 
 @pytest.mark.slow
-def test_what_concerns_all_keys_makes_nobody_wait(without_collector: None) -> None:
+def test_operations_on_all_keys_do_not_block_the_event_loop(without_collector: None) -> None:
     """A busy machine may make any step long, but not the same one each time."""
     long = long_pauses()
     for _ in range(ATTEMPTS - 1):
@@ -121,7 +121,7 @@ def test_what_concerns_all_keys_makes_nobody_wait(without_collector: None) -> No
 
 
 @pytest.mark.slow
-def test_memory() -> None:
+def test_a_million_keys_fit_into_the_memory_budget() -> None:
     """In a process of its own: the peak counts, and includes the interpreter."""
     code = f"import runpy; runpy.run_path({__file__!r}, run_name='memory')"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -45,7 +45,7 @@ def knows(host: Host, other: Host) -> bool:
 
 
 @pytest.mark.parametrize("role", ["consul", "node"])
-def test_nobody_is_joined_in_either_direction(role: str) -> None:
+def test_clusters_that_are_kept_apart_refuse_joins_in_both_directions(role: str) -> None:
     cluster, old, bystander, _ = two_clusters(0)
     ours = start(cluster, MOVED, role, ours=True)
     for theirs in (old, bystander):

@@ -50,7 +50,7 @@ def test_nobody_is_suspected_on_a_good_network(size: int) -> None:
 
 
 @pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), (3, 0.2), (30, 0.2)])
-def test_loss_kills_nobody(size: int, loss: float) -> None:
+def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss: float) -> None:
     """A member may be suspected for a moment, even be declared dead; it refutes before long."""
     cluster = formed(size, seed=200 + size, loss=loss)
     longest_dead: dict[str, float] = {}

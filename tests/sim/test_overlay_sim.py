@@ -150,7 +150,7 @@ class Run:
 
 
 @pytest.mark.parametrize("block", [0, *(pytest.param(block, marks=pytest.mark.slow) for block in range(1, 5))])
-def test_hosts_agree_in_the_end(block: int) -> None:
+def test_hosts_converge_on_the_same_networks_under_faults(block: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(block * SEEDS // 5, (block + 1) * SEEDS // 5):
         run = Run(seed)
@@ -171,7 +171,7 @@ DISASTERS = [Run.restore_the_store, Run.forget_a_host, Run.lose_a_host, Run.rebo
 
 
 @pytest.mark.parametrize("disaster", DISASTERS, ids=lambda disaster: disaster.__name__)
-def test_running_containers_keep_what_they_have(disaster: Callable[[Run], None]) -> None:
+def test_running_containers_keep_their_addresses_and_networks(disaster: Callable[[Run], None]) -> None:
     """Whatever the store or a host has forgotten. Only if a restored store has another network with the same name or
     addresses, administrators must decide, and are told so."""
     for seed in range(SEEDS // 5):

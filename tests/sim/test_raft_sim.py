@@ -17,12 +17,12 @@ BLOCK = 25
 @pytest.mark.parametrize(
     "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]
 )
-def test_promises_hold_under_faults(first: int) -> None:
+def test_invariants_hold_under_faults(first: int) -> None:
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):
         raft_cluster.run_seed(seed)
 
 
-def test_the_same_seed_tells_the_same_story() -> None:
+def test_the_same_seed_gives_the_same_trace() -> None:
     stories = []
     for _ in range(2):
         cluster = raft_cluster.RaftSimulation(7, story=True)
@@ -48,6 +48,6 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
 
 
 @pytest.mark.parametrize("seed", [2674, 2846, 130413, 133680])
-def test_what_a_lone_voter_forgot_in_a_crash_was_never_said(seed: int) -> None:
+def test_a_lone_voter_sends_nothing_that_a_crash_could_lose(seed: int) -> None:
     """It leads again in a term that its disk did not know: neither its vote nor its entries were seen by anybody."""
     raft_cluster.run_seed(seed)

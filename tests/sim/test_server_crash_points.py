@@ -50,7 +50,7 @@ def check(operations: list[int], gossip: str = HEARSAY) -> None:
                 assert cluster.nodes[VICTIM].die_at_operation is None, f"operation {at} was never reached"
 
 
-def test_the_victim_does_all_kinds_of_operations(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_crashed_server_performs_all_kinds_of_disk_operations(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: set[str] = set()
     step = SimFiles._step
 
@@ -64,7 +64,7 @@ def test_the_victim_does_all_kinds_of_operations(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.soak
-def test_some_operations_are_the_last() -> None:
+def test_invariants_hold_after_a_crash_at_some_disk_operations() -> None:
     _, count = run(0, False, False)
     check(list(range(1, count - 10, FAST_EVERY)))
 
@@ -79,7 +79,7 @@ def test_some_operations_are_the_last() -> None:
         pytest.param(MEMBERS, 4, marks=pytest.mark.soak),
     ],
 )
-def test_many_operations_are_the_last(gossip: str, share: int) -> None:
+def test_invariants_hold_after_a_crash_at_many_disk_operations(gossip: str, share: int) -> None:
     _, count = run(0, False, False, gossip)
     assert count > 100
     check(list(range(2, count - 10, share * SLOW_EVERY)), gossip)

@@ -120,7 +120,7 @@ def test_a_server_that_leaves_is_no_member_of_anything_until_it_is_back() -> Non
         check_agreement(cluster)
 
 
-def test_who_is_wrongly_told_to_leave_stays() -> None:
+def test_a_live_server_refutes_a_forced_leave() -> None:
     cluster = Calm()
     with surroundings(cluster):
         cluster.begin()

@@ -32,7 +32,7 @@ REMARKABLE = [24, 39, 64, 105, 159, 175]
 @pytest.mark.parametrize(
     "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]
 )
-def test_promises_hold_under_faults(first: int) -> None:
+def test_invariants_hold_under_faults(first: int) -> None:
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):
         run_seed(seed)
 
@@ -41,7 +41,7 @@ def test_promises_hold_under_faults(first: int) -> None:
 @pytest.mark.parametrize(
     "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(5)]
 )
-def test_promises_hold_in_runs_that_nobody_has_seen(block: int) -> None:
+def test_invariants_hold_with_new_seeds(block: int) -> None:
     first = random.Random(f"{seed_of_commit.seed()} {block}").randrange(10_000, 10_000_000)
     print(f"block {block}: seeds {first} to {first + 9}")
     for seed in range(first, first + 10):
@@ -50,12 +50,12 @@ def test_promises_hold_in_runs_that_nobody_has_seen(block: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", REMARKABLE)
-def test_what_was_found_once_stays_away(seed: int) -> None:
+def test_seeds_that_once_found_a_bug_pass(seed: int) -> None:
     run_seed(seed, gossip=HEARSAY)
 
 
 @pytest.mark.slow
-def test_the_same_seed_tells_the_same_story() -> None:
+def test_the_same_seed_gives_the_same_trace() -> None:
     stories = []
     for _ in range(2):
         cluster = ServerSimulation(3, story=True)

@@ -272,7 +272,7 @@ class Story:
 
 
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_story(path: Path) -> None:
+def test_a_raft_script_produces_its_recorded_output(path: Path) -> None:
     story = Story()
     told: list[str] = []
     for line in path.read_text().splitlines():
@@ -287,5 +287,5 @@ def test_story(path: Path) -> None:
     assert text == path.read_text()
 
 
-def test_there_are_stories() -> None:
+def test_the_raft_scripts_are_found() -> None:
     assert len(STORIES) >= 7

@@ -43,7 +43,7 @@ def dev(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return module
 
 
-def test_who_only_looks_gets_no_test_tools(dev: ModuleType) -> None:
+def test_commands_that_run_no_tests_install_no_test_tools(dev: ModuleType) -> None:
     dev.ready("")
     dev.ready("")
     assert dev.asked == [str(dev.ROOT)]

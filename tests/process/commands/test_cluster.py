@@ -107,7 +107,7 @@ def test_no_agent_outlives_a_terminal_that_is_closed(
     assert [process.poll() for process in started] == [-signal.SIGTERM] * 2
 
 
-def test_an_agent_that_ends_at_the_start_shows_its_last_words(
+def test_an_agent_that_exits_at_startup_has_its_last_output_shown(
     run: Run, monkeypatch: pytest.MonkeyPatch, free_port: int, tmp_path: Path
 ) -> None:
     started = stand_in(monkeypatch, ["/bin/sh", "-c", "test ADDRESS = 127.0.0.1 && exec sleep 30; echo why; exit 3"])
@@ -118,7 +118,9 @@ def test_an_agent_that_ends_at_the_start_shows_its_last_words(
     assert all(process.poll() is not None for process in started)
 
 
-def test_no_leader_in_time(run: Run, monkeypatch: pytest.MonkeyPatch, free_port: int, tmp_path: Path) -> None:
+def test_cluster_up_fails_if_no_leader_is_elected_before_the_timeout(
+    run: Run, monkeypatch: pytest.MonkeyPatch, free_port: int, tmp_path: Path
+) -> None:
     stand_in(monkeypatch, ["sleep", "30"])
     code, _, stderr = run("cluster", "up", "-n=1", "-timeout=200ms", f"-dir={tmp_path}")
     assert code == 1
@@ -136,7 +138,7 @@ def test_a_port_in_use_is_named(run: Run, free_port: int, tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("words", [["-n=0"], ["-n=101"], ["extra"]])
-def test_bad_arguments(run: Run, words: list[str], tmp_path: Path) -> None:
+def test_cluster_up_refuses_invalid_arguments_and_creates_no_file(run: Run, words: list[str], tmp_path: Path) -> None:
     assert run("cluster", "up", f"-dir={tmp_path}", *words)[0] == 1
     assert not any(tmp_path.iterdir())
 

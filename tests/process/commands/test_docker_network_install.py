@@ -36,7 +36,7 @@ def notes(root: Path) -> list[str]:
     return [line.removeprefix(f"--root={root} ") for line in (root.parent / "notes").read_text().splitlines()]
 
 
-def test_what_was_installed_is_undone(run: Run, root: Path) -> None:
+def test_uninstall_undoes_install(run: Run, root: Path) -> None:
     before = {path: path.read_text() for path in root.rglob("*") if path.is_file()}
     code, stdout, _ = run("docker-network", "install", f"-root={root}", "-pool=10.9.0.0/16", "-encrypt", stdin=b"yes\n")
     assert code == 0
@@ -69,7 +69,7 @@ def test_the_service_finds_files_that_were_named_from_here(
         ("nameserver 169.254.53.53\nnameserver fe80::1\n", "nameserver 169.254.169.254\n", ["169.254.169.254"]),
     ],
 )
-def test_servers_for_the_time_without_the_plugin(
+def test_fallback_dns_servers_are_taken_from_resolv_conf(
     run: Run, root: Path, resolv_conf: str, other: str, servers: list[str]
 ) -> None:
     """Only those that Docker takes and containers can reach."""
@@ -80,7 +80,7 @@ def test_servers_for_the_time_without_the_plugin(
     assert json.loads((root / DAEMON).read_text()) == {"dns": ["169.254.53.53", *servers]}
 
 
-def test_what_an_earlier_version_wrote_is_mended(run: Run, root: Path) -> None:
+def test_install_corrects_the_files_of_an_earlier_version(run: Run, root: Path) -> None:
     run("docker-network", "install", f"-root={root}", "-yes")
     unit = (root / UNIT).read_text()
     (root / UNIT).write_text(re.sub("X-Servers=.*\n", "", unit).replace(" -resolve=true", ""))
@@ -90,7 +90,7 @@ def test_what_an_earlier_version_wrote_is_mended(run: Run, root: Path) -> None:
     assert (root / UNIT).read_text() == unit
 
 
-def test_servers_that_we_chose_go_with_us(run: Run, root: Path) -> None:
+def test_uninstall_removes_only_the_dns_servers_that_install_added(run: Run, root: Path) -> None:
     """Whatever else has changed meanwhile. Those that somebody has written since stay."""
     for servers, left in ((["192.0.2.1"], {}), (["192.0.2.8"], {"dns": ["192.0.2.8"]})):
         run("docker-network", "install", f"-root={root}", "-yes")
@@ -151,7 +151,7 @@ def test_without_its_packages_nothing_is_installed_and_all_can_be_removed(run: R
     assert not (root / UNIT).exists()
 
 
-def test_what_others_have_written_stays(run: Run, root: Path) -> None:
+def test_foreign_settings_in_daemon_json_are_kept(run: Run, root: Path) -> None:
     """Servers for containers answer for all names that are none of containers."""
     (root / DAEMON).write_text('{"debug": true, "dns": ["192.0.2.7"]}')
     run("docker-network", "install", f"-root={root}", "-yes")
@@ -163,7 +163,7 @@ def test_what_others_have_written_stays(run: Run, root: Path) -> None:
     assert json.loads((root / DAEMON).read_text()) == {"debug": False, "dns": ["192.0.2.7"]}
 
 
-def test_nothing_is_done_without_agreement(run: Run, root: Path) -> None:
+def test_nothing_is_changed_without_confirmation(run: Run, root: Path) -> None:
     assert run("docker-network", "install", f"-root={root}", stdin=b"\n")[1].endswith("Nothing was changed\n")
     assert not (root / DAEMON).exists()
 
@@ -177,7 +177,7 @@ def test_nothing_is_done_without_agreement(run: Run, root: Path) -> None:
         ("etc/resolv.conf", "nameserver 127.0.0.1\n", "another DNS server, and /etc/resolv.conf names none that they"),
     ],
 )
-def test_files_that_cannot_be_used(run: Run, root: Path, name: str, text: str, message: str) -> None:
+def test_unusable_files_are_refused(run: Run, root: Path, name: str, text: str, message: str) -> None:
     (root / name).write_text(text)
     code, _, stderr = run("docker-network", "install", f"-root={root}", "-yes")
     assert code == 1
@@ -189,7 +189,7 @@ def test_files_that_cannot_be_used(run: Run, root: Path, name: str, text: str, m
     "config",
     [b"", b"  \r\n", b"null", b'{"dns": null}', b'\xef\xbb\xbf{"debug": true}\r\n', '{"debug": true}'.encode("utf-16")],
 )
-def test_a_configuration_that_docker_takes_is_taken_and_comes_back(run: Run, root: Path, config: bytes) -> None:
+def test_any_daemon_json_that_docker_accepts_is_accepted_and_restored(run: Run, root: Path, config: bytes) -> None:
     (root / DAEMON).write_bytes(config)
     assert run("docker-network", "install", f"-root={root}", "-yes")[0] == 0
     assert json.loads((root / DAEMON).read_text())["dns"][0] == "169.254.53.53"

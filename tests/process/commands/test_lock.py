@@ -77,7 +77,7 @@ def test_a_signal_ends_the_child_and_gives_the_lock_back(start: Start, address: 
         assert client.request("GET", "/v1/kv/sig/.lock").status == 404
 
 
-def test_held_by_another_and_timeout(start: Start) -> None:
+def test_waiting_for_a_held_lock_times_out(start: Start) -> None:
     held(start, "busy")
     second = start("-timeout=300ms", "busy", "echo got it")
     assert second.communicate(timeout=20) == ("", "Shutdown triggered or timeout during lock acquisition\n")
@@ -128,7 +128,7 @@ def test_what_was_started_before_the_lock_goes_on(start: Start) -> None:
     os.kill(sidecar, signal.SIGTERM)
 
 
-def test_the_next_one_gets_it_when_it_is_free(start: Start) -> None:
+def test_a_waiter_gets_the_lock_when_it_is_released(start: Start) -> None:
     first = held(start, "next")
     second = start("next", "echo got it")
     first.send_signal(signal.SIGTERM)

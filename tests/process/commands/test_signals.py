@@ -10,7 +10,7 @@ import sys
 from tests.unit.cli.canned_agent import CannedAgent
 
 
-def test_a_command_survives_them_and_its_child_does_not(agent: CannedAgent) -> None:
+def test_a_command_survives_harmless_signals_without_making_its_child_ignore_them(agent: CannedAgent) -> None:
     """Not even if the command has inherited an ignored signal."""
     agent.says("GET /v1/status/leader", "127.0.0.1:8300")
     agent.says("GET /v1/kv/a", [{"Key": "a"}])

@@ -25,7 +25,9 @@ from tests.unit.cli.canned_agent import CannedAgent, Run
         (">/dev/full", (1, b"", b"Error: no space left on device\n")),
     ],
 )
-def test_a_stream_that_cannot_be_used(agent: CannedAgent, redirected: str, expected: tuple[int, bytes, bytes]) -> None:
+def test_a_command_handles_a_closed_or_full_standard_stream(
+    agent: CannedAgent, redirected: str, expected: tuple[int, bytes, bytes]
+) -> None:
     agent.says("GET /v1/kv/greeting", [{"Key": "greeting", "Value": "aGVsbG8="}])
     assert shell(agent, f"$PYCONSUL kv get greeting {redirected}") == expected
 
@@ -43,7 +45,7 @@ def test_no_part_of_a_snapshot_is_left_on_a_full_disk(agent: CannedAgent, tmp_pa
     assert not list(tmp_path.iterdir())
 
 
-def test_a_folder_that_is_missing(run: Run) -> None:
+def test_a_missing_output_folder_is_an_error(run: Run) -> None:
     expected = "Error: nosuch/x-agent-ca.pem: no such file or directory\n"
     assert run("tls", "ca", "create", "-domain=nosuch/x") == (1, "", expected)
 

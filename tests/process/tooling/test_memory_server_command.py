@@ -12,7 +12,7 @@ from tests.unit.testing.harness import assert_limit_of_ten_bytes
 
 
 @pytest.mark.parametrize("settings", ['{"kv_max_value_size": 10}', '{"limits": {"kv_max_value_size": 10}}'])
-def test_the_command(settings):
+def test_the_program_serves_with_the_settings_that_it_is_given(settings):
     command = [sys.executable, "-m", "pyconsul.testing.local_backend", "--port", "0", "--settings", settings]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
         try:

@@ -61,7 +61,7 @@ def run_python(text: str, page: Path, names: dict[str, object], request: pytest.
 
 
 @pytest.mark.parametrize("page", pages(), ids=lambda page: page.stem)
-def test_examples(
+def test_the_examples_of_a_guide_run_as_printed(
     page: Path, addresses: str, consul_server: TestServer, request: pytest.FixtureRequest,
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
 ) -> None:  # fmt: skip
@@ -78,7 +78,7 @@ def test_examples(
 
 
 @pytest.mark.slow
-def test_the_examples_with_a_cluster(request: pytest.FixtureRequest) -> None:
+def test_the_examples_that_need_a_cluster_pass_against_one(request: pytest.FixtureRequest) -> None:
     [page] = [page for page in GUIDES if "(consul_cluster)" in page.read_text()]
     names: dict[str, object] = {}
     for _, text in EXAMPLE.findall(page.read_text()):

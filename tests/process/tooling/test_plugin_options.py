@@ -83,5 +83,5 @@ def test_any_other_consul(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_of_processes(tmp_path: Path) -> None:
+def test_the_fixtures_work_with_a_cluster_of_processes(tmp_path: Path) -> None:
     assert "3 passed, 1 skipped" in run(tmp_path, "--consul=cluster")

@@ -80,7 +80,7 @@ def repository(tmp_path: Path) -> Repository:
     return Repository(tmp_path / "repository")
 
 
-def test_a_release(repository: Repository) -> None:
+def test_a_release_succeeds_and_the_next_one_needs_new_changelog_entries(repository: Repository) -> None:
     done = repository.release(bundle=MAKE_FILE)
     assert done.returncode == 0, done.stderr
     assert repository.git("log", "--format=%s").splitlines() == ["Begin 0.3.0", "Release 0.2.0", "Begin"]
@@ -104,7 +104,7 @@ def test_a_release(repository: Repository) -> None:
     assert again.returncode == 1 and "lists no changes in its section [0.3.0]" in again.stderr
 
 
-def test_a_trial_changes_nothing(repository: Repository) -> None:
+def test_a_dry_run_changes_nothing(repository: Repository) -> None:
     before = repository.state()
     done = repository.release("0.2.0", "--dry-run")
     assert done.returncode == 0 and "- Something new." in done.stdout
@@ -119,13 +119,13 @@ def test_a_trial_changes_nothing(repository: Repository) -> None:
         ("0.4.0", "there is a tag v0.4.0"),
     ],
 )
-def test_versions_that_cannot_be_released(repository: Repository, version: str, reason: str) -> None:
+def test_an_invalid_version_is_not_released(repository: Repository, version: str, reason: str) -> None:
     repository.git("tag", "v0.4.0")
     done = repository.release(version)
     assert done.returncode == 1 and f"No release: {reason}" in done.stderr
 
 
-def test_what_is_not_committed_is_no_release(repository: Repository) -> None:
+def test_uncommitted_changes_prevent_a_release(repository: Repository) -> None:
     (repository.folder / "new.py").touch()
     done = repository.release()
     assert done.returncode == 1 and "not committed:\n?? new.py" in done.stderr
@@ -159,7 +159,7 @@ def test_stages_that_ci_may_leave_out_are_run(repository: Repository, name: str)
     assert done.returncode == 1 and f"the step {name} has failed with 7" in done.stderr
 
 
-def test_somebody_commits_meanwhile(repository: Repository) -> None:
+def test_a_commit_during_the_release_is_noticed(repository: Repository) -> None:
     command = ["git", "-C", str(repository.folder), "commit", "--allow-empty", "--message=Other"]
     other = shlex.join(["-c", f"import subprocess; subprocess.run({command})"])
     done = repository.release(test=other)

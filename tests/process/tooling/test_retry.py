@@ -72,14 +72,14 @@ def test_all_stages_together_have_five_retries(project: Project) -> None:
 
 
 @pytest.mark.slow
-def test_a_second_failure_stands(project: Project) -> None:
+def test_a_test_that_fails_twice_fails_the_run(project: Project) -> None:
     project.write("test_a.py", "def test_wrong(): assert False")
     assert project.run()[0] == 1
     assert project.retried == ["test_a.py::test_wrong"]
 
 
 @pytest.mark.slow
-def test_a_failure_of_consensus_stands(project: Project) -> None:
+def test_a_failed_consensus_test_is_not_retried(project: Project) -> None:
     project.write("test_raft.py", FLAKY.format(1))
     code, output = project.run()
     assert code == 1 and "have failed:\ntest_raft.py::test_flaky[0]" in output
@@ -132,7 +132,7 @@ def test_a_broken_run_is_not_retried(project: Project, name: str, text: str, fla
         ("tests/ui/test_search.py::test_a", False),
     ],
 )
-def test_which_are_never_retried(test: str, never: bool) -> None:
+def test_paths_and_words_decide_which_tests_are_never_retried(test: str, never: bool) -> None:
     assert POLICY["is_never_retried"](test) is never
 
 

@@ -61,7 +61,7 @@ async def test_every_token_may_do_what_it_may_do_in_consul(default: bool) -> Non
     assert len(RECORDED["answers"]) > 100
 
 
-async def test_whoever_writes_such_a_policy_gets_the_same() -> None:
+async def test_a_newly_written_policy_grants_what_it_grants_in_consul() -> None:
     agent = await restored()
     policies: list[Policy] = list(agent.backend.consensus.store.acl.policies.values())
     assert len(policies) > 150
@@ -71,7 +71,7 @@ async def test_whoever_writes_such_a_policy_gets_the_same() -> None:
 
 
 @pytest.mark.parametrize("text", RECORDED["refused"])
-def test_what_consul_refuses(text: str) -> None:
+def test_policies_that_consul_refuses_are_refused_with_the_same_kind_of_error(text: str) -> None:
     with pytest.raises(RulesError) as refused:
         parse_rules(text)
     assert str(refused.value).split(":")[0] == RECORDED["refused"][text].split(":")[0]

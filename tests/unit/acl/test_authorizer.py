@@ -21,7 +21,7 @@ def may(rules: str, right: str, name: str = "", *, default: bool = False) -> boo
     return Authorizer(parse_rules(rules), default=default).allows(right, name)
 
 
-def test_exact_goes_before_the_longest_prefix() -> None:
+def test_an_exact_rule_takes_precedence_over_the_longest_prefix() -> None:
     rules = 'key_prefix "a" { policy = "write" } key_prefix "ab" { policy = "read" } key "abc" { policy = "deny" }'
     assert may(rules, "key:write", "a")
     assert not may(rules, "key:write", "abd")
@@ -56,7 +56,7 @@ def test_intentions_follow_from_all_rules_for_the_service() -> None:
 
 
 @pytest.mark.parametrize("kind", ["node", "query", "service", "session"])
-def test_what_is_forbidden_is_forbidden_in_any_case(kind: str) -> None:
+def test_a_denial_matches_names_case_insensitively(kind: str) -> None:
     """To the state these names are the same."""
     rules = Authorizer(
         parse_rules(f'{kind}_prefix "" {{ policy = "write" }} {kind} "dB" {{ policy = "read" }}'), default=False
@@ -68,13 +68,13 @@ def test_what_is_forbidden_is_forbidden_in_any_case(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["node", "query", "service", "session"])
-def test_what_is_allowed_is_allowed_as_it_is_written(kind: str) -> None:
+def test_a_grant_matches_names_case_sensitively(kind: str) -> None:
     assert may(f'{kind} "dB" {{ policy = "write" }}', f"{kind}:write", "dB")
     assert not may(f'{kind} "dB" {{ policy = "write" }}', f"{kind}:read", "db")
 
 
 @pytest.mark.parametrize("default", [True, False])
-def test_whoever_has_a_policy_that_cannot_be_read_may_do_nothing(default: bool) -> None:
+def test_a_token_with_an_unreadable_policy_may_do_nothing(default: bool) -> None:
     """It may forbid what the others allow. Client agents learn only the rules."""
     rules = [*MANAGE_ALL.rules, *DENY_ALL_RULES, *parse_rules('key "a" { policy = "write" }')]
     judge = Authorizer(Authorizer(rules, default=default).rules, default=default)

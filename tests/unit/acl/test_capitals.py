@@ -46,7 +46,7 @@ def policy(text, name="p"):
         (['acl = "Write"'], True, "acl:read", False),
     ],
 )
-def test_meaning(texts, default, question, allowed):
+def test_servers_and_client_agents_agree_on_levels_with_capital_letters(texts, default, question, allowed):
     for ordered in (texts, texts[::-1]):
         server = Authorizer([rule for text in ordered for rule in rules_of(policy(text))], default=default)
         client = Authorizer(server.rules, default=default)
@@ -58,7 +58,7 @@ def test_a_stored_denial_stays_although_the_text_is_read_again():
     assert not Authorizer(rules_of(stored), default=True).allows("operator:read")
 
 
-async def test_the_log_names_such_policies(caplog):
+async def test_policies_with_capital_levels_are_logged(caplog):
     consensus = LocalConsensus(SystemClock(), "n", "", "")
     texts = {
         "named": 'key "a" { policy = "Deny" }',

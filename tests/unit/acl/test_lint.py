@@ -42,7 +42,7 @@ def doubts(text: str) -> list[str]:
         ),
     ],
 )
-def test_doubts(text: str, doubt: str) -> None:
+def test_a_doubtful_rule_gets_a_warning(text: str, doubt: str) -> None:
     [found] = doubts(text)
     assert found.startswith(doubt)
 
@@ -55,7 +55,7 @@ def test_doubts(text: str, doubt: str) -> None:
         '{"node": {"a": {"policy": "read"}}}',
     ],
 )
-def test_what_is_clear(text: str) -> None:
+def test_an_unambiguous_rule_gets_no_warning(text: str) -> None:
     assert doubts(text) == []
 
 

@@ -52,7 +52,7 @@ def key(name: str, level: str, *, prefix: bool = False, claim: str = "") -> Rule
         ),
     ],
 )
-def test_accepted(text: str, rules: list[Rule]) -> None:
+def test_valid_rules_are_parsed(text: str, rules: list[Rule]) -> None:
     assert parse_rules(text) == rules
 
 
@@ -76,7 +76,7 @@ def test_accepted(text: str, rules: list[Rule]) -> None:
         ('mesh = "some"', 'Invalid mesh policy: "some"'),
     ],
 )
-def test_refused(text: str, error: str) -> None:
+def test_invalid_rules_are_refused_with_status_500(text: str, error: str) -> None:
     with pytest.raises(RulesError) as refused:
         parse_rules(text)
     assert str(refused.value).startswith(error)

@@ -110,7 +110,7 @@ def test_a_flag_that_stands_behind_its_argument_is_shown_in_front(at_terminal: A
         ("https://127.0.35.9", "The port is missing: 127.0.35.9:8501"),
     ],
 )
-def test_where_nobody_listens(at_terminal: AtTerminal, address: str, hint: str) -> None:
+def test_a_refused_connection_is_explained(at_terminal: AtTerminal, address: str, hint: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         free = f"127.0.0.1:{listener.getsockname()[1]}"
     code, shown = at_terminal("members", environ={"CONSUL_HTTP_ADDR": address.format(free)})
@@ -144,7 +144,7 @@ def test_no_leader_has_a_cause_and_a_remedy(at_terminal: AtTerminal, run: Run, a
         ),
     ],
 )
-def test_refusals(
+def test_a_refused_request_is_shown_with_a_hint(
     at_terminal: AtTerminal, agent: CannedAgent, status: int, body: bytes, environ: dict[str, str], hint: str
 ) -> None:
     agent.says("GET /v1/kv/a", body, status)
@@ -163,7 +163,7 @@ def test_refusals(
         ("kv get -recurse", "/v1/kv/", b""),
     ],
 )
-def test_an_empty_answer_for_want_of_a_token(
+def test_an_empty_result_caused_by_a_missing_token_is_explained(
     at_terminal: AtTerminal, run: Run, agent: CannedAgent, line: str, path: str, body: bytes
 ) -> None:
     agent.says(f"GET {path}", body, 200 if body else 404)
@@ -204,7 +204,9 @@ def test_binary_values_are_described(at_terminal: AtTerminal, run: Run, agent: C
     assert run("kv", "get", "p", environ=agent.environ)[1] == (picture + b"\n").decode("utf-8", "backslashreplace")
 
 
-def test_nobody_steers_the_terminal_by_a_value(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+def test_escape_sequences_in_a_value_do_not_reach_the_terminal(
+    at_terminal: AtTerminal, run: Run, agent: CannedAgent
+) -> None:
     agent.says("GET /v1/kv/a", [entry("a", b"\x1b]0;owned\x07\tgr\xc3\xbcn\r\n")])
     assert at_terminal("kv", "get", "a", environ=agent.environ) == (0, "\\x1b]0;owned\\x07\tgrün\n\n")
     assert run("kv", "get", "a", environ=agent.environ)[1] == "\x1b]0;owned\x07\tgrün\r\n\n"
@@ -213,7 +215,7 @@ def test_nobody_steers_the_terminal_by_a_value(at_terminal: AtTerminal, run: Run
 # --- deleting everything ----------------------------------------------------------------------------------------------
 
 
-def test_deleting_the_whole_store_is_asked_for(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
+def test_deleting_all_keys_needs_confirmation(at_terminal: AtTerminal, run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/kv/", [f"k{number}" for number in range(2811)])
     agent.says("DELETE /v1/kv/", b"true")
     agent.says("DELETE /v1/kv/app/", b"true")

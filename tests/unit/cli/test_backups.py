@@ -33,7 +33,7 @@ ARCHIVES = ROOT / "tests/unit/state/archive/data"
 DAY = 86_400.0
 
 
-def test_names_tell_what_is_due_and_what_is_too_much() -> None:
+def test_snapshot_names_decide_when_one_is_due_and_which_are_pruned() -> None:
     names = [name_at(day * DAY) for day in (3, 1, 2)]
     assert taken_at(names[0]) == 3 * DAY and names[0] == "consul-19700104T000000Z.snap"
     others = ["consul.snap", "consul-19700102T000000Z.snap.unverified", ""]
@@ -134,7 +134,7 @@ def test_unfinished_files_do_not_fill_the_folder(tmp_path: Path) -> None:
     assert set(tmp_path.iterdir()) == {others, somebodys}
 
 
-def test_records_that_nobody_here_reads_are_given_back(run: Run) -> None:
+def test_unknown_records_survive_the_drill(run: Run) -> None:
     code, out, err = run("snapshot", "drill", str(ARCHIVES / "full.snap"))
     assert (code, err) == (0, "")
     counts = {kind: (saved, restored) for kind, saved, restored in (line.split() for line in out.splitlines()[2:-1])}
@@ -158,7 +158,9 @@ def test_progress_is_one_line_on_a_terminal_and_nothing_elsewhere() -> None:
         assert stream.getvalue() == shown
 
 
-def test_a_bucket(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_snapshots_are_saved_to_an_s3_bucket_pruned_and_restored_by_the_drill(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     moto = pytest.importorskip("moto")
     import boto3
 
@@ -236,7 +238,7 @@ class PlainStore(BaseHTTPRequestHandler):
 
 
 @pytest.mark.parametrize("by_flag", [True, False], ids=["named by the flag", "named in a profile"])
-def test_a_store_that_wants_plain_bodies(
+def test_uploads_work_with_an_s3_store_that_refuses_chunked_checksums(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, by_flag: bool
 ) -> None:
     pytest.importorskip("boto3")

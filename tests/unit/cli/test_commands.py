@@ -20,7 +20,7 @@ SERVER = {"role": "consul", "build": "1.16.1:pyconsul", "vsn": "2", "dc": "dc1",
 CLIENT = {"role": "node", "build": "1.16.1:pyconsul", "vsn": "2", "dc": "dc1", "segment": ""}
 
 
-def test_members_table(run: Run, agent: CannedAgent) -> None:
+def test_members_prints_a_table_of_all_segments(run: Run, agent: CannedAgent) -> None:
     agent.says(
         "GET /v1/agent/members",
         [
@@ -42,7 +42,7 @@ def test_members_table(run: Run, agent: CannedAgent) -> None:
     assert agent.requests == ["GET /v1/agent/members?segment=_all"]
 
 
-def test_members_sample_of_the_reference(run: Run, agent: CannedAgent) -> None:
+def test_members_prints_the_sample_output_of_the_reference(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/members", [member("docker1", "192.168.10.80", SERVER)])
     assert run("members", environ=agent.environ)[1] == (
         "Node     Address             Status  Type    Build   Protocol  DC   Partition  Segment\n"
@@ -50,7 +50,7 @@ def test_members_sample_of_the_reference(run: Run, agent: CannedAgent) -> None:
     )
 
 
-def test_members_details_status_and_nobody(run: Run, agent: CannedAgent) -> None:
+def test_members_shows_details_filters_by_status_and_handles_no_match(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/members", [member("s", "127.0.0.1", SERVER), member("c", "127.0.0.2", CLIENT, 4)])
     code, stdout, _ = run("members", "-detailed", "-status=^fail", "-wan", environ=agent.environ)
     assert code == 0
@@ -68,7 +68,7 @@ def test_members_details_status_and_nobody(run: Run, agent: CannedAgent) -> None
     assert [found["Name"] for found in json.loads(stdout)] == ["s", "c"]
 
 
-def test_list_peers(run: Run, agent: CannedAgent) -> None:
+def test_list_peers_prints_the_raft_configuration(run: Run, agent: CannedAgent) -> None:
     servers = [
         {"ID": "b", "Node": "two", "Address": "127.0.0.2:8300", "Leader": True, "Voter": True, "ProtocolVersion": "3"},
         {"ID": "a", "Node": "one", "Address": "127.0.0.1:8300", "Leader": False, "Voter": True, "ProtocolVersion": "3"},
@@ -111,7 +111,7 @@ def test_a_lock_in_another_datacenter_needs_a_node_there(run: Run, agent: Canned
     assert (f"node one, which is not in the datacenter {datacenter}" in stderr) == (datacenter == "dc2")
 
 
-def test_rtt(run: Run, agent: CannedAgent) -> None:
+def test_rtt_estimates_the_round_trip_time_from_coordinates(run: Run, agent: CannedAgent) -> None:
     near = {"Vec": [0.0] * 8, "Height": 0.0001, "Adjustment": 0.0, "Error": 1.5}
     far = {**near, "Vec": [0.0003, 0.0004] + [0.0] * 6, "Adjustment": -0.0001}
     agent.says("GET /v1/agent/self", {"Config": {"NodeName": "one", "Datacenter": "dc1"}})
@@ -124,7 +124,7 @@ def test_rtt(run: Run, agent: CannedAgent) -> None:
     assert run("rtt", "two", "x", environ=agent.environ) == (1, "", 'Could not find a coordinate for node "x"\n')
 
 
-def test_maintenance_shows_and_changes(run: Run, agent: CannedAgent) -> None:
+def test_maint_shows_and_changes_the_maintenance_mode(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/self", {"Config": {"NodeName": "s1"}})
     checks = {
         "_node_maintenance": {"CheckID": "_node_maintenance", "Notes": "both"},
@@ -192,7 +192,7 @@ def test_autopilot_changes_only_what_is_given(run: Run, agent: CannedAgent) -> N
     assert (code, stderr) == (1, "Configuration could not be atomically updated, please try again\n")
 
 
-def test_catalog_tables(run: Run, agent: CannedAgent) -> None:
+def test_catalog_commands_print_tables_or_say_that_nothing_matches(run: Run, agent: CannedAgent) -> None:
     nodes = [
         {"Node": "s1", "ID": "04f53ee8-1", "Address": "127.0.0.41", "Datacenter": "dc1", "Meta": {"b": "2", "a": ""}}
     ]
@@ -212,7 +212,7 @@ def test_catalog_tables(run: Run, agent: CannedAgent) -> None:
 
 
 @pytest.mark.parametrize("body", [b"<html>", b'"text"', b"[1]", b"{}"])
-def test_an_answer_of_something_else_is_said_to_be_none(run: Run, agent: CannedAgent, body: bytes) -> None:
+def test_a_response_from_another_program_is_reported_as_such(run: Run, agent: CannedAgent, body: bytes) -> None:
     agent.says("GET /v1/agent/members", body)
     code, stdout, stderr = run("members", environ=agent.environ)
     assert (code, stdout) == (1, "")
@@ -360,7 +360,7 @@ def test_places_of_the_enterprise_version_are_passed_on_to_the_agent(run: Run, a
     assert agent.requests == ["PUT /v1/kv/a?ns=team1&partition=p"]
 
 
-def test_base64_of_a_value(run: Run, agent: CannedAgent) -> None:
+def test_a_base64_value_is_decoded_or_refused(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/kv/k", b"true")
     of_powershell = "aGVsbG8=\r\n".encode("utf-16")
     for given in (b"aGVsbG8=\r\n", b"aGVs bG8=", b"\xef\xbb\xbfaGVsbG8=", of_powershell, b"aGVs\xc2\xa0bG8="):
@@ -372,7 +372,7 @@ def test_base64_of_a_value(run: Run, agent: CannedAgent) -> None:
     assert agent.bodies == []
 
 
-def test_variables_of_a_file_from_windows(run: Run, agent: CannedAgent) -> None:
+def test_environment_variables_with_windows_line_endings_are_handled(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/agent/reload", b"")
     given = {"HTTP_ADDR": agent.address, "HTTP_TOKEN": "\ufeffsecret", "HTTP_SSL": "false", "HTTP_AUTH": "a:b"}
     environ = {f"CONSUL_{name}": f"{value}\r" for name, value in given.items()}
@@ -381,7 +381,7 @@ def test_variables_of_a_file_from_windows(run: Run, agent: CannedAgent) -> None:
     assert agent.headers[-1]["authorization"] == "Basic YTpi"
 
 
-def test_only_authorities_sign(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_a_ca_certificate_can_sign(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert run("tls", "ca", "create")[0] == run("tls", "cert", "create", "-client")[0] == 0
     names = {path.name for path in tmp_path.iterdir()}
@@ -394,7 +394,7 @@ def test_only_authorities_sign(run: Run, tmp_path: Path, monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize("key", ["foo//bar", "./a", "a/../b", "a//"])
-def test_keys_that_no_request_can_name(run: Run, agent: CannedAgent, key: str) -> None:
+def test_keys_that_no_url_can_express_are_refused(run: Run, agent: CannedAgent, key: str) -> None:
     code, _, stderr = run("kv", "put", key, "x", environ=agent.environ)
     assert (code, agent.requests) == (1, [])
     assert "a part between slashes that is empty or only dots" in stderr

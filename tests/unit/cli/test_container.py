@@ -37,7 +37,7 @@ def completed(command: str, **environ: str) -> entry_point.Completed:
         ("sh -c agent", {}, "sh -c agent"),
     ],
 )
-def test_the_command_is_completed(given: str, environ: dict[str, str], runs: str) -> None:
+def test_the_entry_point_completes_the_command_line(given: str, environ: dict[str, str], runs: str) -> None:
     assert completed(given, **environ).command == runs.split()
 
 
@@ -167,7 +167,7 @@ def test_a_task_of_swarm_is_known_by_dockers_dns(
     assert surroundings.is_swarm_task(tmp_path, tmp_path / "resolv.conf") is is_task
 
 
-def test_an_anonymous_volume_is_nobodys_choice(tmp_path: Path) -> None:
+def test_an_anonymous_volume_does_not_count_as_chosen_by_the_user(tmp_path: Path) -> None:
     mounts = {"/": "/", "/anonymous": f"/volumes/{'a1' * 32}/_data", "/named\\040one": "/volumes/consul/_data"}
     (tmp_path / "self").mkdir()
     (tmp_path / "self/mountinfo").write_text("".join(f"2 1 8:1 {root} {at} rw\n" for at, root in mounts.items()))

@@ -24,7 +24,7 @@ def registered(run: Run, agent: CannedAgent, file: Path, warning: str = "") -> l
 # Services
 
 
-def test_a_definition_whose_objects_are_lists_of_one(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_a_definition_may_wrap_its_objects_in_lists(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     sidecar = {
         "port": 2000,
         "proxy": [{"config": [{"protocol": "http", "limits": [{"max_connections": 3}]}], "expose": [{"checks": True}]}],
@@ -69,7 +69,7 @@ def test_the_weight_that_is_not_given_is_1(
     assert service["Weights"] == {"Passing": weights[0], "Warning": weights[1]}
 
 
-def test_both_services_of_a_json_file(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_both_services_of_a_json_file_are_registered(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     file = tmp_path / "two.json"
     file.write_text('{"service": {"name": "shop"}, "service": {"name": "mail"}}')
     warning = f"{file}: 'service' is there twice: each of them counts (for Consul, only the last counts)\n"
@@ -136,7 +136,7 @@ def test_an_entry_is_named_by_its_file(
     assert run("config", "read", "-kind", kind, "-name", name, environ=environ)[0] == 1
 
 
-def test_objects_of_an_entry_that_are_lists_of_one(run: Run, environ: dict[str, str]) -> None:
+def test_a_config_entry_may_wrap_its_objects_in_lists(run: Run, environ: dict[str, str]) -> None:
     entry = {"Kind": "proxy-defaults", "Config": [{"limits": [{"max_connections": 3}]}], "Meta": [{"a": "b"}]}
     assert run("config", "write", "-", stdin=json.dumps(entry).encode(), environ=environ)[0] == 0
     shown = json.loads(run("config", "read", "-kind=proxy-defaults", "-name=global", environ=environ)[1])
@@ -168,7 +168,7 @@ def test_objects_of_an_entry_that_are_lists_of_one(run: Run, environ: dict[str, 
         (' {"Kind": 5}', "Kind value in payload is not a string"),
     ],
 )
-def test_mistakes_in_an_entry(run: Run, text: str, error: str) -> None:
+def test_config_write_names_the_mistake_in_an_invalid_entry(run: Run, text: str, error: str) -> None:
     assert run("config", "write", "-", stdin=text.encode()) == (
         1,
         "",
@@ -179,7 +179,7 @@ def test_mistakes_in_an_entry(run: Run, text: str, error: str) -> None:
 # Intentions and the authority
 
 
-def test_fields_of_an_intention_in_any_case(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
+def test_fields_of_an_intention_are_case_insensitive(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
     file = tmp_path / "rule.json"
     text = '{"sourcename": "web", "DESTINATIONNAME": "db", "action": "deny", "Description": "für später"}'
     file.write_text(text, encoding="utf-16")
@@ -191,7 +191,7 @@ def test_fields_of_an_intention_in_any_case(run: Run, environ: dict[str, str], t
     assert "Description:  für später\n" in shown
 
 
-def test_an_intention_and_a_configuration_that_are_no_json(run: Run, tmp_path: Path) -> None:
+def test_invalid_json_for_an_intention_or_a_configuration_is_refused(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "rule.json"
     file.write_text('{"SourceName": "web"\n "DestinationName": "db"}')
     wrong = "invalid character '\"' after object key:value pair\n\tat line 2, column 2: a comma is missing before it\n"
@@ -202,7 +202,7 @@ def test_an_intention_and_a_configuration_that_are_no_json(run: Run, tmp_path: P
     assert run("connect", "ca", "set-config", f"-config-file={file}") == (1, "", f"Error reading config file: {wrong}")
 
 
-def test_the_authority_s_configuration_from_windows(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
+def test_a_ca_configuration_saved_on_windows_is_read(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
     file = tmp_path / "ca.json"
     file.write_bytes(b'\xef\xbb\xbf{"Provider": "consul",\r\n"Config": {"LeafCertTTL": "48h"}}\r\n')
     line = ("connect", "ca", "set-config", f"-config-file={file}")
@@ -213,7 +213,9 @@ def test_the_authority_s_configuration_from_windows(run: Run, environ: dict[str,
 # Ways to log in
 
 
-def test_the_configuration_of_an_auth_method(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_the_configuration_of_an_auth_method_is_read_from_files_or_refused(
+    run: Run, agent: CannedAgent, tmp_path: Path
+) -> None:
     agent.says("PUT /v1/acl/auth-method", {"Name": "k", "Type": "kubernetes"})
     config, token = tmp_path / "config.json", tmp_path / "token"
     config.write_text('{"Host": "https://büro"}\r\n', encoding="utf-16")
@@ -233,7 +235,7 @@ def test_the_configuration_of_an_auth_method(run: Run, agent: CannedAgent, tmp_p
 # Filters
 
 
-def test_a_filter_from_windows(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
+def test_a_filter_saved_on_windows_is_read(run: Run, agent: CannedAgent, tmp_path: Path) -> None:
     agent.says("GET /v1/catalog/nodes", [])
     file = tmp_path / "filter.txt"
     file.write_bytes("Node == büro\r\n".encode("utf-16"))

@@ -37,7 +37,7 @@ def test_longest_known_sequence_of_words_is_the_command(line: list[str], command
     assert split_command(line) == (command, rest)
 
 
-def test_command_list(run: Run) -> None:
+def test_the_commands_are_listed_if_none_is_given(run: Run) -> None:
     code, stdout, stderr = run()
     assert (code, stdout) == (UNKNOWN_COMMAND, "")
     head, _, rows = stderr.partition("Available commands are:\n")

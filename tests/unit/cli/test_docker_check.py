@@ -68,7 +68,7 @@ def test_damage_is_shown_and_nothing_changed(run: Run, keys: Keys) -> None:
     assert keys.get(f"{NETWORKS}network/2/") is not None
 
 
-def test_the_cure(run: Run, keys: Keys) -> None:
+def test_a_repair_leaves_no_damage_for_the_next_check(run: Run, keys: Keys) -> None:
     code, stdout, stderr = run("docker", "check", "-fix", "-yes", NOW, environ=keys.environ)
     assert (code, stdout, stderr) == (0, f"{SHOWN}\nCured: 2 of 2\n", "")
     assert keys.get(f"{NETWORKS}network/2/") is None
@@ -77,7 +77,7 @@ def test_the_cure(run: Run, keys: Keys) -> None:
     assert run("docker", "check", environ=keys.environ) == (0, "Nothing is damaged below docker/\n", "")
 
 
-def test_what_changed_while_the_question_was_open_is_left_alone(keys: Keys) -> None:
+def test_keys_that_change_during_the_confirmation_are_not_repaired(keys: Keys) -> None:
     class Slow(io.BytesIO):
         def readline(self, size: int | None = -1, /) -> bytes:
             keys.put(f"{NETWORKS}network/2/", {**HALF_REMOVED, "name": "changed"})
@@ -94,14 +94,14 @@ def test_what_changed_while_the_question_was_open_is_left_alone(keys: Keys) -> N
     assert keys.get(f"{NETWORKS}endpoint_count/1/")["Value"] == "eyJDb3VudCI6IDJ9"
 
 
-def test_keys_behind_a_path(run: Run, keys: Keys) -> None:
+def test_dockers_keys_are_found_below_a_path_prefix(run: Run, keys: Keys) -> None:
     keys.put(f"team/a/{NETWORKS}network/3/", {"name": "far", "inDelete": True})
     code, stdout, _ = run("docker", "check", "-prefix=team/a", NOW, environ=keys.environ)
     assert code == 2
     assert stdout.startswith("\n1. Network far was removed only halfway")
 
 
-def test_an_answer_that_is_none(run: Run, agent: CannedAgent) -> None:
+def test_an_invalid_response_is_an_error(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET /v1/kv/{NETWORKS}", {"hello": 1})
     code, stdout, stderr = run("docker", "check", environ=agent.environ)
     assert (code, stdout) == (1, "")

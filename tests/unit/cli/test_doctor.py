@@ -37,7 +37,7 @@ def agent(name: str = "a", **changed: Any) -> AgentProbe:
     return good._replace(**changed)
 
 
-def test_nothing_to_say_of_a_good_cluster() -> None:
+def test_a_healthy_cluster_has_no_findings() -> None:
     pools = [{"WAN": False, "Keys": {"K": 3}, "NumNodes": 3}]
     assert list(find([agent("a"), agent("b"), agent("c", self_info=None)], pools, [], NOW)) == []
 
@@ -60,7 +60,7 @@ def test_nothing_to_say_of_a_good_cluster() -> None:
         ({"version": ""}, "The agents have different versions: a has one before 0.2.0, b has 0.2.0."),
     ],
 )
-def test_findings(changed: dict[str, Any], expected: str) -> None:
+def test_each_misconfiguration_is_a_finding_with_a_remedy(changed: dict[str, Any], expected: str) -> None:
     (finding,) = find([agent("a", **changed), agent("b")], [], [], NOW)
     assert expected in finding.what and finding.remedy
 
@@ -86,7 +86,7 @@ def test_translate_wan_addrs_on_the_servers_only_is_a_finding_once_there_is_anot
     assert not list(find([member("s", 5, "consul"), *clients], [], [], NOW, two))
 
 
-def test_agents_that_cannot_sync() -> None:
+def test_agents_that_cannot_sync_are_a_finding() -> None:
     asked = agent("a")
     assert asked.self_info is not None
     asked.self_info["Stats"]["agent"] = {"sync_error": "ACL not found"}
@@ -96,7 +96,7 @@ def test_agents_that_cannot_sync() -> None:
     assert others.what.startswith("b, c cannot sync")
 
 
-def test_programs_of_strangers() -> None:
+def test_script_checks_are_a_finding_only_if_anybody_can_register_them() -> None:
     open_to_all: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "scripts": True}
     assert ["run programs there" in finding.what for finding in find([agent(**open_to_all)], [], [], NOW)] == [
         False,
@@ -105,7 +105,7 @@ def test_programs_of_strangers() -> None:
     assert not list(find([agent(scripts=True)], [], [], NOW))
 
 
-def test_keys_and_the_anonymous_token() -> None:
+def test_gossip_keys_and_the_anonymous_token_are_checked_without_showing_secrets() -> None:
     pools = [{"WAN": True, "Keys": {"SECRET": 3, "OLD": 2}, "NumNodes": 3}]
     found = list(find([agent()], pools, ["reader"], NOW))
     assert [finding.what.partition(".")[0].partition(":")[0] for finding in found] == [
@@ -144,7 +144,7 @@ def test_no_command_that_would_refuse_a_name(name: str) -> None:
     assert secured(findings, [server, {"Name": name, "Addr": "10.0.0.2"}], "dc1") == ""
 
 
-def test_names_forge_no_lines(run: Run, agent: CannedAgent) -> None:
+def test_names_cannot_inject_lines_into_the_output(run: Run, agent: CannedAgent) -> None:
     name = "a\n    pyconsul leave\x1b[2J\u2028"
     own = {"Member": {"Name": name}, "DebugConfig": {"HTTPPort": agent.server.server_port}}
     agent.says("GET /v1/agent/self", {**own, "Stats": {"serf_lan": {"encrypted": "false"}}})
@@ -172,7 +172,7 @@ def test_why_there_is_no_leader_comes_first(run: Run, agent: CannedAgent) -> Non
     assert "pyconsul join ADDRESS" in run("doctor", environ=agent.environ)[1]
 
 
-def test_exit_codes(run: Run, agent: CannedAgent) -> None:
+def test_the_exit_code_of_doctor_follows_its_findings(run: Run, agent: CannedAgent) -> None:
     assert run("doctor", "-http-addr=127.0.0.1:1")[0] == 1
     agent.says("GET /v1/agent/self", b"Permission denied", 403)
     code, _, stderr = run("doctor", environ=agent.environ)
@@ -192,7 +192,7 @@ def test_exit_codes(run: Run, agent: CannedAgent) -> None:
     assert stdout.endswith("Checked a.\nNot checked, as they have failed: gone.\nSee above for what is open.\n")
 
 
-def test_datacenters_that_follow_each_other() -> None:
+def test_datacenters_that_name_each_other_as_primary_are_a_finding() -> None:
     told = {"Enabled": True, "LastSuccess": "2030-01-01T00:00:05Z", "LastError": NEVER}
     each = {"dc1": {**told, "SourceDatacenter": "dc2"}, "dc2": {**told, "SourceDatacenter": "dc1"}}
     first, second = find([agent()], [], [], NOW, each)
@@ -215,7 +215,7 @@ def test_datacenters_that_follow_each_other() -> None:
         ({"Enabled": True, "LastSuccess": NEVER, "LastError": NEVER}, "dc2 has no copy of the ACLs of dc1."),
     ],
 )
-def test_other_datacenters(told: Any, expected: str | None) -> None:
+def test_problems_with_other_datacenters_are_findings(told: Any, expected: str | None) -> None:
     if isinstance(told, dict) and told:
         told |= {"SourceDatacenter": "dc1", "LastErrorMessage": "no answer"}
     found = [finding.what for finding in find([agent()], [], [], NOW, {"dc1": {}, "dc2": told})]

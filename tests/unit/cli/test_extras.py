@@ -10,7 +10,7 @@ import pytest
 from pyconsul_cli.extras import how_to_install
 
 
-def test_the_command_fits_the_installation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_install_hint_for_an_extra_fits_the_installation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert how_to_install("pyroute2") == f"{sys.executable} -m pip install pyroute2"
     environment = tmp_path / "pyconsul-server"  # as pipx makes it
     environment.mkdir()

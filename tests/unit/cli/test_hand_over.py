@@ -92,7 +92,9 @@ def two() -> Iterator[tuple[CannedCluster, CannedCluster]]:
         each.close()
 
 
-def test_what_would_stop_is_named_before_anything_is_done(two: tuple[CannedCluster, CannedCluster], run: Run) -> None:
+def test_features_that_would_stop_working_are_named_before_the_hand_over(
+    two: tuple[CannedCluster, CannedCluster], run: Run
+) -> None:
     old, new = two
     old.says("GET /v1/catalog/datacenters", ["dc1", "dc2"])
     old.says("GET /v1/config/api-gateway", [{"Kind": "api-gateway", "Name": "edge"}])
@@ -169,7 +171,7 @@ def test_settings_of_any_layout_are_read_or_named_as_unknown() -> None:
     assert not unknown.blockers and any(line.startswith("acl.enabled cannot be compared") for line in unknown.losses)
 
 
-def test_what_makes_it_impossible_is_said(two: tuple[CannedCluster, CannedCluster], run: Run) -> None:
+def test_obstacles_to_a_hand_over_are_reported(two: tuple[CannedCluster, CannedCluster], run: Run) -> None:
     old, new = two
 
     def refusal() -> str:

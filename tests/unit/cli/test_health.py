@@ -27,7 +27,7 @@ CHECKS = [
 ]
 
 
-def test_the_worst_come_first(run: Run, agent: CannedAgent) -> None:
+def test_the_worst_statuses_are_listed_first(run: Run, agent: CannedAgent) -> None:
     agent.says(ANY, CHECKS)
     code, stdout, stderr = run("health", environ=agent.environ)
     assert (code, stderr) == (2, "")
@@ -64,7 +64,9 @@ def test_the_worst_come_first(run: Run, agent: CannedAgent) -> None:
         ([], "-node=unchecked", 0, "No check fails."),
     ],
 )
-def test_exit_codes(run: Run, agent: CannedAgent, checks: list[Any], flags: str, code: int, last: str) -> None:
+def test_the_exit_code_follows_the_health_status(
+    run: Run, agent: CannedAgent, checks: list[Any], flags: str, code: int, last: str
+) -> None:
     agent.otherwise = 200, b"null"
     agent.says(ANY, checks)
     agent.says("GET /v1/catalog/nodes", [{"Node": "n1"}])
@@ -82,7 +84,9 @@ def test_a_service_fails_with_its_node(run: Run, agent: CannedAgent) -> None:
     assert run("health", "-service=web", "-node=N2", environ=agent.environ) == (0, "No check fails.\n", "")
 
 
-def test_what_the_token_hides_is_no_good_health(run: Run, at_terminal: AtTerminal, agent: CannedAgent) -> None:
+def test_checks_that_the_token_hides_do_not_count_as_healthy(
+    run: Run, at_terminal: AtTerminal, agent: CannedAgent
+) -> None:
     agent.otherwise = 200, b"[]"
     agent.more_headers = {"X-Consul-Default-Acl-Policy": "deny"}
     assert run("health", environ=agent.environ) == (1, "", f"Error! No node is found. {NO_TOKEN}\n")

@@ -11,7 +11,7 @@ from pyconsul.state.history_pages import VALUE_MAX
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 
-def test_a_key(run: Run, environ: dict[str, str]) -> None:
+def test_the_history_of_a_key_is_listed_and_a_former_value_restored(run: Run, environ: dict[str, str]) -> None:
     run("kv", "put", "dsn", "host=a\nport=1", environ=environ)
     run("kv", "put", "-flags=7", "dsn", "host=b\nport=1", environ=environ)
     _, shown, _ = run("kv", "history", "dsn", environ=environ)
@@ -62,7 +62,7 @@ def test_an_undo_that_can_bring_nothing_back_fails(run: Run, environ: dict[str, 
     ("command", "status", "body"),
     [("history", 200, b'{"Changes":[],"Next":""}'), ("undo", 404, b"there is no change in the history")],
 )
-def test_no_past_for_want_of_a_token(
+def test_a_history_hidden_by_a_missing_token_is_explained(
     at_terminal: AtTerminal, agent: CannedAgent, command: str, status: int, body: bytes
 ) -> None:
     agent.says(f"GET /v1/{command}/a", body, status)
@@ -71,12 +71,12 @@ def test_no_past_for_want_of_a_token(
     assert "You gave no token" in at_terminal("kv", command, "a", environ=agent.environ)[1]
 
 
-def test_who_forgets_a_secret_is_told_where_it_still_is(at_terminal: AtTerminal, environ: dict[str, str]) -> None:
+def test_forgetting_a_secret_says_where_copies_remain(at_terminal: AtTerminal, environ: dict[str, str]) -> None:
     code, shown = at_terminal("kv", "history", "-forget", "secret", typed=b"y\n", environ=environ)
     assert code == 0 and "Forgotten" in shown and "snapshots" in shown
 
 
-def test_what_is_forgotten(run: Run, environ: dict[str, str]) -> None:
+def test_forgotten_changes_leave_the_history_of_a_key(run: Run, environ: dict[str, str]) -> None:
     run("kv", "put", "secret", "1", environ=environ)
     code, _, said = run("kv", "history", "-forget", "secret", environ=environ)
     assert code == 1 and said == "Nothing was forgotten.\n"
@@ -112,7 +112,9 @@ def test_values_that_were_not_kept_are_named(run: Run, environ: dict[str, str], 
 
 
 @pytest.mark.parametrize(("last", "lines"), [("t: not kept", 21), ("and 6 more whose values are not kept", 20)])
-def test_a_list_that_is_cut_without_a_word(run: Run, agent: CannedAgent, last: str, lines: int) -> None:
+def test_a_history_that_the_agent_truncates_silently_is_noticed(
+    run: Run, agent: CannedAgent, last: str, lines: int
+) -> None:
     agent.more_headers = {"X-Pyconsul-Warnings": json.dumps([*(f"{n}: not kept" for n in range(19)), last])}
     said = run("kv", "get", "-recurse", "-at=5", environ=agent.environ)[2].splitlines()
     assert len(said) == lines and "more" in said[-1]
@@ -141,7 +143,9 @@ def test_an_unset_variable_does_not_erase_everything(run: Run, agent: CannedAgen
     assert agent.requests == ["DELETE /v1/erase/?recurse="]
 
 
-def test_deleting_and_forgetting_in_one_step(run: Run, at_terminal: AtTerminal, environ: dict[str, str]) -> None:
+def test_a_key_is_deleted_and_its_history_forgotten_in_one_step(
+    run: Run, at_terminal: AtTerminal, environ: dict[str, str]
+) -> None:
     def known() -> set[str]:
         return {
             each["Key"] for each in json.loads(run("kv", "history", "-format=json", "-recurse", environ=environ)[1])

@@ -28,14 +28,14 @@ def note(agent: CannedAgent, *servers: dict[str, Any]) -> str:
         return history_note(client, servers)
 
 
-def test_how_long_is_the_leaders_setting(agent: CannedAgent) -> None:
+def test_the_note_takes_the_retention_from_the_leader(agent: CannedAgent) -> None:
     assert "for up to 30 days" in note(agent, told())
     said = note(agent, told(Enabled=False), told(leader=True, MaxAge="90m", ExcludePrefixes=["a\nb/"]))
     assert "for up to 1h30m0s" in said and r'keys that begin with "a\nb/"' in said
     assert note(agent, told(), told(leader=True, Enabled=False)) == ""
 
 
-def test_for_whom_is_up_to_the_most_open_server(agent: CannedAgent) -> None:
+def test_the_note_takes_the_readers_from_the_most_permissive_server(agent: CannedAgent) -> None:
     assert "Everybody who reaches" in note(agent, told(acl=False, RequireWrite=True))
     said = note(agent, told(RequireWrite=True), told(RequireWrite=True))
     assert "may write the key" in said and "require_write" not in said
@@ -52,7 +52,7 @@ def test_without_settings_the_history_itself_is_asked(agent: CannedAgent, status
     assert ("by default for up to 30 days" in note(agent)) == kept
 
 
-def test_for_doctor_it_is_no_finding(run: Run, agent: CannedAgent) -> None:
+def test_the_history_note_is_not_a_finding_of_doctor(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/self", {**told(), "DebugConfig": {}})
     agent.says("GET /v1/agent/members", [])
     agent.says("GET /v1/operator/keyring", [])
@@ -61,7 +61,7 @@ def test_for_doctor_it_is_no_finding(run: Run, agent: CannedAgent) -> None:
     assert code == 0 and "stay readable" in stdout and stdout.endswith("Nothing is open.\n")
 
 
-def test_migrate_says_it_once_before_anything_is_changed(run: Run) -> None:
+def test_migrate_prints_the_history_note_once_before_any_change(run: Run) -> None:
     with server() as old, server() as new:
         new.client.kv["own"] = "1"
         for how in ("-once", "-snapshot"):

@@ -9,7 +9,7 @@ from tests.unit.cli.canned_agent import Run
 DUPLICATE = 'Unexpected response code: 500 (Sources[1] defines "web" more than once)'
 
 
-def test_intentions(run: Run, environ: dict[str, str]) -> None:
+def test_intention_commands_have_the_expected_output_and_exit_codes(run: Run, environ: dict[str, str]) -> None:
     for line, code, stdout, stderr in (
         ("list", 2, "", "There are no intentions.\n"),
         ("create web db", 0, "Created: web => db (allow)\n", ""),
@@ -35,7 +35,9 @@ def test_intentions(run: Run, environ: dict[str, str]) -> None:
     assert shown.startswith(f"Source:       *\nDestination:  db\nAction:       deny\nID:           {identity}\n")
 
 
-def test_config_entries(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
+def test_config_commands_have_the_expected_output_and_exit_codes(
+    run: Run, environ: dict[str, str], tmp_path: Path
+) -> None:
     file = tmp_path / "web.hcl"
     file.write_text('Kind = "service-defaults"\nName = "web"\nProtocol = "http"\n')
     web = ("-kind=service-defaults", "-name=web")
@@ -60,7 +62,7 @@ def test_config_entries(run: Run, environ: dict[str, str], tmp_path: Path) -> No
     assert '"MaxInboundConnections": 5,' in run("config", "read", web[0], "-name=db", environ=environ)[1]
 
 
-def test_the_authority(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
+def test_connect_ca_sets_and_shows_the_configuration(run: Run, environ: dict[str, str], tmp_path: Path) -> None:
     file = tmp_path / "ca.json"
     file.write_text('{"Provider": "consul", "Config": {"LeafCertTTL": "24h"}}')
     assert run("connect", "ca", "set-config", f"-config-file={file}", environ=environ) == (

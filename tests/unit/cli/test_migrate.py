@@ -220,7 +220,7 @@ def without_times(text: str) -> str:
     return re.sub(r"\d+\.\d s", "… s", text)
 
 
-def test_the_page_can_be_followed(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_the_examples_of_the_migration_guide_work(two: tuple[TestServer, TestServer], run: Run) -> None:
     old, new = two
     for key in ("app/limit", "app/old", "app/url"):
         old.client.kv[key] = b"1"
@@ -240,7 +240,7 @@ def test_the_page_can_be_followed(two: tuple[TestServer, TestServer], run: Run) 
     assert old.client.kv["app/limit"] == b"2" and old.client.kv.keys() == ["app/limit", "app/url"]
 
 
-def test_what_cannot_be_done_is_said(two: tuple[TestServer, TestServer], run: Run) -> None:
+def test_an_impossible_migration_is_refused_with_a_reason(two: tuple[TestServer, TestServer], run: Run) -> None:
     old, new = two
     assert run("migrate", f"-http-addr={new.url}", f"-from={new.url}")[2].startswith("Source and target are the same")
     assert run("migrate")[2].startswith("Exactly one of -from and -to")

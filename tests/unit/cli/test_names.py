@@ -42,7 +42,7 @@ def is_harmless(text):
         ("operator autopilot state", "operator/autopilot/state", {"Servers": {"a": {"Meta": {"a": NAME}}}}),
     ],
 )
-def test_lists(run, agent, command, path, answer):
+def test_control_characters_in_listed_names_are_escaped(run, agent, command, path, answer):
     agent.says("GET /v1/agent/self", {})
     agent.says(f"GET /v1/{path}", answer)
     code, stdout, stderr = run(*command.split(), environ=agent.environ)
@@ -50,7 +50,7 @@ def test_lists(run, agent, command, path, answer):
     assert SHOWN in stdout and is_harmless(stdout)
 
 
-def test_the_keys_that_migrate_lists(tmp_path):
+def test_migrate_escapes_control_characters_in_keys(tmp_path):
     with (tmp_path / "out").open("w+b") as out:
         _print_keys(Context(None, ParsedFlags({}, set(), set(), []), Io(out, out, out), {}), [NAME])
     assert (tmp_path / "out").read_text() == f"  {SHOWN}\n"
@@ -64,7 +64,7 @@ def environ():
         yield {"CONSUL_HTTP_ADDR": address}
 
 
-def test_keys(run, at_terminal, environ):
+def test_kv_commands_escape_control_characters_in_displayed_keys(run, at_terminal, environ):
     for command in ("history", "history -diff", "undo"):
         stdout = run("kv", *command.split(), "app/", environ=environ)[1]
         assert SHOWN in stdout and is_harmless(stdout), command

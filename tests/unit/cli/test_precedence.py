@@ -26,7 +26,7 @@ def given(sources):
 
 @pytest.mark.parametrize("first", range(len(SOURCES)))
 @pytest.mark.parametrize("command", [("kv", "get", "-keys"), ("watch", "-type=nodes")])
-def test_the_order_of_tokens(run, agent, tokens, command, first):
+def test_the_token_source_with_the_highest_precedence_is_used(run, agent, tokens, command, first):
     agent.says("GET /v1/status/leader", "a")
     agent.says("GET /v1/catalog/nodes", [])
     flags, environ = given(SOURCES[first:])

@@ -18,7 +18,7 @@ from tests.unit.cli.canned_agent import CannedAgent, Run
         (200, "-wait=-1s", (1, "", "-wait must not be negative\n")),
     ],
 )
-def test_exit_code_and_output(
+def test_ready_reports_readiness_by_exit_code_and_output(
     agent: CannedAgent, run: Run, status: int, flag: str, expected: tuple[int, str, str]
 ) -> None:
     agent.says("GET /v1/status/ready", b"Why.", status)

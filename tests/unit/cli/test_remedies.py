@@ -104,7 +104,7 @@ def changes(*keys: str) -> dict[str, object]:
         ("kv undo app -yes", 1, "kv undo -recurse app"),
     ],
 )
-def test_a_folder_is_taken_for_a_key(
+def test_a_folder_that_is_given_as_a_key_gets_a_hint(
     at_terminal: AtTerminal, run: Run, agent: CannedAgent, line: str, code: int, copy: str
 ) -> None:
     words = line.split()
@@ -146,7 +146,7 @@ def test_an_undo_points_to_keys_that_were_deleted_with_the_folder(at_terminal: A
 
 
 @pytest.mark.parametrize(("command", "flag", "path"), [("get", "-at", "history"), ("undo", "-to", "undo")])
-def test_a_moment_before_the_history(
+def test_a_time_before_the_history_began_gets_a_hint(
     at_terminal: AtTerminal, run: Run, agent: CannedAgent, command: str, flag: str, path: str
 ) -> None:
     line, reason = ("kv", command, f"{flag}=2h", "a"), "he history of keys begins at index 5 (2030-01-01T00:00:00Z)"
@@ -180,7 +180,7 @@ def test_a_moment_before_the_history(
         ("10.0.0.1:9301", "dial tcp 10.0.0.1:9301: connect: connection refused", "", ""),
     ],
 )
-def test_a_join_of_the_wrong_pool_or_port(
+def test_a_join_of_the_wrong_pool_or_port_gets_a_hint(
     at_terminal: AtTerminal, agent: CannedAgent, line: str, reason: str, said: str, copy: str
 ) -> None:
     address = line.split()[-1]
@@ -223,7 +223,7 @@ def test_secure_names_the_form_of_a_host(run: Run, host: str) -> None:
 
 
 @pytest.mark.parametrize(("word", "meant"), [("serve", "agent -dev"), ("checks", "health"), ("helth", "health")])
-def test_commands_of_another_name(at_terminal: AtTerminal, word: str, meant: str) -> None:
+def test_a_synonym_of_a_command_suggests_the_command(at_terminal: AtTerminal, word: str, meant: str) -> None:
     assert at_terminal(word)[1].endswith(f"Did you mean: pyconsul {meant}?\n")
 
 

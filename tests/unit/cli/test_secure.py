@@ -28,7 +28,9 @@ def secured(run: Run, folder: Path, *words: str) -> str:
     return stdout
 
 
-def test_folders_for_three_hosts(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_secure_writes_a_folder_for_each_of_three_hosts(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     folder = tmp_path / "secured"
     before = os.umask(0)
     try:
@@ -75,7 +77,7 @@ def test_former_values_need_write_access(run: Run, tmp_path: Path) -> None:
     assert requires_write("docker4") and not requires_write("docker1")
 
 
-def test_what_is_there_stays(run: Run, tmp_path: Path) -> None:
+def test_a_second_run_keeps_the_existing_files(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     (folder / "docker1/etc/pyconsul.d/own.hcl").write_text("# mine\n")
@@ -104,7 +106,7 @@ def test_an_interrupted_run_is_finished_by_the_next(run: Run, tmp_path: Path) ->
     assert contents(folder)["docker1/etc/pyconsul.d/tls/agent.pem"] == before["docker1/etc/pyconsul.d/tls/agent.pem"]
 
 
-def test_what_the_agents_rely_on_is_not_made_anew(run: Run, tmp_path: Path) -> None:
+def test_secrets_that_agents_rely_on_are_not_regenerated(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     (folder / "ca.pem").unlink()
@@ -120,7 +122,7 @@ def test_who_would_be_locked_out_by_a_new_gossip_key() -> None:
     assert lost_hosts(members, ["runs", "failed", "left", "forgotten"]) == ["failed", "foreign", "left", "forgotten"]
 
 
-def test_new_certificates(run: Run, tmp_path: Path) -> None:
+def test_certificates_are_renewed_with_instructions_to_copy_them(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     before = contents(folder)
@@ -153,7 +155,9 @@ def test_new_certificates(run: Run, tmp_path: Path) -> None:
         (["-host", "a=192.0.2.1", "-host", "a=192.0.2.2"], "-host a=192.0.2.2: a has the address 192.0.2.1"),
     ],
 )
-def test_bad_arguments(run: Run, tmp_path: Path, words: list[str], error: str) -> None:
+def test_secure_refuses_invalid_arguments_and_creates_no_folder(
+    run: Run, tmp_path: Path, words: list[str], error: str
+) -> None:
     folder = tmp_path / "secured"
     code, stdout, stderr = run("secure", str(folder), *words)
     assert (code, stdout, stderr) == (1, "", error.replace("DIR", str(folder)) + "\n")

@@ -38,7 +38,7 @@ def address() -> Iterator[str]:
         yield address
 
 
-def test_keys(client: pyconsul.Client) -> None:
+def test_keys_are_written_read_and_deleted(client: pyconsul.Client) -> None:
     kv = client.kv
     kv["app/dsn"] = "postgres://db"
     assert kv["app/dsn"] == b"postgres://db"
@@ -63,7 +63,7 @@ def test_keys(client: pyconsul.Client) -> None:
         kv.put("", "x")
 
 
-def test_the_past_of_keys(client: pyconsul.Client) -> None:
+def test_the_history_of_a_key_is_read_and_forgotten(client: pyconsul.Client) -> None:
     kv = client.kv
     kv["app/dsn"] = "old"
     first = kv.entry("app/dsn")
@@ -88,7 +88,7 @@ def test_the_past_of_keys(client: pyconsul.Client) -> None:
     assert kv.history("app/dsn") == []
 
 
-def test_an_undo_is_looked_at_first_and_overrules_nobody(client: pyconsul.Client) -> None:
+def test_an_undo_can_be_previewed_and_overwrites_no_newer_write(client: pyconsul.Client) -> None:
     kv = client.kv
     kv.put("app/dsn", "old", flags=7)
     kv["app/large"] = bytes(100_000)
@@ -107,7 +107,7 @@ def test_an_undo_is_looked_at_first_and_overrules_nobody(client: pyconsul.Client
     assert kv.plan_undo("app/dsn", to=created.modify_index - 1).values == {"app/dsn": None}
 
 
-def test_deleting_and_forgetting_in_one_step(client: pyconsul.Client) -> None:
+def test_a_key_is_deleted_and_its_history_forgotten_in_one_step(client: pyconsul.Client) -> None:
     kv = client.kv
     for key in ("a", "b/1", "c"):
         kv[key] = "secret"
@@ -144,7 +144,7 @@ def test_a_key_that_no_path_can_name_is_not_taken_for_another(client: pyconsul.C
     assert client.kv["a/.b/c../...d/"] == b"fine"
 
 
-def test_a_watch_tells_what_is_there_then_what_changes(client: pyconsul.Client) -> None:
+def test_a_watch_yields_the_current_value_and_then_changes(client: pyconsul.Client) -> None:
     client.kv["app/a"] = "1"
     changes = client.kv.watch("app/")
     assert next(changes).key == "app/a"
@@ -156,7 +156,7 @@ def test_a_watch_tells_what_is_there_then_what_changes(client: pyconsul.Client) 
     assert next(changes) == Change("app/a", None)
 
 
-def test_one_at_a_time_holds_a_lock(client: pyconsul.Client) -> None:
+def test_a_lock_has_one_holder_at_a_time(client: pyconsul.Client) -> None:
     with client.lock("deploy", "by me") as lock:
         assert lock.held and client.kv["deploy"] == b"by me"
         with pytest.raises(RuntimeError, match="deploy is held or waited for already"):
@@ -182,7 +182,7 @@ def test_a_lock_leaves_other_keys_alone(client: pyconsul.Client) -> None:
 
 
 @pytest.mark.parametrize("kind", ["lock", "semaphore"])
-def test_who_loses_a_lock_is_told_once(client: pyconsul.Client, kind: str) -> None:
+def test_the_holder_of_a_lost_lock_is_notified_once(client: pyconsul.Client, kind: str) -> None:
     told: queue.SimpleQueue[str] = queue.SimpleQueue()
     make = client.lock if kind == "lock" else partial(client.semaphore, limit=2)
     lock = make("deploy", on_lost=lambda: told.put("lost"))
@@ -242,7 +242,7 @@ def test_as_many_as_allowed_hold_a_semaphore(client: pyconsul.Client) -> None:
     assert client.kv.keys("workers") == ["workers/.lock"]
 
 
-def test_services(client: pyconsul.Client) -> None:
+def test_services_are_registered_found_and_deregistered(client: pyconsul.Client) -> None:
     client.services.register("web", port=80, tags=["v1"], meta={"zone": "a"}, check={"TTL": "30s"})
     assert client.services.find("web") == []
     client.services.report("web")
@@ -263,7 +263,7 @@ def test_a_transaction_happens_whole_or_not_at_all(client: pyconsul.Client) -> N
     assert [entry.value for entry in client.kv.list()] == [b"1", b"2"]
 
 
-def test_events_and_nodes(client: pyconsul.Client) -> None:
+def test_nodes_are_listed_and_events_are_received(client: pyconsul.Client) -> None:
     client.fire("deploy", "before")
     events = client.events("deploy")
     with ThreadPoolExecutor() as pool:
@@ -274,7 +274,7 @@ def test_events_and_nodes(client: pyconsul.Client) -> None:
     assert client.nodes() == {"local": "127.0.0.1"}
 
 
-def test_tokens() -> None:
+def test_tokens_are_created_listed_and_enforced() -> None:
     with (
         running_local_server(
             agent_config(acl={"enabled": True, "default_policy": "deny"}), lambda: LocalBackend(management_secret="m")
@@ -294,7 +294,7 @@ def test_tokens() -> None:
                 client.kv["app/a"] = "2"
 
 
-async def test_the_same_on_an_event_loop(address: str) -> None:
+async def test_the_async_client_has_the_same_behaviour(address: str) -> None:
     async with pyconsul.AsyncClient(address) as client:
         await client.kv.put("a", "1")
         assert await client.kv.get("a") == b"1"
@@ -322,7 +322,7 @@ async def test_an_object_takes_its_lock_for_one_task(address: str) -> None:
 
 
 @pytest.mark.parametrize("make", ["lock", "session"])
-def test_what_a_block_raises_goes_before_errors_at_its_end(make: str) -> None:
+def test_an_exception_in_a_with_block_takes_precedence_over_errors_of_its_exit(make: str) -> None:
     with server() as consul, pyconsul.Client(consul.url, retry_s=0) as client:
         with pytest.raises(KeyError), getattr(client, make)("deploy"):
             consul.fail_next(20)
@@ -342,7 +342,7 @@ def test_only_texts_and_bytes_are_values(client: pyconsul.Client) -> None:
     assert client.kv["a"] == b"2"
 
 
-def test_a_loop_gets_all_keys(client: pyconsul.Client) -> None:
+def test_iteration_yields_all_keys(client: pyconsul.Client) -> None:
     assert list(client.kv) == []
     client.kv["b"] = "1"
     client.kv["a/b"] = "2"
@@ -361,13 +361,13 @@ def test_what_the_package_offers_is_listed() -> None:
     assert offered == sorted([*(name for name in pyconsul.__all__ if name != "__version__"), "testing"])
 
 
-def test_an_address_without_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_error_for_an_address_without_a_port_suggests_one(monkeypatch: pytest.MonkeyPatch) -> None:
     with pyconsul.Client("127.0.35.9", retry_s=0) as client, pytest.raises(pyconsul.RequestError) as failed:
         client.kv.get("a")
     assert failed.value.__notes__ == ["The port is missing: 127.0.35.9:8500"]
 
 
-def test_errors_can_be_made_again_in_another_process() -> None:
+def test_errors_can_be_pickled() -> None:
     for error in (
         pyconsul.PermissionDenied(403, b"no"),
         TransactionError({1: "stale"}),
@@ -412,7 +412,7 @@ async def test_an_address_that_cannot_work_is_an_error_of_the_client() -> None:
                 await client.kv.get("a")
 
 
-async def test_a_host_that_cannot_be_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_unreachable_host_gives_a_timeout_or_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
     """A firewall drops packets, as the system does for a port whose queue is full."""
     with socket.create_server(("127.0.0.1", 0), backlog=0) as deaf, socket.create_connection(deaf.getsockname()):
         monkeypatch.setattr("pyconsul.client.aio.CONNECT_S", 0.01)

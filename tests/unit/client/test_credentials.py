@@ -12,7 +12,9 @@ import pyconsul
 @pytest.mark.parametrize(
     ("given", "sent"), [("user:pass", "dXNlcjpwYXNz"), ("user", "dXNlcjo="), ("jörg:ß", "asO2cmc6w58=")]
 )
-async def test_credentials_of_the_environment(monkeypatch: pytest.MonkeyPatch, given: str, sent: str) -> None:
+async def test_basic_auth_from_the_environment_is_sent_by_both_clients(
+    monkeypatch: pytest.MonkeyPatch, given: str, sent: str
+) -> None:
     """Both clients send the same."""
     monkeypatch.setenv("CONSUL_HTTP_AUTH", given)
     heard = []

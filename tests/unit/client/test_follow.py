@@ -146,7 +146,7 @@ def test_a_silent_connection_is_replaced(follow: Follow, monkeypatch: pytest.Mon
     assert agent.hung_up.is_set()
 
 
-async def test_the_time_of_the_consumer_is_no_silence(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_slow_consumer_does_not_trigger_the_idle_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     with scripted_agent(Open(body(*map(change, range(1, 3000))))) as agent:  # several reads
         async with pyconsul.AsyncClient(agent.address) as client:
             events, loop = client.follow(""), asyncio.get_running_loop()
@@ -158,7 +158,7 @@ async def test_the_time_of_the_consumer_is_no_silence(monkeypatch: pytest.Monkey
     assert len(agent.requests) == 1
 
 
-def test_it_goes_on_to_other_agents(follow: Follow) -> None:
+def test_a_stream_fails_over_to_other_agents(follow: Follow) -> None:
     with (
         socket.socket() as down,
         tempfile.TemporaryDirectory() as folder,
@@ -198,7 +198,7 @@ def test_the_token_does_not_go_to_another_agent_unencrypted() -> None:
         (body(b"id: \xff\n\n") + END, pyconsul.AnswerError, "not an index"),
     ],
 )
-def test_what_retrying_cannot_mend(follow: Follow, response: bytes, kind: type[Exception], text: str) -> None:
+def test_a_permanent_error_is_not_retried(follow: Follow, response: bytes, kind: type[Exception], text: str) -> None:
     with scripted_agent(response) as agent, pytest.raises(kind, match=text):
         follow(agent.address, 1)
     assert len(agent.requests) == 1

@@ -22,7 +22,7 @@ def connect() -> Iterator[Callable[[], Client]]:
         yield lambda: Client(resolve({}, {"http-addr": address}))
 
 
-def test_requests(connect: Callable[[], Client]) -> None:
+def test_the_former_client_sends_requests_and_raises_its_errors(connect: Callable[[], Client]) -> None:
     with connect() as client:
         assert client.put("/v1/kv/a b", (), b"x").body.strip() == b"true"
         answer = client.get("/v1/kv/a b", [("raw", "")])
@@ -76,6 +76,6 @@ def test_a_semaphore_has_several_holders(connect: Callable[[], Client]) -> None:
         each.release()
 
 
-def test_without_an_agent() -> None:
+def test_a_lock_fails_to_create_its_session_without_an_agent() -> None:
     with pytest.raises(ClientError, match="failed to create session: "):
         Lock(lambda: Client(Settings("127.0.0.1:1")), "job", "", 0).acquire(1)

@@ -87,7 +87,7 @@ CONTINUED = b"HTTP/1.1 100 Continue\r\n\r\n" + OK
 
 @pytest.mark.parametrize("answer", [OK, CHUNKED, UNTIL_CLOSE, CONTINUED])
 @pytest.mark.parametrize("slowly", [False, True])
-def test_every_kind_of_body(serve: Serve, answer: bytes, slowly: bool) -> None:
+def test_a_body_is_read_with_every_kind_of_framing(serve: Serve, answer: bytes, slowly: bool) -> None:
     expected = b"ok!" if answer == CHUNKED else b"ok"
     client = Client(Settings(serve([answer], slowly=slowly)))
     assert client.get("/").body == expected
@@ -109,7 +109,7 @@ def test_an_agent_that_hangs_up_during_a_request_on_a_kept_connection_is_asked_a
 
 
 @pytest.mark.parametrize(("method", "rest"), [("PUT", b""), ("GET", b"HTTP/1.1 2")])
-def test_but_not_with_a_write_nor_when_the_answer_had_begun(serve: Serve, method: str, rest: bytes) -> None:
+def test_a_write_or_a_partly_answered_request_is_not_repeated(serve: Serve, method: str, rest: bytes) -> None:
     client = Client(Settings(serve([OK, rest])))
     client.get("/v1/x")
     with pytest.raises(RequestError, match="EOF"):
@@ -180,14 +180,14 @@ def test_an_aborted_request_ends(serve: Serve) -> None:
         next(pieces)
 
 
-def test_a_lost_host_is_noticed_by_who_waits_for_ever() -> None:
+def test_a_request_without_a_timeout_notices_a_lost_host() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener, connect_tcp(*listener.getsockname()) as connection:
         assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         if sys.platform == "linux":
             assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == LOST_S * 1000
 
 
-def test_nothing_listens() -> None:
+def test_a_refused_connection_counts_as_not_sent() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
     with pytest.raises(RequestError) as caught:
@@ -196,7 +196,7 @@ def test_nothing_listens() -> None:
     assert caught.value.refused and not caught.value.sent
 
 
-def test_unix_socket(tmp_path: Path) -> None:
+def test_requests_work_over_a_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "agent.sock"
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(path))
@@ -230,7 +230,7 @@ def fetch(environ: dict[str, str], flags: dict[str, str]) -> bytes:
         return client.get("/").body
 
 
-def test_https(serve: Serve, tmp_path: Path) -> None:
+def test_https_verifies_the_certificate_of_the_server(serve: Serve, tmp_path: Path) -> None:
     authority, certificate, key = _files(tmp_path, ["s", "server.dc1.consul"], ["127.0.0.1"])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
@@ -246,7 +246,7 @@ def test_https(serve: Serve, tmp_path: Path) -> None:
         fetch({}, {**flags, "tls-server-name": "other"})
 
 
-def test_https_to_a_server_without_tls() -> None:
+def test_https_to_a_server_without_tls_fails_with_a_reason() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
 
@@ -264,7 +264,7 @@ def test_https_to_a_server_without_tls() -> None:
     assert str(caught.value) == f'Get "https://{address}/": http: server gave HTTP response to HTTPS client'
 
 
-def test_settings() -> None:
+def test_connection_settings_are_parsed_or_refused_with_a_reason() -> None:
     settings = resolve({"CONSUL_HTTP_ADDR": "[::1]", "CONSUL_HTTP_SSL": "perhaps"}, {})
     assert (settings.host, settings.connect_port, settings.scheme) == ("::1", 80, "http")
     assert settings.warnings == [

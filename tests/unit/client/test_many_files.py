@@ -14,7 +14,7 @@ OPEN = 1100
 """Above what ``select`` knows."""
 
 
-def test_a_connection_with_a_high_number_is_used_again() -> None:
+def test_a_connection_with_a_high_file_descriptor_is_reused() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 2 * OPEN:
         pytest.skip(f"this user may open {hard} files only")

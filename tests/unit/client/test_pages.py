@@ -46,13 +46,13 @@ def test_each_key_comes_once(client: pyconsul.Client, paged: int, monkeypatch: p
         assert list(found) == expected
 
 
-async def test_on_an_event_loop(address: str) -> None:
+async def test_the_async_client_pages_through_all_keys(address: str) -> None:
     async with pyconsul.AsyncClient(address) as client:
         assert [entry async for entry in client.kv.iter_entries(page_size=1)] == await client.kv.list()
         assert [name async for name in client.kv.iter_keys("", "/", page_size=1)] == ["p/", "q"]
 
 
-def test_writes_between_pages(client: pyconsul.Client) -> None:
+def test_paging_tolerates_writes_between_pages(client: pyconsul.Client) -> None:
     names = client.kv.iter_keys("p/", page_size=2)
     assert [next(names), next(names)] == ["p/ +&;%", "p/a"]
     client.kv.delete("p/a")

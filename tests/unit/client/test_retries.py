@@ -46,14 +46,14 @@ def test_a_write_that_may_have_been_carried_out_is_not_sent_again(first: Answer 
     assert len(script.calls) == 1
 
 
-def test_it_gives_up_when_the_time_is_over() -> None:
+def test_retries_end_at_the_deadline() -> None:
     script = Script(NO_LEADER)
     with pytest.raises(StatusError, match="No cluster leader"):
         write(script)
     assert 13 < script.time <= 15
 
 
-def test_who_is_waited_for_is_told_once_and_soon() -> None:
+def test_a_wait_for_the_agent_is_reported_once_and_early() -> None:
     told: list[tuple[float, str]] = []
     script = Script(REFUSED)
     requests = Requests(script, tell=lambda text: told.append((script.time, text)))
@@ -124,7 +124,7 @@ class Alone(Script):
         return SimpleNamespace(stop=self.close)
 
 
-def test_who_has_waited_longer_than_its_session_lives_begins_another() -> None:
+def test_a_waiter_whose_session_has_expired_creates_another() -> None:
     def pair(session: str) -> Answer:
         value = f'[{{"Key":"a","Flags":{LOCK_FLAGS},"ModifyIndex":7,"Session":"{session}"}}]'
         return Answer(200, {"x-consul-index": "7"}, value.encode())

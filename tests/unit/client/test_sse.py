@@ -39,7 +39,7 @@ def test_chunks_and_line_ends_make_no_difference(text: bytes, cuts: list[int]) -
 
 
 @pytest.mark.parametrize("end", [b"\n", b"\r", b"\r\n"])
-def test_fields(end: bytes) -> None:
+def test_the_fields_of_an_event_are_parsed_with_any_line_ending(end: bytes) -> None:
     text = BOM + b"event: a\nid:1\ndata:  x\ndata\nretry: 5\n\n: heartbeat\n\n: heartbeat\nid: 2\n\ndata: incomplete\n"
     assert Parser().feed(text.replace(b"\n", end)) == [Message(b"a", b"1", b" x\n"), Message(None, b"2", None)]
 

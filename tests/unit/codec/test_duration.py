@@ -32,7 +32,7 @@ from pyconsul.errors import DecodeError
         ("2562047h47m16.854775807s", 2**63 - 1),
     ],
 )
-def test_durations(text: str, duration_ns: int) -> None:
+def test_valid_durations_are_parsed_to_nanoseconds(text: str, duration_ns: int) -> None:
     assert parse_duration(text) == duration_ns
 
 
@@ -56,7 +56,7 @@ def test_durations(text: str, duration_ns: int) -> None:
         ("9" * 5000 + "s", f'time: invalid duration "{"9" * 5000}s"'),
     ],
 )
-def test_what_is_no_duration(text: str, why: str) -> None:
+def test_an_invalid_duration_is_refused_with_a_reason(text: str, why: str) -> None:
     with pytest.raises(DecodeError) as error:
         parse_duration(text)
     assert str(error.value) == why
@@ -76,12 +76,12 @@ def test_what_is_no_duration(text: str, why: str) -> None:
         (-90 * MINUTE, "-1h30m0s"),
     ],
 )
-def test_the_normal_form(duration_ns: int, text: str) -> None:
+def test_durations_are_formatted_in_their_normal_form(duration_ns: int, text: str) -> None:
     assert format_duration(duration_ns) == text
 
 
 @given(st.integers(-(2**63) + 1, 2**63 - 1))
-def test_the_normal_form_means_the_same(duration_ns: int) -> None:
+def test_a_formatted_duration_parses_to_the_same_value(duration_ns: int) -> None:
     assert parse_duration(format_duration(duration_ns)) == duration_ns
 
 

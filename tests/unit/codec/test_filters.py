@@ -38,7 +38,7 @@ OF_NODES, OF_SERVICES, OF_HEALTH = Filters(NODE), Filters(SERVICE), Filters(HEAL
         '"" in Node',
     ],
 )
-def test_expressions_that_are_true(expression: str) -> None:
+def test_matching_expressions_select_the_record(expression: str) -> None:
     fits = OF_NODES.compile(expression)
     assert fits(DB1)
     assert not OF_NODES.compile(f"not ({expression})")(DB1)
@@ -55,7 +55,7 @@ def test_expressions_that_are_true(expression: str) -> None:
         ("Meta.gone not matches zzz", True),
     ],
 )
-def test_a_key_that_is_missing(expression: str, expected: bool) -> None:
+def test_filters_handle_a_missing_map_key(expression: str, expected: bool) -> None:
     assert OF_NODES.compile(expression)(DB1) is expected
 
 
@@ -78,7 +78,7 @@ def test_values_are_compared_in_the_type_of_the_field(expression: str, expected:
     assert OF_SERVICES.compile(expression)(WEB) is expected
 
 
-def test_fields_of_proxies() -> None:
+def test_filters_select_by_the_fields_of_a_proxy() -> None:
     upstream = OF_SERVICES.compile("Proxy.Upstreams.DestinationName == db")
     assert upstream(PROXY)
     assert not upstream(WEB)
@@ -123,7 +123,7 @@ def test_errors_name_the_place(expression: str, error: str) -> None:
         *('"x" == Node', "Node == 'x'", "Node > 1", "Node == a-b", "(Node == x)and(Node == y)", "Node === x"),
     ],
 )
-def test_what_is_no_expression(expression: str) -> None:
+def test_an_invalid_expression_is_refused(expression: str) -> None:
     with pytest.raises(DecodeError):
         OF_NODES.compile(expression)
 

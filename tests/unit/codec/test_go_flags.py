@@ -137,14 +137,14 @@ def test_numbers_as_go_writes_them(text: str, value: int) -> None:
         (["-threshold=abc"], 'invalid value "abc" for flag -threshold: time: invalid duration "abc"'),
     ],
 )
-def test_errors_are_go_s(words: list[str], text: str) -> None:
+def test_flag_errors_have_the_texts_of_go(words: list[str], text: str) -> None:
     with pytest.raises(FlagError) as caught:
         FLAGS.parse(words)
     assert str(caught.value) == text
 
 
 @pytest.mark.parametrize("word", ["-h", "--help"])
-def test_help_is_told_apart(word: str) -> None:
+def test_a_request_for_help_is_distinguished_from_an_error(word: str) -> None:
     with pytest.raises(HelpRequested):
         FLAGS.parse([word])
 

@@ -31,7 +31,7 @@ S = 1_000_000_000
         ("87600h", 87600 * 3600 * S),
     ],
 )
-def test_durations(text: str, ns: int) -> None:
+def test_durations_are_parsed_as_in_go(text: str, ns: int) -> None:
     assert parse_duration(text) == ns
 
 
@@ -50,7 +50,7 @@ def test_durations(text: str, ns: int) -> None:
         ('a"b', 'time: invalid duration "a\\"b"'),
     ],
 )
-def test_bad_durations(text: str, error: str) -> None:
+def test_an_invalid_duration_gets_the_error_text_of_go(text: str, error: str) -> None:
     with pytest.raises(ValueError) as caught:
         parse_duration(text)
     assert str(caught.value) == error
@@ -72,5 +72,5 @@ def test_a_very_long_number_is_out_of_range_at_once() -> None:
         parse_int("9" * 1_000_000)
 
 
-def test_quote() -> None:
+def test_quote_escapes_a_string_as_go_does() -> None:
     assert quote('a"b\\c\n\x01é') == '"a\\"b\\\\c\\n\\x01é"'

@@ -28,7 +28,7 @@ FUNCTIONS = {"letters": Function(tuple, (str,))}
         ('{{ printf "%s:%d %v%%" "a" 1 false }} {{ print 1 2 "a" 3 }} {{ println 1 "a" }}', "a:1 false% 1 2a3 1 a\n"),
     ],
 )
-def test_output(text: str, output: str) -> None:
+def test_a_template_renders_the_expected_text(text: str, output: str) -> None:
     assert render(text, FUNCTIONS, "dot") == output
 
 
@@ -55,6 +55,6 @@ def test_output(text: str, output: str) -> None:
         ('{{ $a := "a" }}' + "{{ $a = print $a $a }}" * 40, "too long"),
     ],
 )
-def test_errors(text: str, error: str) -> None:
+def test_an_invalid_template_is_refused_with_a_reason(text: str, error: str) -> None:
     with pytest.raises(DecodeError, match=re.escape(error)):
         render(text, FUNCTIONS, "dot")

@@ -34,7 +34,7 @@ from pyconsul.errors import ConfigError
         ("a = [1,, 2, ]", {"a": [1, 2]}),
     ],
 )
-def test_values(text: str, value: dict[str, object]) -> None:
+def test_hcl_values_are_parsed(text: str, value: dict[str, object]) -> None:
     assert parse_hcl(text) == value
 
 
@@ -45,7 +45,7 @@ def test_blocks_with_and_without_equals(text: str) -> None:
     assert isinstance(parsed["p"], HclBlocks)
 
 
-def test_a_repeated_block_and_labels() -> None:
+def test_repeated_and_labelled_blocks_become_lists() -> None:
     assert parse_hcl("p { a = 1 } p { b = 2 }") == {"p": [{"a": 1}, {"b": 2}]}
     assert parse_hcl('service "web" { port = 1 }') == {"service": [{"web": [{"port": 1}]}]}
 
@@ -79,7 +79,7 @@ def test_objects_in_a_list_are_no_blocks_and_need_no_commas() -> None:
         ("a = <<-EOF\n  one\n\n  two\n  EOF\n", "  one\n\n  two\n"),
     ],
 )
-def test_texts(text: str, value: str) -> None:
+def test_hcl_string_literals_are_parsed(text: str, value: str) -> None:
     assert parse_hcl(text) == {"a": value}
 
 

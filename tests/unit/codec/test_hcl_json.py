@@ -36,7 +36,7 @@ from pyconsul.errors import ConfigError
         ('{"a": 123456789012345678901234567890}', {"a": 123456789012345678901234567890.0}),
     ],
 )
-def test_values(text: str, value: dict[str, object]) -> None:
+def test_json_values_are_parsed_as_hcl_reads_them(text: str, value: dict[str, object]) -> None:
     assert parse_hcl_json(text) == value
 
 
@@ -100,7 +100,7 @@ def test_what_consul_drops_is_an_error_unless_that_is_wanted(text: str, error: s
         ('{"a":' * (DEPTH_MAX + 2), "exceeded max depth"),
     ],
 )
-def test_errors(text: str, error: str, drops: bool) -> None:
+def test_invalid_hcl_json_is_refused_with_a_reason(text: str, error: str, drops: bool) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_hcl_json(text, drops=drops)
     assert str(caught.value).split("\n\tat line ")[0] == error

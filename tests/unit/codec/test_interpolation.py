@@ -20,7 +20,7 @@ VARIABLES = {"name.full": "a-b", "name.suffix": "${name.full}"}
         ("${match(0)}${match( 1 )}${match(9)}", "allone"),
     ],
 )
-def test_values(text: str, expected: str) -> None:
+def test_variables_are_interpolated(text: str, expected: str) -> None:
     assert interpolate(text, VARIABLES, ["all", "one"], "here") == expected
 
 

@@ -17,7 +17,7 @@ from pyconsul.errors import DecodeError
         ("a=b\tc \td=e", {"a": "b\tc", "d": "e"}),
     ],
 )
-def test_pairs(entry, pairs):
+def test_a_join_entry_is_parsed_into_key_value_pairs(entry, pairs):
     assert parse_pairs(entry) == pairs
 
 
@@ -38,7 +38,7 @@ def test_pairs(entry, pairs):
         ("provider=os password:S3", "hidden: missing '='"),
     ],
 )
-def test_errors(entry, error):
+def test_an_invalid_join_entry_is_refused_with_a_reason(entry, error):
     with pytest.raises(DecodeError) as caught:
         parse_pairs(entry)
     assert str(caught.value) == error
@@ -68,5 +68,5 @@ def test_any_text_can_be_quoted():
         ("provder=os password = a", "provder=hidden password=hidden"),
     ],
 )
-def test_what_is_shown(entry, shown):
+def test_secrets_in_a_join_entry_are_redacted(entry, shown):
     assert is_lookup(entry) and redact_entry(entry) == shown

@@ -23,7 +23,7 @@ def test_markup_is_escaped() -> None:
     assert json.encode({"<a>": "&\u2028\u2029ü"}) == '{"\\u003ca\\u003e":"\\u0026\\u2028\\u2029ü"}'.encode()
 
 
-def test_pretty() -> None:
+def test_pretty_json_is_indented_by_four_spaces() -> None:
     assert json.pretty(b'{"a":[],"b":[1]}') == b'{\n    "a": [],\n    "b": [\n        1\n    ]\n}\n'
 
 
@@ -92,7 +92,7 @@ def test_the_first_value_counts(data: bytes, value: object) -> None:
         (b"1" * 10_000, None),
     ],
 )
-def test_what_is_no_json(data: bytes, why: str | None) -> None:
+def test_invalid_json_is_refused_with_a_reason(data: bytes, why: str | None) -> None:
     with pytest.raises(DecodeError) as error:
         json.decode(data)
     assert why is None or str(error.value) == why
@@ -105,7 +105,7 @@ def test_any_bytes_are_json_or_an_error(data: bytes) -> None:
 
 
 @given(st.binary())
-def test_base64(data: bytes) -> None:
+def test_base64_is_decoded_with_or_without_line_breaks(data: bytes) -> None:
     text = b64encode(data).decode()
     assert decode_base64(text) == data
     assert decode_base64("\n".join(text)) == data
@@ -119,7 +119,7 @@ def test_base64(data: bytes) -> None:
         ("YQ=\n!", 3),
     ],
 )  # fmt: skip
-def test_where_base64_goes_wrong(text: str, at: int) -> None:
+def test_a_base64_error_names_the_offset(text: str, at: int) -> None:
     with pytest.raises(DecodeError) as refused:
         decode_base64(text)
     assert str(refused.value) == f"illegal base64 data at input byte {at}"
@@ -131,7 +131,7 @@ def test_base64_is_read_or_refused(text: str) -> None:
         decode_base64(text)
 
 
-def test_numbers_and_truth() -> None:
+def test_numbers_and_booleans_are_parsed_or_refused() -> None:
     assert parse_uint("007") == 7
     assert parse_bool("T") and not parse_bool("FALSE")
     for text in ("", "+1", "1_0", "١", "18446744073709551616", "0x1"):
@@ -141,7 +141,7 @@ def test_numbers_and_truth() -> None:
         parse_bool("yes")
 
 
-def test_user_events() -> None:
+def test_a_user_event_survives_encoding_and_decoding() -> None:
     event = UserEvent("1c2c6b7e-0000-4000-8000-000000000001", "deploy", b"\x00", "n", "s", "t", 1, 7)
     assert decode_user_event(encode_user_event(event), 7) == event
     bare = encode_user_event(UserEvent("1", "x"))

@@ -46,7 +46,7 @@ from pyconsul.errors import ConfigError
         ("-1.5e+3", "json: cannot unmarshal number into Go value of type map[string]interface {}"),
     ],
 )
-def test_errors(text: str, error: str) -> None:
+def test_an_invalid_json_file_is_refused_with_a_reason(text: str, error: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_json_object(text)
     assert str(caught.value).split("\n\tat line ")[0] == error
@@ -74,7 +74,7 @@ def test_errors_name_the_place(text: str, place: str) -> None:
     assert str(caught.value).split("\n\tat ")[1] == place
 
 
-def test_values() -> None:
+def test_all_types_of_json_values_are_parsed() -> None:
     text = ' {"a": 1, "b": "\\u00e9\\n", "c": [true, null, {}], "d": -0.5e1, "e": []} '
     assert parse_json_object(text) == {"a": 1.0, "b": "é\n", "c": [True, None, {}], "d": -5.0, "e": []}
     assert isinstance(parse_json_object(text)["a"], float)

@@ -81,12 +81,12 @@ def test_the_same_texts_match_as_with_the_standard_library(expression: str, text
         (r"\bweb\b", "webs", False),
     ],
 )
-def test_syntax(expression: str, text: str, expected: bool) -> None:
+def test_each_construct_of_the_syntax_matches_as_expected(expression: str, text: str, expected: bool) -> None:
     assert Pattern(expression).search(text) is expected
 
 
 @pytest.mark.parametrize("expression", ["(?:a+)+b", "(a|a)*b", "(a*)*b", "(?:a?){200}b", "(?:a{1,30}){1,30}b"])
-def test_linear_time(expression: str) -> None:
+def test_pathological_expressions_do_not_backtrack(expression: str) -> None:
     assert not Pattern(expression).search("a" * 400)
 
 
@@ -108,14 +108,14 @@ def test_linear_time(expression: str) -> None:
         ("((a{100}){100}){100}", "invalid repeat count: `{100}`"),
     ],
 )
-def test_what_is_not_understood_is_told_in_words_of_go(expression: str, text: str) -> None:
+def test_an_invalid_expression_gets_the_error_text_of_go(expression: str, text: str) -> None:
     with pytest.raises(DecodeError) as error:
         Pattern(expression)
     assert str(error.value) == text
 
 
 @pytest.mark.parametrize("expression", ["x" * 2000, "(.{1,60}){1,16}", r"\pL" * 20, r"[\P{Lu}]" * 20])
-def test_what_costs_too_much_is_refused(expression: str) -> None:
+def test_an_expression_that_is_too_expensive_is_refused(expression: str) -> None:
     with pytest.raises(OverBudgetError, match="expression too large"):
         Pattern(expression)
 

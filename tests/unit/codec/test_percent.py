@@ -19,7 +19,7 @@ def test_only_escapes_change(data: bytes) -> None:
 
 
 @given(st.binary())
-def test_what_was_encoded_comes_back(data: bytes) -> None:
+def test_percent_encoding_round_trips(data: bytes) -> None:
     assert unescape(quote_from_bytes(data).encode()) == data
 
 
@@ -30,6 +30,6 @@ def test_what_is_not_ascii_is_escaped(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("data", [b"%4", b"%zz", b"a%", b"%4a%%", b"%", b"%-1"])
-def test_malformed(data: bytes) -> None:
+def test_malformed_percent_escapes_are_detected(data: bytes) -> None:
     assert is_malformed(data)
     assert not is_malformed(b"%4A%2f")

@@ -14,7 +14,7 @@ TEXT = 'name = "büro"\nport = 80\n'
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r", "\r\r\n"])
-def test_one_text_in_all_its_forms(encoding: str, line_end: str) -> None:
+def test_a_text_is_read_alike_in_all_supported_encodings(encoding: str, line_end: str) -> None:
     assert decode_text(TEXT.replace("\n", line_end).encode(encoding)) == TEXT
 
 

@@ -23,5 +23,5 @@ from pyconsul.codec.unit_file import command_line
         (";", '";"'),
     ],
 )
-def test_words(word: str, written: str) -> None:
+def test_arguments_are_quoted_for_a_systemd_unit(word: str, written: str) -> None:
     assert command_line(["echo", word, "end"]) == f"echo {written} end"

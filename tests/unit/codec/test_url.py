@@ -19,7 +19,7 @@ from pyconsul.errors import DecodeError
         ("http://web//a/../%2f?b=%2F|%zz", "http://web//a/../%2f?b=%2F|%zz", "web:80"),
     ],
 )
-def test_what_is_requested(given: str, requested: str, address: str) -> None:
+def test_a_url_is_normalized_and_gives_the_address_to_dial(given: str, requested: str, address: str) -> None:
     url = parse_url(given)
     assert (str(url), url.address) == (requested, address)
 
@@ -35,7 +35,7 @@ def test_what_is_requested(given: str, requested: str, address: str) -> None:
         ("https://other", "https://other"),
     ],
 )
-def test_references(location: str, target: str) -> None:
+def test_a_relative_reference_is_resolved_against_its_base(location: str, target: str) -> None:
     assert str(parse_url(location, parse_url("http://web/a/b?q"))) == target
 
 
@@ -60,7 +60,7 @@ def test_mistakes_are_named(given: str, cause: str) -> None:
         parse_url(given)
 
 
-def test_passwords() -> None:
+def test_the_password_of_a_url_is_decoded_and_can_be_removed() -> None:
     assert parse_url("http://u:gr%C3%BCn:a@b@web").credentials == (b"u", "grün:a@b".encode())
     assert without_password("http://u:a@b@web:80/x@y") == "http://u:***@web:80/x@y"
     assert without_password("http://web:80/x@y") == "http://web:80/x@y"

@@ -42,12 +42,12 @@ def test_candidates_for_any_address() -> None:
 
 
 @pytest.mark.parametrize("ip", ["100.64.0.1", "169.254.1.1", "172.31.0.1", "192.0.0.1", "192.0.2.1", "127.5.0.1"])
-def test_private_blocks(ip: str) -> None:
+def test_addresses_in_private_ranges_are_recognized(ip: str) -> None:
     assert address("x", ip, 24).private
     assert not address("x", "172.32.0.1", 24).private
 
 
-def test_literal_addresses() -> None:
+def test_ip_literals_and_wildcard_addresses_are_recognized() -> None:
     assert parse_ip("[::1]") == "::1"
     assert parse_ip("0:0:0:0:0:0:0:1") == "::1"
     assert parse_ip("fe80::1%eth0") is None
@@ -64,14 +64,14 @@ def test_listeners_as_text() -> None:
     assert str(unix) == "/run/x" and unix.network == "unix"
 
 
-def test_the_interfaces_of_this_host() -> None:
+def test_the_interfaces_of_this_host_include_loopback() -> None:
     found = host_interfaces()
     loopback = [one for one in found if str(one.ip) == "127.0.0.1"]
     if found:
         assert loopback and loopback[0].loopback and loopback[0].prefix_length == 8
 
 
-def test_default_routes(tmp_path: Path) -> None:
+def test_default_routes_are_read_from_the_routing_table(tmp_path: Path) -> None:
     table = tmp_path / "route"
     table.write_text(
         "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n"

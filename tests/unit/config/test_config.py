@@ -101,7 +101,7 @@ def plain(value: Any) -> Any:
 # Everything -----------------------------------------------------------------------------------------------------------
 
 
-def test_every_field(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_example_with_all_keys_builds_the_expected_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
     """A file that sets every key gives exactly the golden configuration."""
     monkeypatch.chdir(DATA)
     found = plain(validate_files(["every_field.hcl"], network=HOST))
@@ -134,7 +134,7 @@ def test_the_file_sets_every_key() -> None:
     ]
 
 
-def test_defaults_of_a_server() -> None:
+def test_a_server_has_the_expected_defaults_and_no_warnings() -> None:
     config = agent("-server")
     assert config.node_name == "host1"
     assert config.datacenter == config.primary_datacenter == "dc1"
@@ -152,7 +152,7 @@ def test_defaults_of_a_server() -> None:
     assert config.warnings == ()
 
 
-def test_defaults_of_a_client() -> None:
+def test_a_client_agent_has_its_own_defaults_for_leaving() -> None:
     config = agent("-hcl", 'advertise_reconnect_timeout = "1h"')
     assert (config.leave_on_terminate, config.skip_leave_on_interrupt) == (True, False)
     assert config.advertise_reconnect_timeout_seconds == 3600
@@ -195,7 +195,7 @@ def test_files_flags_and_fragments_in_their_order(write: Write) -> None:
     assert config.files == ("a.hcl", "b.json")
 
 
-def test_a_folder_by_name_without_what_is_no_configuration(write: Write, tmp_path: Path) -> None:
+def test_a_folder_is_read_in_name_order_and_other_files_are_skipped(write: Write, tmp_path: Path) -> None:
     write("d/20.json", '{"datacenter": "twenty"}')
     write("d/10.hcl", 'datacenter = "ten" node_name = "ten"')
     write("d/README", "no")
@@ -246,7 +246,7 @@ def test_old_lists_are_added_and_old_switches_imply_what_they_did() -> None:
     assert config.acl.enable_token_replication
 
 
-def test_what_holds_for_all_of_tls_gives_way_to_its_parts() -> None:
+def test_tls_defaults_are_overridden_by_the_settings_of_a_protocol() -> None:
     given = 'tls { defaults { ca_file = "a" verify_outgoing = true } https { ca_file = "b" verify_outgoing = false } }'
     config = read(["-data-dir=x", "-hcl", given], network=HOST)
     assert (config.tls.internal_rpc.ca_file, config.tls.https.ca_file, config.tls.grpc.ca_file) == ("a", "b", "a")
@@ -261,7 +261,7 @@ def test_a_server_that_has_been_in_a_cluster_is_not_warned_of_how_to_begin_one(t
     assert agent(*argv).warnings == ()
 
 
-def test_what_is_configured_and_not_served_is_named() -> None:
+def test_an_unsupported_setting_causes_a_warning() -> None:
     given = 'telemetry { circonus_api_app = "a" } tls_min_version = "tls12" ports { https = 8501 grpc = 8502 }'
     assert agent("-hcl", given).without_effect == (
         "ports.grpc", "telemetry.circonus_api_app"
@@ -278,13 +278,13 @@ def test_what_is_configured_and_not_served_is_named() -> None:
         ('limits { request_limits { mode = "enforcing" read_rate = 5 } }', "limits.request_limits.mode"),
     ],
 )
-def test_what_protects_somebody_and_is_not_served_ends_the_start(given: str, name: str) -> None:
+def test_an_unsupported_security_setting_prevents_the_start(given: str, name: str) -> None:
     config = agent("-server", "-hcl", given)
     with pytest.raises(ConfigError, match=rf"^{re.escape(name)}: this version does not support this protection"):
         check_protection(config)
 
 
-def test_what_is_switched_off_or_belongs_to_development_mode_is_not() -> None:
+def test_disabled_and_development_settings_are_not_reported_as_unsupported() -> None:
     assert agent("-dev").without_effect == ()
     off = agent("-hcl", "acl { enabled = false } ports { dns = -1 https = 0 } recursors = [] verify_incoming = false")
     assert off.without_effect == () == off.unprotected
@@ -376,7 +376,7 @@ def test_a_list_of_one_passes_for_its_element() -> None:
     assert (config.ports.http, config.server, config.datacenter) == (5, True, "x")
 
 
-def test_unknown_keys_at_any_depth() -> None:
+def test_unknown_keys_are_refused_at_any_depth() -> None:
     text = refused("-hcl", 'b = 1 a = 2 services = [{ name = "x" check { nosuch = 1 } }]')
     assert text == (
         "failed to parse flags-0.hcl: 3 errors occurred:\n"
@@ -449,20 +449,20 @@ def test_values_as_go_prints_them(value: object, text: str) -> None:
         (["-encrypt=a!"], "encrypt has invalid key: illegal base64 data at input byte 1"),
     ],
 )  # fmt: skip
-def test_messages(argv: list[str], text: str) -> None:
+def test_an_invalid_configuration_is_refused_with_the_exact_message(argv: list[str], text: str) -> None:
     assert refused(*argv) == text
 
 
-def test_a_key_of_32_bytes() -> None:
+def test_a_gossip_key_of_32_bytes_is_accepted() -> None:
     assert len(agent("-encrypt", KEY).encrypt_key) == 32
 
 
-def test_a_file_that_is_much_too_large(write: Write) -> None:
+def test_an_oversized_file_is_refused(write: Write) -> None:
     write("big.hcl", "#" * (FILE_BYTES_MAX + 1))
     assert refused("-config-file=big.hcl") == f"failed to parse big.hcl: larger than {FILE_BYTES_MAX} bytes"
 
 
-def test_a_template_that_is_none_is_told_where_addresses_may_be_empty() -> None:
+def test_an_invalid_template_is_reported_even_where_addresses_may_be_empty() -> None:
     text = refused("-client={{ Nope }}")
     assert text.startswith('1 error occurred:\n\t* client_addr: error parsing "{{ Nope }}": template: function "Nope"')
 
@@ -479,7 +479,7 @@ def test_no_client_address_is_a_warning() -> None:
     assert "client_addr is empty" in config.warnings[0]
 
 
-def test_rules_of_prefix_filters() -> None:
+def test_invalid_prefix_filters_cause_warnings() -> None:
     config = agent("-hcl", 'telemetry { prefix_filter = ["+a", "-b", "c", ""] }')
     assert config.warnings == (
         "Filter rule must begin with either '+' or '-': \"c\"",
@@ -488,7 +488,7 @@ def test_rules_of_prefix_filters() -> None:
 
 
 @pytest.mark.parametrize(("protocol", "word"), [("1", "low"), ("4", "high")])
-def test_protocol_versions(protocol: str, word: str) -> None:
+def test_a_protocol_version_out_of_range_is_refused(protocol: str, word: str) -> None:
     with pytest.raises(ConfigError, match=f"Protocol version '{protocol}' too {word}. Must be in range"):
         check_start(agent("-server", f"-protocol={protocol}"))
     check_start(agent(f"-protocol={protocol}"))
@@ -497,7 +497,7 @@ def test_protocol_versions(protocol: str, word: str) -> None:
 # Addresses ------------------------------------------------------------------------------------------------------------
 
 
-def test_ipv6() -> None:
+def test_an_ipv6_bind_address_sets_the_tagged_addresses() -> None:
     config = agent("-bind=[fd00::1]", "-client=::1 127.0.0.1")
     assert config.addresses.bind == "fd00::1"
     assert [str(address) for address in config.addresses.http] == ["[::1]:8500", "127.0.0.1:8500"]
@@ -520,7 +520,7 @@ def test_all_client_addresses_are_of_both_families(given: str, expected: list[st
     assert [each.host for each in found.https] == ["/a.sock", "::", "0.0.0.0"]
 
 
-def test_others_that_come_by_ipv6_are_let_in() -> None:
+def test_ipv6_peers_are_admitted() -> None:
     found = agent("-advertise=fd00::1", "-hcl", 'serf_lan = "0.0.0.0"').addresses
     assert {each.host for each in (found.rpc_bind, found.serf_lan_bind, found.serf_wan_bind) if each} == {"::"}
     found = agent("-advertise=10.1.2.3", "-advertise-wan=fd00::1", "-serf-lan-bind=127.0.0.1").addresses
@@ -541,7 +541,7 @@ def test_join_addresses_may_be_names_and_templates() -> None:
     assert config.warnings == ("The flag '-join' is deprecated. Use the '-retry-join' flag instead.",)
 
 
-def test_what_is_empty_is_not_given() -> None:
+def test_an_empty_value_counts_as_unset() -> None:
     config = agent("-node=", "-retry-join=", "-recursor=1.2.3.4 5.6.7.8", "-ui-content-path=")
     assert (config.node_name, config.join.retry, config.ui.content_path) == ("host1", (), "/ui/")
     assert config.dns.recursors == ("1.2.3.4", "5.6.7.8")

@@ -163,7 +163,7 @@ def mask(text: str, folder: Path) -> str:
 
 
 @pytest.mark.parametrize("case", AGENT_ERRORS, ids=case_id)
-def test_an_agent_that_does_not_start(case: dict[str, Any], folder: Path) -> None:
+def test_startup_errors_are_those_of_consul(case: dict[str, Any], folder: Path) -> None:
     if case["name"] == "node-id file is damaged":
         (folder / "data" / "node-id").write_text("damaged")
     if case["name"] == "old mdb directory present":
@@ -193,7 +193,7 @@ def test_an_agent_that_does_not_start(case: dict[str, Any], folder: Path) -> Non
 
 
 @pytest.mark.parametrize("case", BANNERS, ids=case_id)
-def test_the_banner_of_an_agent_that_starts(case: dict[str, Any], loaded: Loaded) -> None:
+def test_the_startup_banner_is_that_of_consul(case: dict[str, Any], loaded: Loaded) -> None:
     shown = case["stdout"].partition(f"{LOG_FOLLOWS}\n\n")[0] + f"{LOG_FOLLOWS}\n\n"
     node_id = shown.partition("Node ID: '")[2].partition("'")[0]
     config = loaded(case)
@@ -203,7 +203,7 @@ def test_the_banner_of_an_agent_that_starts(case: dict[str, Any], loaded: Loaded
 
 
 @pytest.mark.parametrize("case", BANNERS, ids=case_id)
-def test_what_fails_right_after_the_banner(case: dict[str, Any], loaded: Loaded) -> None:
+def test_errors_after_the_banner_are_those_of_consul(case: dict[str, Any], loaded: Loaded) -> None:
     config = loaded(case)
     marks = ("Failed to configure keyring", "Protocol version", "Unsupported default ACL policy")
     if any(mark in case["stdout"] for mark in marks):
@@ -226,7 +226,7 @@ def test_warnings_are_those_of_the_log(case: dict[str, Any], loaded: Loaded) -> 
 
 
 @pytest.mark.parametrize("case", VALIDATE, ids=case_id)
-def test_validate(case: dict[str, Any], folder: Path) -> None:
+def test_validate_gives_the_result_that_consul_gave(case: dict[str, Any], folder: Path) -> None:
     words = [word for word in case["argv"][1:] if not word.startswith("-")]
     options = [word.partition("=")[2] for word in case["argv"] if word.startswith("-config-format=")]
     if not words:

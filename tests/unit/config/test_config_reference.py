@@ -7,7 +7,7 @@ from pyconsul.config.reference import reference
 from pyconsul.config.schema import SERVED, leaves
 
 
-def test_rows() -> None:
+def test_the_reference_has_rows_for_keys_and_their_aliases() -> None:
     page = reference()
     assert "| `ports.http` | int | `8500` | Port of the HTTP API and the web UI; -1 is off. |" in page
     assert "| `check.interval` | duration |  |" in page

@@ -45,7 +45,7 @@ from pyconsul.errors import ConfigError
         ("xyzzy = 1", ""),
     ],
 )
-def test_hints(tmp_path: Path, text: str, hint: str) -> None:
+def test_an_unknown_key_gets_a_hint_if_a_known_one_is_similar(tmp_path: Path, text: str, hint: str) -> None:
     path = tmp_path / ("a.json" if text.startswith("{") else "a.hcl")
     path.write_text(text)
     with pytest.raises(ConfigError, match="invalid config key") as refused:

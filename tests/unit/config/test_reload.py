@@ -10,7 +10,7 @@ from pyconsul.config.sections import ALL_LOGS
 from tests.unit.config.harness import HOST, agent
 
 
-def test_a_reload_takes_over_what_it_can() -> None:
+def test_a_reload_applies_the_reloadable_settings() -> None:
     before = agent("-server", "-log-level=info")
     after = read(
         [
@@ -54,7 +54,7 @@ def test_a_reload_brings_new_tokens() -> None:
     assert (found.applied, found.restart) == (("acl",), ("acl",))
 
 
-def test_a_reload_without_changes() -> None:
+def test_a_reload_without_changes_applies_nothing() -> None:
     before = agent("-server")
     assert changes(before, agent("-server")) == changes(before, before)
     assert changes(before, before).applied == () == changes(before, before).restart

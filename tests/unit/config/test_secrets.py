@@ -63,7 +63,7 @@ def refusal(*words):
         (f'tls {{ defaults {{ cert_file = "a.hcl" key_file = "{PEM}" }} }}', "Failed to load cert/key pair"),
     ],
 )
-def test_refused_values(text, said):
+def test_the_error_for_a_refused_value_shows_no_secret(text, said):
     Path("a.hcl").write_text(text.replace("SECRET", SECRET))
     found = refusal("-config-file=a.hcl")
     assert said in found and SECRET not in found
@@ -82,7 +82,7 @@ def test_refused_values(text, said):
         [f"---encrypt={SECRET}"],
     ],
 )
-def test_refused_command_lines(words):
+def test_the_error_for_a_refused_command_line_shows_no_secret(words):
     found = refusal(*words)
     assert "hidden" in found and SECRET not in found
 
@@ -97,7 +97,7 @@ def test_refused_command_lines(words):
         ('password="a \\" b" c=d', "password=hidden c=d"),
     ],
 )
-def test_what_is_hidden(text, shown):
+def test_secrets_in_a_text_are_redacted(text, shown):
     assert redact(text) == shown
 
 
@@ -109,12 +109,12 @@ def test_what_is_hidden(text, shown):
         "-token-file=a enable_token_replication=true",
     ],
 )
-def test_what_is_not(text):
+def test_a_text_without_secrets_is_not_redacted(text):
     assert redact(text) == text
 
 
 @pytest.mark.parametrize("line_of", [text_line, json_line])
-def test_the_log(line_of):
+def test_secrets_are_redacted_in_the_log(line_of):
     url = f"http://me:{SECRET}@a/?token={SECRET}"
     record = logging.makeLogRecord({"msg": url, "levelno": 20, "pairs": {"a": url, "b": ["run", "-token", SECRET]}})
     assert "hidden" in line_of(record) and SECRET not in line_of(record)
@@ -130,7 +130,7 @@ def test_the_log(line_of):
         'watches { type = "nodes" args = ["run", "-token", "SECRET"] }',
     ],
 )
-def test_agent_self(text):
+def test_secrets_are_redacted_in_agent_self(text):
     shown = debug_config(configuration("-hcl", text.replace("SECRET", SECRET)), "id")
     assert SECRET not in json.dumps(shown)
 

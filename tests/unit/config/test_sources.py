@@ -45,7 +45,7 @@ def refused(name: str, text: str, encoding: str = "utf-8") -> str:
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\r\n", "\r"])
 @pytest.mark.parametrize("name", ["a.hcl", "a.json"])
-def test_texts_of_other_systems(name: str, line_end: str, encoding: str) -> None:
+def test_files_are_read_with_other_encodings_and_line_endings(name: str, line_end: str, encoding: str) -> None:
     text = '{\n"acl": {"enabled": true},\n"node_name": "büro"\n}\n'
     if name == "a.hcl":
         text = '# Access control is on\nacl {\n  enabled = true\n}\nnode_name = "büro"\n'
@@ -87,7 +87,7 @@ def test_a_comment_may_be_in_any_encoding(comment, line_end):
 @pytest.mark.parametrize(
     ("value", "place"), [('"# ü"', "2:16"), ("<<EOF\n# ü\nEOF", "3:3"), ("ü", "2:13"), ('"ü', "2:14")]
 )
-def test_a_value_behind_such_a_comment_may_not(value, place):
+def test_a_value_after_a_comment_must_be_validly_encoded(value, place):
     assert f"At {place}: illegal UTF-8" in refused("a.hcl", f"# ü\nnode_name = {value}\n", "latin-1")
 
 
@@ -242,7 +242,7 @@ def test_a_duration_of_an_entry_without_a_unit_is_told() -> None:
 # Folders
 
 
-def test_links_in_a_folder(folder: Path) -> None:
+def test_symbolic_links_in_a_configuration_folder_are_followed(folder: Path) -> None:
     (folder / "web.json").write_text('{"node_name": "a"}')
     (folder / ".#web.json").symlink_to("joe@host.example:4711")
     (folder / "old.hcl").symlink_to("nowhere.hcl")
@@ -259,7 +259,7 @@ def test_links_in_a_folder(folder: Path) -> None:
     assert files_of(["-config-dir=conf"]) == ["conf/linked", "conf/web.json"]
 
 
-def test_what_an_editor_keeps_where_there_are_no_links(folder: Path) -> None:
+def test_lock_files_of_editors_are_ignored(folder: Path) -> None:
     (folder / ".#web.json").write_text("joe@host.example:4711")
     assert from_files(["conf"]).tree == {}
 

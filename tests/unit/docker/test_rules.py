@@ -105,7 +105,7 @@ def test_a_network_without_count_that_makes_engines_crash() -> None:
         (None, "does not count them", "Docker can neither connect containers to it nor remove it."),
     ],
 )
-def test_wrong_counts(stored: object, shown: str, harm: str) -> None:
+def test_a_wrong_endpoint_count_is_found_and_repaired(stored: object, shown: str, harm: str) -> None:
     engines = busy_engines()
     engines.write("endpoint_count/n/", stored) if stored else engines.delete("endpoint_count/n/")
     what = f"Network net-n has 2 endpoints, but Docker {shown}"

@@ -44,7 +44,9 @@ SWIM: dict[str, Callable[[int], SimpleMessage]] = {
 
 
 @pytest.mark.parametrize("message", [*SERF.values(), *SWIM.values()], ids=[*SERF, *SWIM])
-def test_a_flood_is_not_kept(bench: Bench, message: Callable[[int], UserMessage | SimpleMessage]) -> None:
+def test_a_flood_of_messages_takes_bounded_memory(
+    bench: Bench, message: Callable[[int], UserMessage | SimpleMessage]
+) -> None:
     bench.meet(1)
     bench.forget()
     sender = address_of(1), 8301

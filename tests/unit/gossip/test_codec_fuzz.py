@@ -45,7 +45,7 @@ def damaged(draw: st.DrawFn) -> bytes:
 
 
 @given(st.one_of(st.binary(max_size=2000), damaged()))
-def test_datagrams_are_total(data: bytes) -> None:
+def test_any_datagram_is_decoded_or_refused(data: bytes) -> None:
     for security in (plain(), sealed()):
         with contextlib.suppress(DecodeError):
             for message in p.decode_packet(data, security).messages:
@@ -55,7 +55,7 @@ def test_datagrams_are_total(data: bytes) -> None:
 
 
 @given(st.one_of(st.binary(max_size=500), damaged()), st.integers(1, 50))
-def test_streams_are_total_whole_and_in_pieces(data: bytes, size: int) -> None:
+def test_any_stream_is_decoded_or_refused_whole_and_in_pieces(data: bytes, size: int) -> None:
     def outcome(step: int) -> object:
         decoder = StreamDecoder(plain(), initiator=True)
         try:
@@ -72,7 +72,7 @@ def test_streams_are_total_whole_and_in_pieces(data: bytes, size: int) -> None:
 
 
 @given(st.integers(0, 9), st.binary(max_size=300))
-def test_serf_messages_are_total(kind: int, body: bytes) -> None:
+def test_any_serf_message_is_decoded_or_refused(kind: int, body: bytes) -> None:
     with contextlib.suppress(DecodeError):
         decode_serf(bytes((kind,)) + body)
 
@@ -174,7 +174,7 @@ CLAIMS = [
 
 
 @pytest.mark.parametrize("data", CLAIMS, ids=["lists", "short-lists", "bomb", "list", "map"])
-def test_claims_of_size_are_not_believed(data: bytes) -> None:
+def test_announced_sizes_are_not_trusted(data: bytes) -> None:
     tracemalloc.start()
     try:
         with pytest.raises(DecodeError):
@@ -235,12 +235,12 @@ def test_a_stream_may_not_unfold_to_much_more_than_it_has() -> None:
         StreamDecoder(plain(), initiator=True).feed(unfair)
 
 
-def test_a_long_state_goes_as_it_is() -> None:
+def test_a_large_state_is_sent_uncompressed() -> None:
     message = encode_user_stream(bytes(COMPRESSED_MAX))
     assert encode_stream(message, plain(), True, compression=True) == message
 
 
-def test_long_work_rests() -> None:
+def test_long_codec_work_pauses_in_between() -> None:
     rests: list[int] = []
     state = b"".join(index.to_bytes(3, "big") for index in range(20_000))
     data = encode_stream(encode_user_stream(state), plain(), True, compression=True, pause=lambda: rests.append(1))

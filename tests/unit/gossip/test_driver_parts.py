@@ -151,12 +151,12 @@ async def test_a_full_disk_is_told_and_later_lines_are_written_again(tmp_path: P
         ("host:1", ("host", 1)),
     ],
 )
-def test_addresses_to_join(text: str, expected: tuple[str, int]) -> None:
+def test_join_addresses_are_parsed(text: str, expected: tuple[str, int]) -> None:
     assert split_host_port(text, 8301) == expected
 
 
 @pytest.mark.parametrize("text", ["", ":99", "[::1", "[::1]x", "h:0", "h:99999", "h:x"])
-def test_bad_addresses_to_join(text: str) -> None:
+def test_invalid_join_addresses_are_refused(text: str) -> None:
     with pytest.raises(PeerError):
         split_host_port(text, 8301)
 
@@ -171,7 +171,7 @@ async def test_localhost_is_resolved() -> None:
     assert {item.port for item in found} == {5}
 
 
-def test_networks_of_members() -> None:
+def test_allowed_cidrs_are_parsed_or_refused() -> None:
     allowed = address_filter(["10.0.0.0/8", "fd00::/8"])
     assert allowed is not None
     assert allowed(b"\x0a\1\2\3") and allowed(bytes(10) + b"\xff\xff\x0a\1\2\3")
@@ -208,7 +208,7 @@ def member(name: str, status: int = NONE, **tags: str) -> Member:
         ([member("a", role="consul", build="1.16.1:a0c2f1b5", status=FAILED)], None),
     ],
 )
-def test_who_may_be_in_the_lan_pool(members: list[Member], reason: str | None) -> None:
+def test_the_lan_pool_admits_only_fitting_members(members: list[Member], reason: str | None) -> None:
     assert lan_merge_check("me", "mine", "dc1")(members) == reason
 
 

@@ -27,7 +27,7 @@ def merge(bench: Bench, state: PushPull) -> list[int]:
     return steps
 
 
-def test_a_crowd_is_taken_over_in_steps_that_do_not_grow_with_it(bench: Bench) -> None:
+def test_a_large_member_list_is_merged_in_bounded_steps(bench: Bench) -> None:
     steps = merge(bench, crowd(2000))
     assert len(bench.core.serf.members) == 2001
     assert bench.kinds().count("member-join") == 2001
@@ -35,7 +35,7 @@ def test_a_crowd_is_taken_over_in_steps_that_do_not_grow_with_it(bench: Bench) -
     assert max(steps) < STEPS_AT_ONCE
 
 
-def test_few_members_are_taken_over_at_once(bench: Bench) -> None:
+def test_a_small_member_list_is_merged_at_once(bench: Bench) -> None:
     bench.core.serve(bench.now, crowd(AT_ONCE))
     assert len(bench.core.serf.members) == AT_ONCE + 1
     assert bench.member("host-3").status_ltime == 7

@@ -37,7 +37,7 @@ def test_a_conflict_lasts_as_long_as_the_rival_acks(bench: Bench) -> None:
     assert list(bench.core.serf.name_conflicts.rivals()) == []
 
 
-def test_the_servers_are_told_once(bench: Bench) -> None:
+def test_a_name_conflict_is_reported_to_the_servers_once(bench: Bench) -> None:
     bench.meet(1, 2)
     bench.hear(Alive(1, "server", address_of(9), 8301, encode_tags({"role": "consul"}), VERSIONS))
     bench.hear(RIVAL)

@@ -36,7 +36,9 @@ from pyconsul.system.clock import seeded_random
         (WAN, 10, (4, 30.0, 180.0)),
     ],
 )
-def test_suspicion_bounds(timings: object, members: int, expected: tuple[int, float, float]) -> None:
+def test_the_bounds_of_the_suspicion_timeout_follow_the_cluster_size(
+    timings: object, members: int, expected: tuple[int, float, float]
+) -> None:
     assert bounds(timings, members) == pytest.approx(expected)  # type: ignore[arg-type]
 
 
@@ -59,7 +61,7 @@ def test_awareness_is_clamped() -> None:
     assert (awareness.score, awareness.scale(1.0)) == (7, 8.0)
 
 
-def test_lamport_clock() -> None:
+def test_a_lamport_clock_only_moves_forward() -> None:
     clock = LamportClock()
     clock.witness(0)
     assert clock.time == 1
@@ -71,7 +73,7 @@ def test_lamport_clock() -> None:
 
 
 @pytest.mark.parametrize(("members", "limit"), [(1, 4), (9, 4), (10, 8), (99, 8), (100, 12), (999, 12), (1000, 16)])
-def test_retransmit_limit(members: int, limit: int) -> None:
+def test_the_retransmit_limit_follows_the_cluster_size(members: int, limit: int) -> None:
     assert retransmit_limit(4, members) == limit
 
 
@@ -152,7 +154,7 @@ def test_coordinates_learn_round_trip_times() -> None:
         assert distance(clients[a].coordinate, clients[b].coordinate) == pytest.approx(seconds, rel=0.15)
 
 
-def test_one_observation_by_hand() -> None:
+def test_one_observation_moves_a_coordinate_by_the_computed_amount() -> None:
     """From two fresh places: far = 2e-5, wrong = (0.1-2e-5)/0.1, weight 1/2."""
     client = CoordinateClient(seeded_random(1))
     client.update("n", VivaldiCoordinate(), 0.1)
@@ -178,7 +180,7 @@ def test_an_absurd_coordinate_does_no_lasting_harm(far: float) -> None:
     assert distance(client.coordinate, VivaldiCoordinate()) < 1.0
 
 
-def test_coordinates_on_the_wire() -> None:
+def test_coordinates_survive_encoding_and_decoding() -> None:
     coordinate = VivaldiCoordinate((0.1,) * 8, 0.5, -0.001, 0.002)
     assert decode_coordinate(coordinate.encode()) == coordinate
     assert decode_coordinate(b"") is None and decode_coordinate(b"\x02\x80") is None
@@ -206,7 +208,7 @@ def test_replay_folds_lines() -> None:
     assert replay(["clock: -1", "clock: x", "alive: x"], False) == Restored({})
 
 
-def test_of_what_a_power_cut_left_only_whole_addresses_count() -> None:
+def test_replay_ignores_truncated_addresses() -> None:
     broken = [
         "\0" * 9,
         "10.0.0.\0" + ":8301",
@@ -223,7 +225,7 @@ def test_of_what_a_power_cut_left_only_whole_addresses_count() -> None:
 
 
 @given(st.lists(st.text(max_size=40)))
-def test_replay_is_total(lines: list[str]) -> None:
+def test_replay_accepts_any_lines(lines: list[str]) -> None:
     replay(lines, False)
 
 
@@ -266,7 +268,7 @@ def test_the_file_keeps_lines_and_survives_a_torn_end(tmp_path: Path) -> None:
 # --- keys -------------------------------------------------------------------------------------------------------------
 
 
-def test_keyring_operations() -> None:
+def test_keys_are_installed_used_and_removed() -> None:
     ring = Keyring([b"a" * 16])
     ring.install(b"b" * 32)
     ring.install(b"b" * 32)
@@ -286,7 +288,7 @@ def test_bad_keys_are_refused_without_showing_them(text: str) -> None:
     assert text == "" or text not in str(caught.value)
 
 
-def test_the_keyring_file(tmp_path: Path) -> None:
+def test_the_keyring_file_is_loaded_or_refused_without_showing_keys(tmp_path: Path) -> None:
     path = tmp_path / "serf" / "local.keyring"
     assert load_keyring(path) is None
     save_keyring(path, [bytes(16), bytes(range(32))])

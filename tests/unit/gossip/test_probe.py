@@ -33,7 +33,7 @@ def probing(*peers: int) -> tuple[Bench, Ping]:
     return bench, ping
 
 
-def test_an_ack_in_time_is_all_there_is() -> None:
+def test_a_timely_ack_ends_the_probe() -> None:
     bench, ping = probing(1, 2, 3, 4)
     bench.core.swim.awareness.apply(3)
     bench.hear(Ack(ping.seq, VivaldiCoordinate().encode()))
@@ -56,7 +56,7 @@ def test_after_the_first_time_out_others_and_tcp_are_tried() -> None:
     assert [stream.message for stream in bench.streams] == [ping.encode()]
 
 
-def test_a_relayed_ack_saves_the_target_and_is_no_coordinate() -> None:
+def test_a_relayed_ack_prevents_a_suspicion_and_updates_no_coordinate() -> None:
     bench, ping = probing(1, 2, 3)
     bench.advance(0.6)
     bench.hear(Ack(ping.seq), source=2)
@@ -65,7 +65,7 @@ def test_a_relayed_ack_saves_the_target_and_is_no_coordinate() -> None:
     assert ping.node not in bench.core.serf.coordinates.others
 
 
-def test_tcp_saves_the_target() -> None:
+def test_an_ack_over_tcp_prevents_a_suspicion() -> None:
     bench, ping = probing(1, 2, 3)
     bench.advance(0.6)
     bench.core.stream_reply(bench.now, bench.streams[0].id, Ack(ping.seq))
@@ -83,7 +83,7 @@ def test_no_answer_at_all_is_a_suspicion() -> None:
     assert bench.core.swim.awareness.score == 0, "both helpers said that they could not reach it: not our fault"
 
 
-def test_missing_nacks_are_our_own_fault() -> None:
+def test_missing_nacks_lower_the_local_health() -> None:
     bench, ping = probing(1, 2, 3, 4)
     bench.advance(0.6)
     bench.hear(Nack(ping.seq), source=2)
@@ -92,7 +92,7 @@ def test_missing_nacks_are_our_own_fault() -> None:
     assert bench.core.swim.awareness.score == 2
 
 
-def test_without_helpers_a_failure_counts_one() -> None:
+def test_a_failed_probe_without_relays_lowers_the_local_health_by_one() -> None:
     bench, ping = probing(1)
     bench.advance(1.01)
     assert bench.node(ping.node).state == STATE_SUSPECT
@@ -138,7 +138,7 @@ def test_an_unhealthy_member_waits_longer() -> None:
         (Ping("somebody else", 9), None),
     ],
 )
-def test_pings_are_answered_where_they_say(bench: Bench, ping: Ping, destination: int | None) -> None:
+def test_an_ack_goes_to_the_source_address_in_the_ping(bench: Bench, ping: Ping, destination: int | None) -> None:
     bench.forget()
     bench.hear(ping, source=5)
     acks = bench.sent(Ack)

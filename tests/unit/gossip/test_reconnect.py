@@ -41,7 +41,7 @@ def alive(bench: Bench) -> set[bytes]:
 P1, P2, P3 = (f"p{number} 10.0.0.{number}:8301" for number in (1, 2, 3))
 
 
-def test_who_was_there_before_a_restart_is_tried_until_it_is_met() -> None:
+def test_a_member_known_before_a_restart_is_retried_until_it_is_reached() -> None:
     bench = restarted(f"alive: {P1}", f"alive: {P2}", f"failed: {P3}")
     assert tried(bench) == {address_of(1), address_of(2), address_of(3)}
     bench.hear(Alive(1, "p2", address_of(2), 8301, b"", VERSIONS))
@@ -50,7 +50,7 @@ def test_who_was_there_before_a_restart_is_tried_until_it_is_met() -> None:
     assert tried(bench) == {address_of(1), address_of(3)}
 
 
-def test_who_left_meanwhile_is_not_tried_and_forgotten() -> None:
+def test_a_member_that_left_meanwhile_is_forgotten_without_a_retry() -> None:
     bench = restarted(f"alive: {P1}", f"failed: {P2}")
     bench.hear_serf(LeaveIntent(5, "p1"))
     bench.hear_serf(LeaveIntent(6, "p2"))
@@ -65,7 +65,7 @@ def test_a_leave_before_a_return_does_not_count() -> None:
     assert tried(bench) == {address_of(1)}
 
 
-def test_who_does_not_come_is_given_up_as_late_as_a_failed_member() -> None:
+def test_an_absent_member_is_given_up_after_the_reconnect_timeout() -> None:
     bench = restarted(f"alive: {P1}", f"failed: {P2}", reconnect_timeout=1000.0)
     assert tried(bench) == {address_of(1), address_of(2)}
     bench.advance(400.0)
@@ -73,18 +73,18 @@ def test_who_does_not_come_is_given_up_as_late_as_a_failed_member() -> None:
     assert tried(bench) == set()
 
 
-def test_where_somebody_lives_under_another_name_nobody_is_sought() -> None:
+def test_an_address_that_a_live_member_of_another_name_has_is_not_retried() -> None:
     bench = restarted("alive: before 10.0.0.200:8301", "alive: old 10.0.0.1:8301", "alive: port 10.0.0.1:8302")
     bench.hear(Alive(1, "new", bytes(10) + b"\xff\xff" + address_of(1), 8301, b"", VERSIONS))
     targets = {target for _ in range(ROUNDS) if (target := bench.core.serf.reconnect_target()) is not None}
     assert {(target.name, target.port) for target in targets} == {("port", 8302)}
 
 
-def test_we_ourselves_are_not_sought_at_an_address_that_we_had() -> None:
+def test_the_own_former_address_is_not_retried() -> None:
     assert tried(restarted("alive: me 10.0.0.9:8301")) == set()
 
 
-def test_who_failed_is_remembered_and_who_left_is_not() -> None:
+def test_the_snapshot_keeps_failed_members_but_not_those_that_left() -> None:
     bench = restarted()
     bench.meet(1, 2)
     bench.forget()
@@ -97,7 +97,7 @@ def test_who_failed_is_remembered_and_who_left_is_not() -> None:
     assert bench.records[3:] == ["not-alive: p1"], "an operator said that it will not come back"
 
 
-def test_who_was_forgotten_after_long_is_not_remembered_either() -> None:
+def test_the_snapshot_does_not_keep_reaped_members() -> None:
     bench = restarted(reconnect_timeout=50.0)
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p2"))
@@ -106,7 +106,7 @@ def test_who_was_forgotten_after_long_is_not_remembered_either() -> None:
     assert bench.records == ["not-alive: p1"]
 
 
-def test_the_last_word_about_a_member_counts() -> None:
+def test_the_last_record_of_a_member_wins() -> None:
     lines = [f"alive: {P1}", f"failed: {P1}", f"failed: {P2}", f"alive: {P2}", f"failed: {P3}", "not-alive: p3"]
     assert replay(lines, False) == Restored({"p2": "10.0.0.2:8301"}, failed={"p1": "10.0.0.1:8301"})
     assert replay([*lines, "leave"], False) == Restored({})

@@ -43,7 +43,9 @@ def test_dead_without_an_intent_is_failed(bench: Bench) -> None:
 @pytest.mark.parametrize(
     ("gone", "away_seconds", "flaps"), [(FAILED, 59.0, True), (FAILED, 61.0, False), (LEFT, 1.0, False)]
 )
-def test_who_comes_back_soon_after_a_failure_flaps(bench: Bench, gone: int, away_seconds: float, flaps: bool) -> None:
+def test_a_member_that_returns_soon_after_a_failure_counts_as_a_flap(
+    bench: Bench, gone: int, away_seconds: float, flaps: bool
+) -> None:
     bench.meet(1)
     assert not bench.events[-1].flaps
     if gone == LEFT:
@@ -84,7 +86,7 @@ def test_old_intents_do_not_count(bench: Bench) -> None:
     assert bench.member("p1").status == ALIVE
 
 
-def test_who_comes_back_after_a_leave_that_only_others_saw_is_told_of(bench: Bench) -> None:
+def test_a_return_after_a_leave_that_only_others_saw_is_announced(bench: Bench) -> None:
     bench.hear_serf(LeaveIntent(7, "p1"))
     bench.meet(1)
     assert bench.member("p1").status == LEAVING
@@ -92,7 +94,7 @@ def test_who_comes_back_after_a_leave_that_only_others_saw_is_told_of(bench: Ben
     assert bench.member("p1").status == ALIVE and bench.kinds()[-1] == "member-update"
 
 
-def test_intents_about_strangers_wait_for_them(bench: Bench) -> None:
+def test_intents_for_unknown_members_are_buffered(bench: Bench) -> None:
     bench.hear_serf(LeaveIntent(7, "p1"))
     bench.hear_serf(JoinIntent(6, "p1"))
     bench.hear_serf(JoinIntent(8, "p2"))
@@ -144,7 +146,7 @@ def test_of_two_intents_at_one_time_the_members_own_counts(bench: Bench) -> None
     assert bench.member("p1").status == ALIVE
 
 
-def test_the_members_own_word_counts_before_it_is_met_too(bench: Bench) -> None:
+def test_a_members_own_intent_wins_also_before_it_is_known(bench: Bench) -> None:
     bench.hear_serf(LeaveIntent(17, "p1"))
     bench.hear_serf(JoinIntent(17, "p1"))
     bench.hear_serf(LeaveIntent(17, "p1"))
@@ -246,7 +248,7 @@ def test_pruning_a_living_member_gives_it_time_to_refute(bench: Bench) -> None:
     assert "p2" not in bench.core.serf.members
 
 
-def test_our_own_leave(bench: Bench) -> None:
+def test_a_graceful_leave_is_broadcast(bench: Bench) -> None:
     bench.meet(1)
     bench.core.context.enter(bench.now)
     assert bench.core.serf.begin_leave() is not None
@@ -264,7 +266,7 @@ def test_too_large_tags_are_refused(bench: Bench) -> None:
     assert bench.member("me").tags == {"role": "node"}
 
 
-def test_the_gone_are_forgotten_in_time(bench: Bench) -> None:
+def test_failed_and_left_members_are_reaped_after_their_timeouts(bench: Bench) -> None:
     bench.meet(1, 2)
     bench.hear_serf(LeaveIntent(5, "p2"))
     bench.hear(Dead(1, "p1", "p2"), Dead(1, "p2", "p2"))
@@ -293,7 +295,7 @@ def merged(bench: Bench, state: SerfState, ignore: bool = False) -> None:
     bench.take()
 
 
-def test_state_is_told_and_merged(bench: Bench) -> None:
+def test_the_serf_state_is_sent_and_merged(bench: Bench) -> None:
     bench.meet(1, 2)
     merged(bench, SerfState(50, {"p1": 7, "p2": 30}, ("p2",), 60, (EventSlot(59, (("e", b"x"),)),), 70))
     serf = bench.core.serf
@@ -437,7 +439,7 @@ def test_answers_are_relayed_when_asked_for(bench: Bench) -> None:
     assert decode_serf(relays[0].message) == QueryResponse(3, 99, "me", 1)
 
 
-def test_we_relay_for_others(bench: Bench) -> None:
+def test_query_responses_of_other_members_are_relayed(bench: Bench) -> None:
     answer = QueryResponse(3, 99, "p2", 0, b"x")
     bench.forget()
     bench.hear_serf(Relay(RelayAddress(address_of(9), 8301), "p9", answer.encode()))
@@ -544,7 +546,7 @@ def test_a_restart_continues_clocks_and_knows_whom_to_ask() -> None:
     bench.hear_serf(query(ltime=7))
 
 
-def test_what_happens_is_recorded() -> None:
+def test_members_clocks_and_the_leave_are_recorded_for_the_snapshot() -> None:
     bench = Bench(snapshot_lines=[])
     bench.meet(1)
     bench.hear(Dead(1, "p1", "p2"))
@@ -564,7 +566,7 @@ def test_a_push_pull_answer_is_our_state_before_the_merge(bench: Bench) -> None:
     assert bench.core.serve(bench.now, PushPull(True, ())) == bench.core.swim.state(True)
 
 
-def test_nobody_has_an_answer_relayed_by_everybody(bench: Bench) -> None:
+def test_the_relay_factor_of_a_query_is_limited(bench: Bench) -> None:
     """The address that it goes to may be somebody's who has not asked."""
     bench.meet(*range(1, 41))
     bench.forget()

@@ -30,7 +30,7 @@ def alive(number: int, incarnation: int = 1, meta: bytes = b"\xff\x80", **change
     return Alive(incarnation, **fields)
 
 
-def test_a_newcomer_joins_and_is_told_of(bench: Bench) -> None:
+def test_a_new_member_is_added_and_broadcast(bench: Bench) -> None:
     bench.forget()
     bench.hear(alive(1))
     assert bench.node("p1").state == STATE_ALIVE
@@ -69,7 +69,7 @@ def test_bad_addresses_and_tags_are_dropped(bench: Bench, changes: dict[str, byt
     assert "p1" not in bench.core.swim.nodes
 
 
-def test_port_0_means_our_own(bench: Bench) -> None:
+def test_port_0_stands_for_the_local_gossip_port(bench: Bench) -> None:
     bench.hear(alive(1, port=0))
     assert bench.node("p1").port == 8301
 
@@ -176,7 +176,7 @@ def test_mapped_addresses_are_relayed_as_they_came(bench: Bench) -> None:
     assert mapped in {node.address for node in bench.state().nodes}
 
 
-def test_left_and_dead_differ(bench: Bench) -> None:
+def test_a_member_that_left_and_a_dead_one_have_different_states(bench: Bench) -> None:
     bench.meet(1, 2)
     bench.hear(Dead(1, "p1", "p1"), Dead(1, "p2", "p1"))
     assert (bench.node("p1").state, bench.node("p2").state) == (STATE_LEFT, STATE_DEAD)
@@ -234,7 +234,7 @@ def test_leaving_is_told_as_dead_by_ourselves(bench: Bench) -> None:
     assert any(claim.node == claim.sender == "me" for _, claim in bench.sent(Dead))
 
 
-def test_nobody_is_told_when_nobody_is_there(bench: Bench) -> None:
+def test_a_leave_without_other_members_broadcasts_nothing(bench: Bench) -> None:
     assert bench.core.swim.leave() is None
     assert bench.node("me").state == STATE_LEFT
 

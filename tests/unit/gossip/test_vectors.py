@@ -190,7 +190,7 @@ def test_there_are_89_vectors() -> None:
 
 
 @pytest.mark.parametrize("vector", UDP, ids=by_name)
-def test_datagram(vector: dict[str, Any]) -> None:
+def test_a_datagram_vector_decodes_to_its_recorded_message(vector: dict[str, Any]) -> None:
     data = bytes.fromhex(vector["hex"])
     security = security_of(vector)
     plain = p.open_packet(data, security)
@@ -212,7 +212,7 @@ def test_datagram(vector: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("vector", TCP, ids=by_name)
-def test_stream(vector: dict[str, Any]) -> None:
+def test_a_stream_vector_decodes_to_its_recorded_message(vector: dict[str, Any]) -> None:
     data = bytes.fromhex(vector["hex"])
     security = security_of(vector)
     initiator = vector["direction"] == "initiator"
@@ -231,7 +231,7 @@ def test_stream(vector: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("vector", TCP, ids=by_name)
-def test_stream_byte_by_byte(vector: dict[str, Any]) -> None:
+def test_a_stream_vector_decodes_byte_by_byte(vector: dict[str, Any]) -> None:
     data = bytes.fromhex(vector["hex"])[:2000]
     decoder = StreamDecoder(security_of(vector), vector["direction"] == "initiator")
     whole = StreamDecoder(security_of(vector), vector["direction"] == "initiator").feed(data)
@@ -243,7 +243,7 @@ def test_stream_byte_by_byte(vector: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("vector", [vector for vector in UDP if "key" in vector], ids=by_name)
-def test_another_key_opens_nothing(vector: dict[str, Any]) -> None:
+def test_another_key_decrypts_no_vector(vector: dict[str, Any]) -> None:
     security = p.Security(nonce=bytes, ring=Keyring([bytes(32)]), label=security_of(vector).label)
     with pytest.raises(DecodeError, match="No installed keys could decrypt"):
         p.decode_packet(bytes.fromhex(vector["hex"]), security)

@@ -18,7 +18,7 @@ STEPS = st.lists(
 
 
 @given(STEPS)
-def test_as_a_table_of_the_earliest_times(steps: list[tuple[str, str, int]]) -> None:
+def test_alarms_agree_with_a_table_of_the_earliest_times(steps: list[tuple[str, str, int]]) -> None:
     alarms, table = TimerHeap(), dict[str, int]()
     for what, id_, time in steps:
         if what == "set":

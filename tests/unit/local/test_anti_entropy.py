@@ -72,7 +72,7 @@ async def test_an_alias_of_another_node_asks_the_catalog() -> None:
     assert status == CRITICAL and output.startswith("Failure checking aliased node or service: ")
 
 
-async def test_the_same_again_writes_nothing() -> None:
+async def test_an_identical_registration_writes_nothing() -> None:
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [ttl()])
@@ -82,7 +82,7 @@ async def test_the_same_again_writes_nothing() -> None:
     assert replicated.written == []
 
 
-async def test_without_a_leader_a_change_is_made_up_for() -> None:
+async def test_a_change_without_a_leader_is_synced_later() -> None:
     replicated = Replicated()
     here = local(replicated)
     replicated.leader = False
@@ -93,7 +93,7 @@ async def test_without_a_leader_a_change_is_made_up_for() -> None:
     assert set(replicated.services()) == {"web"}
 
 
-async def test_what_its_token_may_not_do_keeps_nothing_else_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_change_that_its_token_may_not_make_blocks_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     replicated = Replicated()
     here = local(replicated)
     secrets = {"web": "reads", "db": "writes"}
@@ -120,7 +120,7 @@ async def test_what_its_token_may_not_do_keeps_nothing_else_waiting(monkeypatch:
     assert asked == {"web": "reads"}, "it is tried again"
 
 
-async def test_what_the_catalog_refuses_keeps_nothing_else_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_change_that_the_catalog_refuses_blocks_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [ttl()])
@@ -143,7 +143,7 @@ async def test_what_the_catalog_refuses_keeps_nothing_else_waiting(monkeypatch: 
     assert set(replicated.services()) == {"db"} and set(replicated.statuses()) == {"d"}
 
 
-async def test_a_full_comparison_mends_what_others_did() -> None:
+async def test_a_full_sync_reverts_foreign_changes_of_the_catalog() -> None:
     replicated = Replicated()
     here = local(replicated)
     await here.register_service(service(), [ttl()])
@@ -167,7 +167,7 @@ async def test_tags_may_be_overridden_in_the_catalog() -> None:
     assert here.state.services["web"].tags == replicated.services()["web"].tags == ["new"]
 
 
-async def test_every_step_brings_the_end_nearer() -> None:
+async def test_each_sync_step_reduces_the_pending_changes() -> None:
     replicated, here = Replicated(), state()
     here.add_service(service(), [ttl("a"), ttl("b")], 0.0)
     here.add_check(ttl("n", service_id=""), 0.0)

@@ -25,7 +25,7 @@ class SameRoot:
 
 
 @pytest.mark.parametrize("jump_hours", [73, -2])
-async def test_another_one_is_due_after_the_clock_has_jumped(jump_hours: int) -> None:
+async def test_a_certificate_is_due_for_renewal_after_the_clock_has_jumped(jump_hours: int) -> None:
     """A host was suspended, or the certificate was signed while the clock was ahead."""
     clock = MovableClock()
     authority: Any = SameRoot()

@@ -18,7 +18,7 @@ def chain(text: str) -> list[x509.Certificate]:
 
 
 @pytest.mark.virtual_time
-async def test_a_certificate_and_the_one_after_a_rotation() -> None:
+async def test_a_leaf_certificate_is_cached_and_renewed_after_a_root_rotation() -> None:
     agent = MemoryAgent()
     first, same = await asyncio.gather(*(agent.ask("GET", "/v1/agent/connect/ca/leaf/web") for _ in range(2)))
     assert first == same == await agent.ask("GET", "/v1/agent/connect/ca/leaf/web")
@@ -42,7 +42,7 @@ async def test_a_certificate_and_the_one_after_a_rotation() -> None:
     await agent.backend.certificates.stop()
 
 
-async def test_the_roots_as_pem() -> None:
+async def test_the_roots_can_be_read_as_pem() -> None:
     agent = MemoryAgent()
     await agent.backend.ca.begin()
     await agent.backend.ca.configure("consul", {"PrivateKeyBits": 384})
@@ -54,7 +54,7 @@ async def test_the_roots_as_pem() -> None:
     assert refused == "The 'pem' query parameter must be a boolean value"
 
 
-async def test_the_first_who_needs_it_has_the_root_made() -> None:
+async def test_the_first_request_creates_the_root() -> None:
     agent = MemoryAgent()
     assert agent.backend.consensus.store.ca.current is None
     paths = ("connect/ca/roots", "agent/connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/leaf/web")
@@ -65,7 +65,7 @@ async def test_the_first_who_needs_it_has_the_root_made() -> None:
 
 
 @pytest.mark.parametrize("path", ["connect/ca/roots", "connect/ca/configuration", "agent/connect/ca/leaf/web"])
-async def test_with_connect_off(path: str) -> None:
+async def test_certificate_endpoints_fail_if_connect_is_disabled(path: str) -> None:
     agent = MemoryAgent(agent_config(connect={"enabled": False}))
     assert await agent.ask("GET", f"/v1/{path}", status=500) == "Connect must be enabled in order to use this endpoint"
 

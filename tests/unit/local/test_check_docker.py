@@ -82,7 +82,7 @@ async def test_what_the_engine_refuses_is_told() -> None:
     assert status == CRITICAL and "does not tell how the program ended" in output
 
 
-async def test_no_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_docker_check_is_critical_without_an_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     definition = CheckDefinition(docker_container_id="db", script_args=["0"])
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
     assert (await run_docker(definition, LONG_S))[0] == CRITICAL

@@ -61,7 +61,7 @@ async def test_a_given_authorization_counts_more_than_the_credentials_in_the_url
     assert asked[0].lower().count(b"authorization:") == 1 and b"Bearer x" in asked[0]
 
 
-async def test_a_certificate_of_a_private_authority(home_made: ssl.SSLContext) -> None:
+async def test_an_http_check_trusts_a_private_ca_of_the_system(home_made: ssl.SSLContext) -> None:
     async with serving(OK + b"Content-Length: 0\r\n\r\n", context=home_made) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"https://{address}"), LONG_S)
         assert status == PASSING, output
@@ -85,7 +85,7 @@ async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) 
     ],
     ids=["sloppy", "many headers", "a length beside chunks", "gzip"],
 )
-async def test_odd_responses(response: bytes) -> None:
+async def test_unusual_http_responses_still_pass(response: bytes) -> None:
     async with serving(response) as (address, _):
         output = f"HTTP GET http://{address}: 200 OK Output: hi"
         assert await run_http(CheckDefinition(http=f"http://{address}"), LONG_S) == (PASSING, output)
@@ -106,7 +106,7 @@ async def test_the_output_names_the_cause_but_not_the_password(response: bytes, 
     assert status == CRITICAL and output.endswith(f'{address}/": {cause}') and "secret" not in output
 
 
-async def test_a_server_that_closes_in_the_handshake() -> None:
+async def test_a_close_during_the_tls_handshake_is_critical() -> None:
     async with listening(lambda reader, _: reader.read(1)) as port:
         _, output = await run_http(CheckDefinition(http=f"https://127.0.0.1:{port}", tls_skip_verify=True), LONG_S)
     assert output.endswith("tls: the server closed the connection during the handshake")
@@ -124,7 +124,9 @@ async def test_secrets_follow_a_redirect_on_the_same_host_only(host: str, code: 
     assert asked[0].count(b"secret") == (2 if host == "127.0.0.1" else 0)
 
 
-async def test_the_proxy_of_the_environment(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_http_check_follows_the_proxy_variables(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     async with serving(OK + b"\r\n") as (proxy, asked):
         monkeypatch.setenv("HTTP_PROXY", f"u:p@{proxy}")
         monkeypatch.setenv("NO_PROXY", "other")

@@ -82,7 +82,7 @@ async def serving(kind: Serve = health_server, context: ssl.SSLContext | None = 
         ("/none", CRITICAL, "rpc error: code = NotFound desc = unknown service"),
     ],
 )
-async def test_grpc_statuses(service: str, status: str, output: str) -> None:
+async def test_the_grpc_health_status_decides_the_status_of_the_check(service: str, status: str, output: str) -> None:
     async with serving() as address:
         target = address + service
         assert await run_grpc(CheckDefinition(grpc=target), LONG_S) == (status, output.format(target))
@@ -95,7 +95,7 @@ async def test_a_ping_is_answered() -> None:
 
 
 @pytest.mark.virtual_time
-async def test_nobody_answers() -> None:
+async def test_a_refused_connection_or_a_timeout_is_critical() -> None:
     async with serving(silent) as address:
         definition = CheckDefinition(grpc=address, h2ping=address, h2ping_use_tls=False, timeout_ns=SECOND)
         told = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
@@ -106,7 +106,7 @@ async def test_nobody_answers() -> None:
     assert (await run_h2ping(definition, LONG_S))[0] == CRITICAL
 
 
-async def test_who_speaks_something_else_is_critical() -> None:
+async def test_a_server_that_does_not_speak_http2_is_critical() -> None:
     async with serving(other_language) as address:
         status, output = await run_grpc(CheckDefinition(grpc=address), LONG_S)
         assert status == CRITICAL and output.startswith("rpc error: code = Unavailable")
@@ -114,7 +114,7 @@ async def test_who_speaks_something_else_is_critical() -> None:
         assert status == CRITICAL
 
 
-async def test_a_certificate_of_a_private_authority(home_made: ssl.SSLContext) -> None:
+async def test_an_http2_check_trusts_a_private_ca_of_the_system(home_made: ssl.SSLContext) -> None:
     home_made.set_alpn_protocols(["h2"])
     async with serving(context=home_made) as address:
         for run in (run_grpc, run_h2ping):
@@ -134,7 +134,7 @@ async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) 
         assert (await run_h2ping(trusting, LONG_S))[0] == PASSING
 
 
-def test_messages() -> None:
+def test_grpc_health_messages_are_encoded_and_decoded() -> None:
     assert encode_request("") == bytes(5)
     assert encode_request("a" * 200) == b"\x00\x00\x00\x00\xcb\x0a\xc8\x01" + b"a" * 200
     assert decode_response(bytes(5)) == "UNKNOWN"
@@ -142,7 +142,7 @@ def test_messages() -> None:
     assert decode_response(b"\x00\x00\x00\x00\x02\x08\x09") == "9"
 
 
-async def test_the_authority_of_a_grpc_check(untrusted: ssl.SSLContext) -> None:
+async def test_a_grpc_check_sends_the_right_authority_header(untrusted: ssl.SSLContext) -> None:
     authorities: list[str] = []
     serve = partial(health_server, authorities=authorities)
     async with listening(serve) as port:

@@ -46,7 +46,9 @@ async def ignored(check_id: str, status: str, output: str) -> None:
     ("head", "status"),
     [(b"200 OK", PASSING), (b"204 No Content", PASSING), (b"429 Too Many Requests", WARNING), (b"500 Oh", CRITICAL)],
 )
-async def test_http_statuses(runner: CheckRunner, head: bytes, status: str) -> None:
+async def test_the_http_status_decides_the_status_and_output_of_the_check(
+    runner: CheckRunner, head: bytes, status: str
+) -> None:
     async with listening(answering(head)) as port:
         url = f"http://127.0.0.1:{port}/health?x=%2F"
         assert await runner.once(CheckDefinition(http=url)) == (status, f"HTTP GET {url}: {head.decode()} Output: ")
@@ -69,7 +71,7 @@ async def test_an_http_check_follows_redirects_unless_it_is_told_not_to(runner: 
     assert told == (CRITICAL, f"HTTP GET {url}: 302 Found Output: ")
 
 
-async def test_what_an_http_check_sends(runner: CheckRunner) -> None:
+async def test_an_http_check_sends_the_configured_request(runner: CheckRunner) -> None:
     seen: list[bytes] = []
     async with listening(answering(b"200 OK", b"0123456789", seen)) as port:
         definition = CheckDefinition(
@@ -85,7 +87,7 @@ async def test_what_an_http_check_sends(runner: CheckRunner) -> None:
 
 
 @pytest.mark.virtual_time
-async def test_nobody_answers_an_http_check(runner: CheckRunner) -> None:
+async def test_an_http_check_is_critical_after_a_refusal_or_a_timeout(runner: CheckRunner) -> None:
     async with listening(nothing) as port:
         url = f"http://127.0.0.1:{port}/"
         late = await runner.once(CheckDefinition(http=url, timeout_ns=SECOND // 20))
@@ -99,7 +101,7 @@ async def test_nobody_answers_an_http_check(runner: CheckRunner) -> None:
     assert status == CRITICAL and output.startswith('Get "no url": ')
 
 
-async def test_tcp(runner: CheckRunner) -> None:
+async def test_a_tcp_check_passes_only_if_it_can_connect(runner: CheckRunner) -> None:
     async with listening(nothing) as port:
         address = f"127.0.0.1:{port}"
         assert await runner.once(CheckDefinition(tcp=address)) == (PASSING, f"TCP connect {address}: Success")
@@ -125,7 +127,9 @@ async def test_a_host_name_that_cannot_exist_is_critical(runner: CheckRunner, ki
         (0, 2, 4, "cpccccc", "cp-wwcc"),
     ],
 )
-def test_thresholds(success: int, warning: int, critical: int, results: str, counting: str) -> None:
+def test_the_status_changes_only_after_the_threshold_of_results(
+    success: int, warning: int, critical: int, results: str, counting: str
+) -> None:
     words = {"p": PASSING, "w": WARNING, "c": CRITICAL}
     threshold = StatusThreshold(
         CheckDefinition(
@@ -161,7 +165,7 @@ async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pyt
     assert caplog.records[0].message == "failed to take the result of a check"
 
 
-async def test_checks_are_followed() -> None:
+async def test_the_runner_follows_changes_of_the_checks() -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
     async def report(check_id: str, status: str, output: str) -> None:

@@ -29,7 +29,7 @@ def address_of(listener: socket.socket) -> str:
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-async def test_an_answer_passes(listener: socket.socket) -> None:
+async def test_a_udp_check_passes_on_a_reply(listener: socket.socket) -> None:
     loop, address = asyncio.get_running_loop(), address_of(listener)
     check = asyncio.ensure_future(run_udp(CheckDefinition(udp=address), FOR_EVER_S))
     asked, client = await loop.sock_recvfrom(listener, 10)
@@ -61,7 +61,7 @@ async def test_bad_addresses_are_critical() -> None:
     assert (await run_udp(CheckDefinition(udp="127.0.0.1:99999"), FOR_EVER_S))[0] == CRITICAL
 
 
-async def test_a_port_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_port_may_be_given_by_its_service_name(monkeypatch: pytest.MonkeyPatch) -> None:
     async with listening(lambda reader, _: reader.read()) as port:
         monkeypatch.setattr(socket, "getservbyname", lambda *asked: {("postgresql", "tcp"): port}[asked])
         assert await run_tcp(CheckDefinition(tcp=":PostgreSQL"), 60) == (PASSING, "TCP connect :PostgreSQL: Success")

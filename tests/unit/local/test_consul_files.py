@@ -55,7 +55,7 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_everything_is_taken_over(folder: Path) -> None:
+def test_the_services_and_checks_in_consuls_files_are_loaded(folder: Path) -> None:
     files = LocalFiles(folder)
     services, checks = files.load()
     by_id = {service.id: service for service in services}

@@ -169,7 +169,7 @@ def test_long_outputs_are_cut_at_bytes() -> None:
         ),
     ],
 )
-def test_rules_of_checks(definition: CheckDefinition, text: str) -> None:
+def test_an_invalid_check_definition_is_refused(definition: CheckDefinition, text: str) -> None:
     with pytest.raises(CallerError, match=f"^Invalid check: {text}"):
         check_rules(definition)
 

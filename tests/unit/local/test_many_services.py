@@ -63,7 +63,7 @@ async def turns() -> AsyncIterator[list[int]]:
     loop.set_task_factory(None)
 
 
-async def test_others_come_between_while_many_services_are_configured_and_compared():
+async def test_configuring_and_syncing_many_services_yields_to_the_event_loop():
     here = local()
     async with turns() as configuring:
         await here.configure(many(ttl_ns=10 * SECOND), [])
@@ -94,7 +94,7 @@ async def test_a_reload_looks_only_for_the_files_of_what_comes_or_goes(tmp_path,
     assert sorted(removed) == ["web0", "web0", "web3", "web3"]
 
 
-async def test_a_change_is_not_looked_for_where_thousands_were_before():
+async def test_the_cost_of_finding_a_change_does_not_grow_with_earlier_ones():
     here = local()
     await here.configure(many(ttl_ns=SECOND), [])
     assert await here.sync.sync_full()
@@ -107,7 +107,7 @@ async def test_a_change_is_not_looked_for_where_thousands_were_before():
     ("status", "output", "waits"),
     [(PASSING, "good", False), (PASSING, "fine", True), (CRITICAL, "good", True), (PASSING, "", True)],
 )
-def test_only_a_report_with_news_waits_for_the_disk(tmp_path, monkeypatch, status, output, waits):
+def test_only_a_changed_ttl_update_waits_for_the_disk(tmp_path, monkeypatch, status, output, waits):
     files, synced = LocalFiles(tmp_path), []
     files.save_report(SavedReport("c", PASSING, "good", 1_800_000_000.125))
     monkeypatch.setattr(Files, "sync", lambda _, handle: synced.append(handle))

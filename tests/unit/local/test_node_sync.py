@@ -87,7 +87,7 @@ class Agent:
         (changed(address="10.0.0.2"), False),
     ],
 )
-async def test_what_differs_is_written(there: Node, is_written: bool) -> None:
+async def test_the_node_is_written_only_if_it_differs_from_the_catalog(there: Node, is_written: bool) -> None:
     replicated, here = Replicated(there), state()
     await mark_differences(here, NODE, replicated.store.catalog)
     assert here.has_changes == is_written

@@ -14,7 +14,7 @@ from pyconsul.errors import StorageError
 from pyconsul.local.agent_tokens import FILE, AgentTokenStore
 
 
-async def test_what_was_set_is_kept_for_its_owner_only(tmp_path: Path) -> None:
+async def test_a_persisted_token_is_readable_by_its_owner_only(tmp_path: Path) -> None:
     configured = AgentTokens(default="from the file", agent="agent")
     tokens = AgentTokenStore(configured, tmp_path)
     await tokens.set("default", "set")
@@ -37,7 +37,7 @@ async def test_a_reload_forgets_what_is_not_kept() -> None:
     assert tokens.now == AgentTokens(agent="new")
 
 
-async def test_several_are_set_at_the_same_time(tmp_path: Path) -> None:
+async def test_several_tokens_can_be_set_concurrently(tmp_path: Path) -> None:
     tokens = AgentTokenStore(folder=tmp_path)
     for secret in map(str, range(20)):
         await asyncio.gather(*(tokens.set(name, secret) for name in ("default", "agent", "replication")))

@@ -63,7 +63,7 @@ def record(message: str, level: int = logging.INFO, pairs: dict[str, object] | N
     return made
 
 
-def test_a_line_of_text() -> None:
+def test_a_text_line_has_the_format_of_consul() -> None:
     pairs: dict[str, object] = {
         "address": "127.0.0.51:8600",
         "error": None,
@@ -111,7 +111,7 @@ def test_long_texts_are_cut(line_of):
     assert len(line) < 50_000
 
 
-def test_no_text_makes_a_line_of_its_own():
+def test_no_logged_text_can_inject_a_line():
     text = "a\nforged\rforged\x1b[2K\x7f\x85forged\u2028forged\u202e\U000e0001"
     made = record(text, pairs={"one": text, "list": [text]})
     made.exc_info = (ValueError, ValueError(text), None)
@@ -142,7 +142,7 @@ def test_json_has_sorted_keys_and_microseconds() -> None:
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}(Z|[+-]\d\d:\d\d)", fields["@timestamp"])
 
 
-def test_level_names() -> None:
+def test_level_names_are_parsed_in_any_case() -> None:
     assert parse_level("Err") == parse_level("ERROR") == logging.ERROR
     assert parse_level("loud") is None
     assert level_name(TRACE) == "TRACE"
@@ -317,7 +317,7 @@ def test_syslog_gets_the_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     assert line.endswith(": bad")
 
 
-def test_a_new_file_by_size_and_by_age(tmp_path: Path) -> None:
+def test_the_log_file_is_rotated_by_size_and_by_age(tmp_path: Path) -> None:
     clock = SetClock(1795426244.5)
     file = LogFile(f"{tmp_path}/my.txt", clock, max_bytes=10, max_seconds=60)
     for _ in range(3):
@@ -332,7 +332,7 @@ def test_a_new_file_by_size_and_by_age(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("max_files", "left"), [(0, 5), (2, 3), (3, 4), (4, 5), (9, 5), (-1, 1)])
-def test_old_files_go(tmp_path: Path, max_files: int, left: int) -> None:
+def test_old_log_files_are_deleted(tmp_path: Path, max_files: int, left: int) -> None:
     (tmp_path / "my-not.txt").write_text("not ours")
     clock = SetClock(1795426244.5)
     file = LogFile(f"{tmp_path}/my.txt", clock, max_bytes=1, max_files=max_files)

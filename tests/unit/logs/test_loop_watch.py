@@ -12,7 +12,7 @@ def after(seconds: float, cpu_time: float, last: ClockSample = START) -> ClockSa
     return ClockSample(last.now + TICK_SECONDS + seconds, last.cpu_time + cpu_time)
 
 
-def test_a_late_beat_counts() -> None:
+def test_a_late_heartbeat_counts_as_a_blocked_loop() -> None:
     blocks = StallCounter(START)
     moment = after(0.2, 0.19)
     blocks.tick(moment, "encode")
@@ -32,14 +32,14 @@ def test_a_late_beat_counts() -> None:
         pytest.param(after(0.5, 0.02), id="waited for a core"),
     ],
 )
-def test_what_is_no_block(moment: ClockSample) -> None:
+def test_a_short_delay_or_a_wait_for_a_core_is_not_a_blocked_loop(moment: ClockSample) -> None:
     blocks = StallCounter(START)
     blocks.tick(moment, "something")
     assert blocks.take(moment.now) is None
     assert blocks.count == 0
 
 
-def test_the_longest_of_a_second_is_told_once_it_is_over() -> None:
+def test_the_longest_block_of_each_second_is_logged_after_it() -> None:
     blocks = StallCounter(START)
     last, told = START, []
     for late, doing in ((0.1, "first"), (0.2, "b"), (0.3, "c"), (0.1, "d"), (0.0, ""), (0.5, "longest")):

@@ -35,7 +35,7 @@ THING = (
 )
 
 
-def test_reading() -> None:
+def test_fields_are_read_by_their_names_in_any_case() -> None:
     assert Reader(THING)({"NAME": "a", "alltags": ["x", None], "Size": None, "old": True}) == {
         "name": "a",
         "tags": ["x", ""],
@@ -53,12 +53,12 @@ def test_a_check_may_repeat_the_id_of_its_service() -> None:
 
 
 @pytest.mark.parametrize(("given", "read"), [("1.5s", 1_500_000_000), (7, 7), (1.5e9, 1_500_000_000), (-2.9, -2)])
-def test_durations(given: object, read: int) -> None:
+def test_a_duration_field_reads_valid_durations(given: object, read: int) -> None:
     assert DURATION.read(given) == read
 
 
 @pytest.mark.parametrize("given", [True, 1e30, float("inf"), float("nan"), []])
-def test_no_durations(given: object) -> None:
+def test_a_duration_field_refuses_other_values(given: object) -> None:
     with pytest.raises(DecodeError):
         DURATION.read(given)
 
@@ -71,13 +71,13 @@ def test_no_durations(given: object) -> None:
         ([], "json: cannot unmarshal array into Go value of type object"),
     ],
 )
-def test_what_cannot_be_read(given: object, text: str) -> None:
+def test_an_unreadable_field_is_refused_with_a_reason(given: object, text: str) -> None:
     with pytest.raises(DecodeError) as refused:
         Reader(THING)(given)
     assert str(refused.value) == text
 
 
-def test_serializing() -> None:
+def test_a_record_is_serialized_with_the_names_of_its_table() -> None:
     serialize = serializer("Thing", THING)
     assert json.loads(msgspec.json.encode(serialize(Thing("a")))) == {"Name": "a", "AllTags": [], "Fixed": 7}
     assert as_dict(serialize(Thing("a", ["x"], 2))) == {"Name": "a", "AllTags": ["x"], "Size": 2, "Fixed": 7}

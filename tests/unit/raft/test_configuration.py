@@ -72,7 +72,7 @@ def test_configurations_survive_the_log_and_damage_is_told() -> None:
         decode_configuration(b"\xff")
 
 
-def test_the_history_of_configurations() -> None:
+def test_the_configuration_in_force_is_found_for_any_index() -> None:
     history = Configurations(0, Configuration())
     for index, ids in ((1, "a"), (5, "ab"), (9, "abc")):
         history.append(index, members(*ids))

@@ -9,6 +9,6 @@ from pyconsul.raft.messages import AnyMessage, Configuration, Entry, HardState, 
 from tests.releases import layouts
 
 
-def test_what_servers_send_and_store_for_raft() -> None:
+def test_raft_messages_and_records_keep_their_released_layouts() -> None:
     kinds = (Entry, Configuration, HardState, SnapshotMeta, *get_args(AnyMessage))
     layouts.check("raft", {kind.__name__: kind for kind in kinds}, FORMAT)

@@ -216,7 +216,7 @@ def test_the_tail_that_stays_is_bounded_in_entries_and_bytes() -> None:
     assert [log.before_tail(8, 100, size) for size in (0, 9, 10, 39, 40, 70)] == [8, 8, 7, 5, 4, 1]
 
 
-def test_an_early_report_does_not_speak_for_an_entry_that_came_back() -> None:
+def test_a_stale_sync_report_does_not_mark_a_rewritten_entry_as_stable() -> None:
     """Figure 3.7 of the dissertation, seen from the disk: (2, term 2), then (2, term 3), then (2, term 2) again."""
     log = Log([entry(1, 1)], None, 0)
     log.append([entry(2, 2)])

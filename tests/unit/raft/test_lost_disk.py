@@ -46,7 +46,7 @@ def test_an_emptied_follower_gets_everything_again() -> None:
     assert (peer.match, peer.next, peer.state) == (3, 4, SendState.REPLICATE)
 
 
-def test_one_that_lost_its_end_goes_on_from_there() -> None:
+def test_a_follower_that_lost_the_tail_of_its_log_is_caught_up_from_there() -> None:
     bench = Bench(entries=log_of(1, 1, 1)).lead()
     bench.tick().forget()
     refuse(bench, first_missing=3)
@@ -65,7 +65,7 @@ def test_an_emptied_follower_does_not_count_until_it_has_the_entries() -> None:
     assert bench.raft.commit_index == 4
 
 
-def test_what_it_said_before_the_loss_does_not_count_after_it() -> None:
+def test_acknowledgements_from_before_a_disk_loss_do_not_count() -> None:
     bench = Bench().lead()
     bench.raft.propose([b"x"])
     asked = bench.tick().drain().raft.rounds.newest
@@ -91,7 +91,7 @@ def test_a_late_refusal_does_not_make_the_leader_go_back() -> None:
     assert bench.raft.progress()["b"].state is SendState.REPLICATE
 
 
-def test_a_late_word_of_a_snapshot_is_found_out() -> None:
+def test_a_stale_snapshot_acknowledgement_from_before_a_disk_loss_is_detected() -> None:
     bench = emptied()
     bench.raft.step(SnapshotReply("b", "a", 2, 3, 0, True))
     assert bench.raft.progress()["b"].match == 3
@@ -119,7 +119,7 @@ def restarted(bench: Bench) -> Bench:
     return Bench(entries=bench.entries, state=bench.states[-1])
 
 
-def test_it_votes_for_nobody_before_it_heard_from_a_leader() -> None:
+def test_an_emptied_server_does_not_vote_before_it_hears_from_a_leader() -> None:
     bench = Bench(entries=[])
     assert not ask(bench, "b", 5, (4, 900))
     assert bench.raft.withheld_from == "b"
@@ -134,7 +134,7 @@ def test_a_new_server_helps_to_found_a_cluster() -> None:
     assert ask(restarted(bench), "b", 3, (2, 2))
 
 
-def test_then_it_votes_for_those_who_have_what_the_leader_had_committed() -> None:
+def test_an_emptied_server_votes_only_for_candidates_with_the_committed_entries() -> None:
     """The leader of term 4 had committed 800 entries, perhaps with the help of this server."""
     bench = Bench(entries=[])
     bench.append(4, (0, 0), *log_of(1, 1), commit=800)
@@ -146,7 +146,7 @@ def test_then_it_votes_for_those_who_have_what_the_leader_had_committed() -> Non
         assert ask(each, "b", 8, (5, 700))
 
 
-def test_it_does_not_stand_for_election_before_it_has_that_itself() -> None:
+def test_an_emptied_server_does_not_campaign_before_it_has_the_committed_entries() -> None:
     bench = Bench(entries=[])
     bench.append(4, (0, 0), *log_of(1, 1), commit=4)
     bench.raft.campaign()

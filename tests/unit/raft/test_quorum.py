@@ -16,7 +16,7 @@ def test_reached_is_the_largest_value_that_some_majority_has(values: list[int]) 
     assert reached(values) == max(min(group) for group in majorities)
 
 
-def test_nobody_reaches_nothing() -> None:
+def test_an_empty_set_of_voters_has_no_quorum_index() -> None:
     assert reached([]) == 0
 
 

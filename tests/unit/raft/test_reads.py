@@ -115,7 +115,7 @@ def test_6_4_the_leader_answers_a_followers_question_after_a_round() -> None:
     assert bench.take(ReadIndexReply) == [ReadIndexReply("a", "b", 2, 55, 2)]
 
 
-def test_questions_end_with_the_leader_they_were_put_to() -> None:
+def test_forwarded_reads_fail_when_the_leader_changes() -> None:
     for change in ("term", "timeout"):
         bench = Bench()
         bench.append(1, (1, 1))
@@ -157,7 +157,7 @@ def test_a_read_index_reply_counts_once_although_it_is_several_election_timeouts
     assert bench.drain().reads == [ReadState(1, 1)]
 
 
-def test_servers_without_a_leader_refuse_and_so_does_who_is_asked_by_mistake() -> None:
+def test_read_index_is_refused_without_a_leader_and_by_a_non_leader() -> None:
     bench = Bench()
     bench.raft.read_index(1)
     assert bench.drain().reads == [ReadState(1, 0)]
@@ -182,7 +182,7 @@ def test_waiting_reads_are_bounded() -> None:
     assert follower.drain().reads == [ReadState(3, 0)]
 
 
-def test_an_answer_to_a_question_from_before_a_restart_answers_nothing() -> None:
+def test_a_read_index_reply_from_before_a_restart_is_ignored() -> None:
     """Its index may be older than the new read; the numbers of two runs are therefore random numbers apart."""
     random = seeded_random(1)
     first, second = FollowerReads(random), FollowerReads(random)
@@ -229,7 +229,7 @@ def test_any_answer_renews_the_lease_not_only_one_to_a_heartbeat() -> None:
         assert bench.raft.has_lease()
 
 
-def test_a_pause_ends_the_lease_and_blames_nobody() -> None:
+def test_a_pause_ends_the_lease_and_counts_against_no_follower() -> None:
     bench = Bench().lead()
     bench.tick().drain()
     bench.ack("b")

@@ -360,7 +360,7 @@ def test_the_commit_index_is_stored_along_but_never_alone() -> None:
     assert bench.states == [HardState(1, "", 2)]
 
 
-def test_each_thing_is_handed_out_once_while_a_save_is_under_way() -> None:
+def test_ready_hands_out_each_item_once_while_a_save_is_in_flight() -> None:
     bench = followed()
     raft = bench.raft
     raft.propose([b"x"])

@@ -255,7 +255,7 @@ def test_each_failed_snapshot_makes_the_next_pause_twice_as_long() -> None:
     assert [after - before for before, after in itertools.pairwise(taken)] == [10, 20, 40, 80, 160, 320, 640, 640]
 
 
-def test_a_snapshot_of_what_is_here_already_is_not_needed() -> None:
+def test_a_snapshot_that_the_log_already_covers_is_not_transferred() -> None:
     bench = Bench(entries=log_of(*[3] * 9), state=HardState(3, "", 10)).drain()
     bench.raft.step(chunk(0, b"abc"))
     assert bench.take(SnapshotReply) == [SnapshotReply("a", "b", 3, 9, 0, True)]

@@ -35,7 +35,7 @@ def may_manage(consensus: LocalConsensus, secret: str) -> bool:
     return resolver.resolve(secret).allows("acl:write")
 
 
-async def test_it_makes_what_is_missing_once(consensus: LocalConsensus) -> None:
+async def test_missing_built_in_acl_records_are_created_once(consensus: LocalConsensus) -> None:
     await leader(consensus).begin()
     acl, index = consensus.store.acl, consensus.machine.applied_index
     assert acl.policies.values() == [consensus.store.acl.policies.get(policy.id) for policy in BUILT_IN]
@@ -48,7 +48,7 @@ async def test_it_makes_what_is_missing_once(consensus: LocalConsensus) -> None:
 
 
 @pytest.mark.parametrize("done", range(5))
-async def test_the_next_leader_finishes(consensus: LocalConsensus, done: int) -> None:
+async def test_the_next_leader_completes_an_interrupted_acl_setup(consensus: LocalConsensus, done: int) -> None:
     whole = LocalConsensus(SetClock(NOW), "n", "", "")
     await leader(whole).begin()
     acl = whole.store.acl

@@ -41,7 +41,7 @@ async def test_only_missing_entries_are_written() -> None:
     assert {entry.name: entry.fields["Protocol"] for entry in entries} == {"web": "http", "db": "tcp"}
 
 
-async def test_they_wait_for_an_upgrade_and_that_is_told_once(
+async def test_bootstrap_entries_wait_for_an_upgrade_and_log_that_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(retry, "UPGRADE_SECONDS", 0.0)

@@ -49,7 +49,7 @@ def work(peers: dict[str, list[str]], *servers: ServerInfo) -> Bootstrapper:
     ("peers", "found"),
     [({}, False), ({"10.0.0.2:8300": []}, False), ({"10.0.0.3:8300": ["10.0.0.2:8300", "10.0.0.3:8300"]}, True)],
 )
-async def test_who_joins_a_cluster_founds_none(peers: dict[str, list[str]], found: bool) -> None:
+async def test_a_server_that_joins_a_cluster_does_not_bootstrap(peers: dict[str, list[str]], found: bool) -> None:
     assert await work(peers).cluster_exists() is found
 
 
@@ -79,6 +79,8 @@ async def test_a_cluster_may_be_at_the_last_of_many_discovered_addresses() -> No
         "new",
     ],
 )
-async def test_two_clusters_that_meet(bootstrap: bool, status: int, peers: list[str], is_another: bool) -> None:
+async def test_a_server_of_another_cluster_is_recognized_by_its_peers(
+    bootstrap: bool, status: int, peers: list[str], is_another: bool
+) -> None:
     other = ServerInfo("s2", "s2-id", "dc1", "10.0.0.2", 8300, 0, bootstrap, False, "3", "1.16.1", status)
     assert await work({"10.0.0.2:8300": peers}, other).sees_foreign_server() is is_another

@@ -24,18 +24,18 @@ def raft() -> Mock:
     return Mock(core=Mock(configuration=configuration, propose_configuration=Mock(side_effect=InvariantError)))
 
 
-async def test_a_duty_is_not_retried() -> None:
+async def test_a_duty_with_a_broken_invariant_is_not_retried() -> None:
     with pytest.raises(InvariantError):
         await Retry(LOG, "waiting").repeat(AsyncMock(side_effect=[InvariantError, AssertionError]), 0)
 
 
-async def test_reconciliation_ends(raft: Mock) -> None:
+async def test_a_broken_invariant_ends_reconciliation(raft: Mock) -> None:
     loop = LeaderLoop(Mock(), raft, SystemClock(), LOG, Mock(), AsyncMock(), AsyncMock(), Mock(), dict)
     with pytest.raises(InvariantError):
         await loop._act(DropServer("s2"), "")
 
 
-async def test_autopilot_ends_in_a_promotion_and_in_a_removal(raft: Mock) -> None:
+async def test_a_broken_invariant_ends_autopilot_in_a_promotion_and_in_a_removal(raft: Mock) -> None:
     runner = AutopilotRunner(raft, SystemClock(), LOG, 0.1, Mock(), Mock(), dict)
     runner._autopilot = Mock(promotions=lambda *_: ["s2"])
     with pytest.raises(InvariantError):

@@ -52,7 +52,7 @@ def certificate(text: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(text.encode())
 
 
-async def test_the_first_root(setting: Setting) -> None:
+async def test_the_first_root_is_self_signed_and_created_once(setting: Setting) -> None:
     authority, consensus, _ = setting
     first = current(consensus)
     (root,) = first.roots
@@ -80,7 +80,7 @@ async def test_a_change_of_lifetimes_keeps_the_root_and_one_of_the_key_does_not(
 
 @pytest.mark.parametrize(("years", "trusts_the_old_one"), [(9.5, True), (11, False), (-30, False)])
 @pytest.mark.virtual_time
-async def test_another_root_follows_when_the_time_is_over_or_the_clock_was_wrong(
+async def test_the_root_is_rotated_near_its_expiry_or_after_a_wrong_clock(
     setting: Setting, years: float, trusts_the_old_one: bool
 ) -> None:
     authority, consensus, clock = setting
@@ -249,7 +249,7 @@ async def test_a_root_that_has_expired_is_named(setting: Setting) -> None:
         await authority.certify("web", new_csr()[1])
 
 
-async def test_the_root_of_an_operator_in_any_form(setting: Setting) -> None:
+async def test_an_operators_root_is_accepted_in_any_form(setting: Setting) -> None:
     authority, consensus, _ = setting
     made = create_ca(3650, "consul", "ours", "", [])
     whole, key = made.certificate_pem.decode(), made.key_pem.decode()

@@ -55,7 +55,7 @@ async def test_a_server_that_was_asked_for_its_vote_is_not_bootstrapped(cluster:
     assert (server.bootstrap.expect, server.raft.core.last_index) == (0, 0)
 
 
-async def test_only_members_are_listened_to(cluster: Cluster) -> None:
+async def test_raft_messages_of_non_members_are_ignored(cluster: Cluster) -> None:
     await cluster.start_voters()
     server, member = cluster.running[0].raft, cluster.running[1].raft.core.id
     term = server.core.term
@@ -69,7 +69,7 @@ async def test_only_members_are_listened_to(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("term", [2**64 - 1, 2**63 - 1, 2**62])
-async def test_no_term_in_a_message_ends_the_cluster(cluster: Cluster, term: int) -> None:
+async def test_a_huge_term_in_a_message_does_not_break_the_cluster(cluster: Cluster, term: int) -> None:
     await cluster.start_voters()
     for server, other in itertools.pairwise([*cluster.running, cluster.running[0]]):
         forged = VoteRequest(other.raft.core.id, server.raft.core.id, term, term, term, True)
@@ -165,7 +165,7 @@ async def test_large_writes_are_read_from_the_disk_for_a_server_that_was_away(cl
     assert back.snapshots.last_index == 0
 
 
-async def test_a_leader_ends_that_cannot_read_its_log_again(cluster: Cluster, tmp_path: Path) -> None:
+async def test_a_leader_stops_if_it_cannot_read_its_log_back(cluster: Cluster, tmp_path: Path) -> None:
     cluster.configure(raft=default(RaftTiming))
     leader, away = await cluster.lose_a_follower()
     await leader.consensus.write(KVSet(b"large", b"x" * 50_000))
@@ -179,7 +179,7 @@ async def test_a_leader_ends_that_cannot_read_its_log_again(cluster: Cluster, tm
     assert re.search(r"wal is damaged at byte \d+: the checksum of a record is wrong", str(cluster.fatal.pop()))
 
 
-async def test_a_server_ends_that_does_not_know_a_command_of_a_newer_version(cluster: Cluster, tmp_path: Path) -> None:
+async def test_a_server_stops_at_a_command_of_a_newer_version(cluster: Cluster, tmp_path: Path) -> None:
     cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
     server = await cluster.start(0)
     await server.consensus.write(KVSet(b"a", b"1"))
@@ -196,7 +196,7 @@ async def test_a_server_ends_that_does_not_know_a_command_of_a_newer_version(clu
     assert server.consensus.store.kv.get(b"b") is None
 
 
-async def test_a_turn_of_the_event_loop_has_one_stretch_of_applying(
+async def test_each_iteration_of_the_event_loop_applies_one_slice_of_the_log(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster.configure(raft=default(RaftTiming), bootstrap_expect=1)
@@ -215,7 +215,7 @@ async def test_a_turn_of_the_event_loop_has_one_stretch_of_applying(
     assert max(after - before for before, after in itertools.pairwise(applied)) == 1
 
 
-async def test_everything_is_there_after_all_stopped(cluster: Cluster) -> None:
+async def test_all_writes_survive_a_restart_of_all_servers(cluster: Cluster) -> None:
     await cluster.start_voters()
     await asyncio.gather(*(cluster.running[n % 3].consensus.write(KVSet(b"%d" % n, b"x" * n)) for n in range(300)))
     for number in range(3):
@@ -358,7 +358,7 @@ async def test_more_writes_than_the_queue_takes_are_refused(cluster: Cluster) ->
     assert await leader.consensus.write(KVSet(b"later", b"")) is True
 
 
-async def test_whoever_can_write_files_at_the_leader_may_bootstrap_access_again(cluster: Cluster) -> None:
+async def test_the_reset_file_at_the_leader_allows_another_acl_bootstrap(cluster: Cluster) -> None:
     cluster.configure(raft=default(RaftTiming), initial_management="")
     for number in range(2):
         await cluster.start(number)

@@ -49,7 +49,7 @@ async def test_the_last_coordinate_of_a_node_counts() -> None:
     await batches.stop()
 
 
-async def test_there_is_a_limit_and_errors_are_survived() -> None:
+async def test_pending_coordinates_are_bounded_and_a_failed_write_is_survived() -> None:
     written = Written()
     written.fails = 1
     batches = CoordinateBatches(written.write, logging.getLogger("test"), 0.01)

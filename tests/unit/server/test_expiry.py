@@ -101,7 +101,7 @@ def test_when_it_is_not_known_whether_the_end_was_replicated_the_session_is_give
     assert [command for command, _ in bench.written] == [SessionDestroy(ID)]
 
 
-def test_a_new_leadership_knows_no_ends_of_the_last_one(bench: Bench) -> None:
+def test_a_new_term_forgets_the_pending_session_expiries(bench: Bench) -> None:
     bench.pass_time(20.1)
     bench.expiry.stop()
     bench.expiry.start()
@@ -125,7 +125,7 @@ def test_many_tombstones_are_removed_bit_by_bit(bench: Bench) -> None:
     assert left == [REAPED_MAX + 1, 1, 0, 0]
 
 
-def test_a_restore_of_which_nothing_more_comes_is_given_up(bench: Bench) -> None:
+def test_a_stalled_restore_is_aborted(bench: Bench) -> None:
     bench.apply(SessionDestroy(ID))
     rows = next(encode_rows([KVEntry(b"a", b"", 0, 1, 1)]))
     bench.apply(RestorePiece("x", 0, KEYS, rows))

@@ -33,7 +33,7 @@ OF_AN_OLDER_VERSION = (
 
 
 @pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
-async def test_the_first_leader_begins_it_also_after_writes_that_waited(command: AnyCommand) -> None:
+async def test_the_first_leader_starts_the_history_also_after_queued_writes(command: AnyCommand) -> None:
     leader = FakeLeader()
     leader.do(command)
     await leader.duty(is_founding=True).check()
@@ -49,7 +49,7 @@ async def test_a_new_cluster_stays_new_when_services_register_first() -> None:
 
 
 @pytest.mark.parametrize("command", OF_AN_OLDER_VERSION)
-async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyCommand) -> None:
+async def test_a_downgrade_stays_possible_for_a_day_after_an_upgrade(command: AnyCommand) -> None:
     leader = FakeLeader()
     leader.do(command)
     leader.format_gate = FORMAT_2
@@ -61,7 +61,7 @@ async def test_after_an_upgrade_the_way_back_is_open_for_a_day(command: AnyComma
         assert leader.store.history.on is begins
 
 
-async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
+async def test_without_an_upgrade_delay_the_history_waits_only_for_the_last_server() -> None:
     leader = FakeLeader()
     leader.do(OF_AN_OLDER_VERSION[0])
     for readers, begins in ((FORMAT_2, False), (FORMAT_3, True)):
@@ -70,7 +70,7 @@ async def test_who_needs_no_way_back_waits_only_for_the_last_server() -> None:
         assert leader.store.history.on is begins
 
 
-async def test_one_setting_ends_it() -> None:
+async def test_one_setting_turns_the_history_off() -> None:
     leader = FakeLeader()
     await leader.duty().check()
     leader.do(KVSet(b"a", b""))
@@ -78,7 +78,7 @@ async def test_one_setting_ends_it() -> None:
     assert not leader.store.history.on and not leader.store.history.open
 
 
-async def test_it_keeps_to_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_history_stays_within_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 5000)
     leader = FakeLeader()
     duty = leader.duty(max_bytes=2000, max_age_seconds=30 * DAY)

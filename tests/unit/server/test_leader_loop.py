@@ -121,7 +121,7 @@ async def test_a_server_of_another_cluster_takes_the_place_of_nobody() -> None:
     assert changes == [AddVoter("s2-id", "10.0.0.12:8300")]
 
 
-async def test_who_had_failed_before_the_election_has_time_to_come_back() -> None:
+async def test_a_member_that_failed_before_the_election_gets_a_grace_period() -> None:
     """Servers that restart after an outage count as failed for a moment: their sessions must outlive that."""
     machine = StateMachine(Store())
     members = {name: msgspec.structs.replace(CLIENT, name=name, id=f"{name}-id") for name in ("before", "later")}

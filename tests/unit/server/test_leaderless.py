@@ -129,7 +129,9 @@ NO_VOTE = "than Raft knows, and so no vote."
         ),
     ],
 )
-def test_reasons(configuration: Configuration, servers: list[ServerInfo], expect: int, text: str) -> None:
+def test_each_cause_of_a_missing_leader_is_explained(
+    configuration: Configuration, servers: list[ServerInfo], expect: int, text: str
+) -> None:
     assert str(explain(configuration, servers, expect, HERE)) == text
 
 

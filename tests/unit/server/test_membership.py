@@ -42,7 +42,7 @@ def server(name: str, host: str, status: int) -> Member:
     )
 
 
-def test_of_a_renamed_server_the_living_name_counts() -> None:
+def test_a_renamed_server_is_known_by_its_live_name() -> None:
     old, new = server("old", "10.0.0.2", FAILED), server("new", "10.0.0.3", ALIVE)
     for members in ((old, new), (new, old)):
         known = by_id(Membership(Gossip(*members)).servers(), Configuration(()))

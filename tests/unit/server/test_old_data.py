@@ -21,7 +21,7 @@ DATA = Path(__file__).parents[2] / "data"
 
 
 @pytest.mark.parametrize("name", ["raft-format-1"])
-def test_a_data_directory_of_an_earlier_version(name: str, tmp_path: Path) -> None:
+def test_a_data_directory_of_an_earlier_version_opens(name: str, tmp_path: Path) -> None:
     shutil.copytree(DATA / name, tmp_path / "raft")
     storage = RaftStorage.open(tmp_path / "raft")
     assert storage.recovered.hard_state == HardState(2, "a", 22)
@@ -63,7 +63,7 @@ def test_the_log_of_a_release_leads_to_the_state_that_it_had(release: Release) -
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
-def test_the_directory_of_a_server_of_a_release(release: Release, tmp_path: Path) -> None:
+def test_the_data_directory_of_each_release_opens(release: Release, tmp_path: Path) -> None:
     shutil.copytree(logs.DIRECTORY_OF / release.name, tmp_path / "raft")
     storage = RaftStorage.open(tmp_path / "raft")
     machine = restore_newest(storage, logging.getLogger("test"))

@@ -49,7 +49,7 @@ STATES = {
 
 
 @pytest.mark.parametrize(("commands", "primary"), STATES.values(), ids=STATES)
-def test_primary_in_force(commands, primary):
+def test_the_stored_state_decides_whether_the_primary_datacenter_is_in_force(commands, primary):
     machine, compacted = StateMachine(Store()), StateMachine(Store())
     for index, command in enumerate(commands, 2):
         assert not isinstance(machine.apply(index, command), Exception)
@@ -76,7 +76,7 @@ def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
     assert any("dc2 loses its config entries" in warning for warning in check_all(config)) == warns
 
 
-async def test_nobody_gets_the_first_token_while_it_is_open_whose_the_tokens_are():
+async def test_acl_bootstrap_is_refused_while_the_primary_datacenter_is_unconfirmed():
     agent = MemoryAgent(agent_config(datacenter="dc2", primary_datacenter="dc1"))
     agent.api.resolver = await tokens_of(agent.backend, "")
     agent.backend.consensus.store.format = FORMAT_2

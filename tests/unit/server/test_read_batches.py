@@ -62,7 +62,7 @@ def ask(consensus: Consensus, answers: dict[str, ReadMeta | PyconsulError], name
     consensus.read_then(mode, lambda answer: answers.__setitem__(name, answer))
 
 
-async def test_reads_of_one_turn_and_mode_ask_once() -> None:
+async def test_reads_of_one_iteration_and_mode_share_a_read_index() -> None:
     raft, consensus, answers = site()
     for name in ("a", "b"):
         ask(consensus, answers, name, ReadMode.DEFAULT)
@@ -75,7 +75,7 @@ async def test_reads_of_one_turn_and_mode_ask_once() -> None:
     assert [type(answer) for answer in answers.values()] == [ReadMeta] * 3
 
 
-async def test_a_read_that_comes_after_the_question_was_sent_has_its_own() -> None:
+async def test_a_read_after_a_sent_read_index_request_gets_its_own() -> None:
     raft, consensus, answers = site()
     ask(consensus, answers, "before", ReadMode.DEFAULT)
     [first] = raft.begin()

@@ -70,7 +70,7 @@ async def test_what_the_oldest_server_cannot_read_waits_for_its_upgrade(mixed: C
         assert server.consensus.store.kv.get(b"by transaction") is not None
 
 
-async def test_what_older_servers_can_do_without_is_the_same_for_all(mixed: Cluster) -> None:
+async def test_optional_fields_are_omitted_for_all_servers_while_one_is_older(mixed: Cluster) -> None:
     mixed.announce(2, format=str(FORMAT_2))
     policy = Policy("p", "p", rules=[Rule("intention", "a", False, "read", FOLLOWS)])
     for server in mixed.running:
@@ -89,7 +89,7 @@ def services(server: ConsensusServer) -> list[str]:
     return [each.id for each in server.consensus.store.catalog.services_of_node("web1")]
 
 
-async def test_entries_mean_for_all_what_they_mean_for_the_oldest(mixed: Cluster) -> None:
+async def test_all_servers_apply_entries_with_the_semantics_of_the_oldest(mixed: Cluster) -> None:
     """For the first release, a name in other capitals was another name: the node lost its services."""
     for name, service in (("Web1", Service("", "a", "a")), ("web1", None)):
         await mixed.running[0].consensus.write(Register(Node(NODE_ID, name, "10.0.0.1", "dc1"), service))
@@ -102,7 +102,7 @@ async def test_entries_mean_for_all_what_they_mean_for_the_oldest(mixed: Cluster
     assert [(server.consensus.store.format, services(server)) for server in mixed.running] == [(FORMAT_2, ["a"])] * 3
 
 
-async def test_a_server_that_is_gone_counts_with_what_it_said_last(mixed: Cluster) -> None:
+async def test_a_departed_server_counts_with_its_last_announced_format(mixed: Cluster) -> None:
     await mixed.stop(2)
     del mixed.gossip.known["n2"]
     for server in mixed.running:

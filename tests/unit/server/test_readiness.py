@@ -12,7 +12,7 @@ from tests.kit.cluster import Cluster, until_readiness
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_reasons(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_each_cause_of_not_being_ready_is_reported(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     assert await why_not_ready(await cluster.start(0), "") == readiness.NO_LEADER
     for number in (1, 2):
         await cluster.start(number)
@@ -48,7 +48,7 @@ async def test_reasons(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Non
         assert await why_not_ready(leader, "") in (readiness.NO_QUORUM, readiness.NO_LEADER)
 
 
-async def test_a_disk_that_never_finishes_a_write(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_server_with_a_stalled_disk_is_not_ready(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster.configure(bootstrap_expect=0, bootstrap=True)
     server = await cluster.start(0)
     await until_readiness(server, "", node="n0")

@@ -157,13 +157,13 @@ def test_a_renamed_server_stays_in_raft_while_its_old_name_is_forgotten() -> Non
     assert reaped_actions(hosts.members["old"], hosts.machine.store, hosts.configuration, "s1-id") == []
 
 
-def test_a_server_whose_name_has_other_letters_now_stays() -> None:
+def test_a_server_whose_name_changes_case_stays() -> None:
     hosts = after_a_restart(("web", "s2-id", "10.0.0.2"), ("Web", "s2-id", "10.0.0.2"))
     node = hosts.machine.store.catalog.node("Web")
     assert node is not None and node.node == "Web" and len(hosts.configuration.servers) == 2
 
 
-def test_who_is_spelled_in_other_letters_in_the_catalog_is_not_gone() -> None:
+def test_a_member_whose_node_name_differs_in_case_is_not_deregistered() -> None:
     made = machine()
     take(made, actions(made, member()))
     take(made, [Register(Node("c1-id", "C1", "10.0.0.9", "dc1", meta={"rack": "7"}))])
@@ -189,7 +189,7 @@ STARTS = st.tuples(
 
 
 @given(st.lists(st.tuples(STARTS, st.booleans()), max_size=8))
-def test_whatever_names_and_ids_servers_come_back_with_the_leader_comes_to_an_end(
+def test_reconciliation_converges_for_any_names_and_ids_of_returning_servers(
     starts: list[tuple[tuple[str, str, str, int], bool]],
 ) -> None:
     hosts = Hosts()

@@ -78,7 +78,7 @@ def recovered(path: Path) -> tuple[SnapshotMeta | None, bytes | None]:
         storage.close()
 
 
-def test_without_the_file_nothing_changes(path: Path) -> None:
+def test_without_peers_json_nothing_is_recovered(path: Path) -> None:
     storage = open_storage(opener(path), LOGGER, "a")
     assert storage.recovered.snapshot is None
     assert storage.recovered.entries == entries()
@@ -102,7 +102,7 @@ def test_the_named_servers_are_the_configuration_and_the_whole_log_counts(
     storage.close()
 
 
-def test_the_file_as_people_save_it(path: Path) -> None:
+def test_peers_json_is_read_as_editors_save_it(path: Path) -> None:
     text = PEERS.replace('"id"', '"ID"').replace('"address"', '"Address"').replace("{", '{"name": "first", ')
     (path / "peers.json").write_bytes(text.replace("\n", "\r\n").encode("utf-16"))
     assert recovered(path)[0] == SnapshotMeta(5, 2, NEW, 5)
@@ -152,7 +152,7 @@ def test_a_crash_before_the_file_is_gone_leads_to_the_same(path: Path, monkeypat
         ('[{"id": "b", "address": "x"}]', "this server is missing; its id is a"),
     ],
 )
-def test_what_cannot_be_used_stops_the_start_and_changes_nothing(path: Path, text: str, why: str) -> None:
+def test_an_invalid_peers_json_stops_the_start_and_changes_nothing(path: Path, text: str, why: str) -> None:
     (path / "peers.json").write_text(text)
     with pytest.raises(ConfigError) as refused:
         open_storage(opener(path), LOGGER, "a")
@@ -172,7 +172,7 @@ def test_a_server_without_a_log_has_nothing_to_recover(tmp_path: Path) -> None:
         open_storage(opener(folder), LOGGER, "a")
 
 
-def test_what_counts_then_is_this_log_whatever_the_server_forgot(path: Path) -> None:
+def test_a_recovery_uses_the_present_log_even_after_a_disk_loss(path: Path) -> None:
     storage = open_storage(opener(path), LOGGER, "a")
     storage.save(HardState(2, "a", 3, (2, 900)), ())
     storage.close()

@@ -24,7 +24,7 @@ def test_a_session_ends_after_twice_its_ttl() -> None:
     assert timers.next_deadline() is None
 
 
-def test_of_many_that_expire_together_some_end_at_once() -> None:
+def test_sessions_that_expire_together_end_in_batches() -> None:
     timers = SessionTimers()
     ids = [f"{number:04}" for number in range(EXPIRED_AT_ONCE + 1)]
     timers.restart([session(id_, "10s") for id_ in ids], 0.0)

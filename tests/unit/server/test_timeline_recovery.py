@@ -56,7 +56,7 @@ async def test_a_recovery_does_not_raise_the_format(cluster: Cluster) -> None:
     assert (store.format, store.timeline.freeze()) == (FORMAT_2, [])
 
 
-async def test_a_follower_renews_it_if_only_that_was_recovered(
+async def test_a_follower_renews_the_timeline_if_it_alone_was_recovered(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(timeline_duties, "CHECK_SECONDS", 0.01)

@@ -76,7 +76,7 @@ def test_each_request_is_measured(server: AclState) -> None:
     assert server.metrics.sample(ACL_RESOLVE).totals[0] == 4
 
 
-def test_another_state_counts_at_once(server: AclState) -> None:
+def test_tokens_are_resolved_from_a_replaced_state_at_once(server: AclState) -> None:
     assert server.may("secret", "key:write")
     snapshot = b"".join(StateMachine(Store()).snapshot())
     server.machine.restore([snapshot])
@@ -129,7 +129,7 @@ def test_policies_of_other_datacenters_do_not_count(server: AclState) -> None:
 
 
 @pytest.mark.parametrize("secret", ["allow", "deny", "manage"])
-def test_reserved_words(server: AclState, secret: str) -> None:
+def test_the_names_of_root_acls_are_refused_as_tokens(server: AclState, secret: str) -> None:
     with pytest.raises(CallerError, match="Cannot resolve root ACL"):
         server.resolver.resolve(secret)
 

@@ -21,7 +21,7 @@ def node(name: str = "n", node_id: str = "", address: str = "10.0.0.1", **more: 
 # Nodes
 
 
-def test_register_and_change(driver: Any) -> None:
+def test_a_changed_node_keeps_its_create_index(driver: Any) -> None:
     driver.do(c.Register(node(meta={})))
     created = driver.index
     driver.do(c.Register(node("N", address="10.0.0.2")))
@@ -38,7 +38,7 @@ def test_instances_are_sorted_however_many_rows_there_are(driver: Any, others: i
     assert [each.node for each in driver.catalog.instances("web")] == sorted(names)
 
 
-def test_the_same_again_moves_nothing(driver: Any) -> None:
+def test_an_identical_registration_advances_no_index(driver: Any) -> None:
     command = c.Register(
         node(meta={"a": "1", "b": "2"}),
         Service("n", "web", "web", ["t"], meta={"x": "y"}),
@@ -57,7 +57,7 @@ def test_the_same_again_moves_nothing(driver: Any) -> None:
     assert catalog.nodes_index == driver.index, "null and {} differ from something"
 
 
-def test_skip_node_update(driver: Any) -> None:
+def test_skip_node_update_leaves_an_existing_node_unchanged(driver: Any) -> None:
     driver.do(c.Register(node(address="10.0.0.9", node_id=ID1)))
     driver.do(c.Register(node(address=""), skip_node_update=True))
     assert driver.catalog.node("n").address == "10.0.0.9" and driver.catalog.node("n").id == ID1
@@ -65,7 +65,7 @@ def test_skip_node_update(driver: Any) -> None:
     assert driver.catalog.node("new") is not None
 
 
-def test_rename_by_id(driver: Any) -> None:
+def test_a_node_is_renamed_by_its_id(driver: Any) -> None:
     driver.do(c.Register(node("old", ID1), Service("old", "web", "web"), [Check("", "c", "c", status="passing")]))
     created = driver.index
     driver.session(1, node="old")
@@ -90,7 +90,7 @@ def test_a_name_in_another_case_is_the_same_node(driver: Any, node_id: str) -> N
     assert len(catalog.services()) == len(catalog.checks()) == len(driver.sessions.list()) == 1
 
 
-def test_ids_come_and_go(driver: Any) -> None:
+def test_a_node_keeps_its_services_when_its_id_is_added_or_removed(driver: Any) -> None:
     driver.do(c.Register(node(), Service("n", "web", "web")))
     driver.do(c.Register(node(node_id=ID1)))
     assert driver.catalog.node_by_id(ID1.upper()) == driver.catalog.node("n")
@@ -114,7 +114,7 @@ def test_a_name_is_reserved_while_serf_is_not_critical(driver: Any) -> None:
     assert [found.id for found in driver.catalog.nodes()] == [ID2]
 
 
-def test_found_by_a_prefix_of_the_id(driver: Any) -> None:
+def test_a_node_is_found_by_a_prefix_of_its_id(driver: Any) -> None:
     driver.do(c.Register(node("a", "7d1c2b3a-4455-4667-8899-aabbccddee01")))
     driver.do(c.Register(node("b", "7d1c2b3a-4455-4667-8899-aabbccddee02")))
     driver.do(c.Register(node("c", "7dffffff-4455-4667-8899-aabbccddee02")))
@@ -163,7 +163,7 @@ def test_checks_take_name_and_tags_of_their_service(driver: Any) -> None:
     assert [x.check_id for x in driver.catalog.checks_of_node("N")] == ["c", "node-check"]
 
 
-def test_checks_by_state(driver: Any) -> None:
+def test_checks_are_listed_by_state(driver: Any) -> None:
     driver.node("n")
     driver.check("n", "a", "critical")
     driver.check("n", "b", "Odd")
@@ -208,7 +208,7 @@ def test_checks_by_state(driver: Any) -> None:
         ),
     ],
 )
-def test_refused_as_a_whole(driver: Any, command: Any, text: str) -> None:
+def test_an_invalid_registration_is_refused_as_a_whole(driver: Any, command: Any, text: str) -> None:
     driver.service("n", "there")
     before = driver.state()
     result = driver.do(command)
@@ -227,7 +227,7 @@ def test_refused_as_a_whole(driver: Any, command: Any, text: str) -> None:
         ("k" * 128, "é" * 256, None),
     ],
 )
-def test_service_metadata(driver: Any, key: str, value: str, reason: str | None) -> None:
+def test_service_metadata_is_validated(driver: Any, key: str, value: str, reason: str | None) -> None:
     driver.node("n")
     result = driver.service("n", "w", meta={key: value})
     if reason is None:
@@ -239,7 +239,7 @@ def test_service_metadata(driver: Any, key: str, value: str, reason: str | None)
 # Deregistration
 
 
-def test_deregister(driver: Any) -> None:
+def test_deregistering_removes_the_dependent_rows(driver: Any) -> None:
     driver.node("n")
     driver.service("n", "w")
     driver.check("n", "cw", service_id="w")
@@ -314,7 +314,7 @@ CHANGES: dict[str, tuple[Any, set[str]]] = {
 
 
 @pytest.mark.parametrize("what", CHANGES)
-def test_what_moves(driver: Any, what: str) -> None:
+def test_a_write_advances_only_the_indexes_that_it_affects(driver: Any, what: str) -> None:
     driver.node("n", Check("", "cn", "cn", status="passing"))
     driver.node("m", Check("", "cm", "cm", status="passing"))
     driver.service("n", "a")
@@ -370,7 +370,7 @@ def test_the_index_of_connect_instances_only_grows(driver: Any) -> None:
         assert driver.catalog.connect_index("Web") == driver.index
 
 
-def test_native_and_proxy_instances(driver: Any) -> None:
+def test_connect_instances_include_native_services_and_proxies(driver: Any) -> None:
     driver.node("n")
     driver.service("n", "w", "web", connect={"Native": True})
     driver.service("n", "p", "px", kind="connect-proxy", proxy={"DestinationServiceName": "Web"})

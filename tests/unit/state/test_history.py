@@ -94,7 +94,7 @@ def states_of(server: HistoryMachine, steps: list[tuple[Any, int, bool]]) -> dic
 
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(edits, st.just(100_000), st.booleans()), max_size=30))
-def test_it_knows_every_former_state(steps: list[tuple[Any, int, bool]]) -> None:
+def test_the_history_reproduces_every_former_state(steps: list[tuple[Any, int, bool]]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
         server = HistoryMachine()
@@ -104,7 +104,7 @@ def test_it_knows_every_former_state(steps: list[tuple[Any, int, bool]]) -> None
 
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(edits | locks, pauses, st.booleans()), max_size=30))
-def test_what_it_knows_is_true(steps: list[tuple[Any, int, bool]]) -> None:
+def test_the_history_reports_only_true_former_values(steps: list[tuple[Any, int, bool]]) -> None:
     """Of what changed quickly, or under a lock, it need not know everything."""
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
@@ -127,7 +127,7 @@ removals = st.one_of(
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(edits | edits | removals, st.booleans()), min_size=10, max_size=40), st.data())
-def test_it_names_what_it_lacks_and_never_guesses(steps: list[tuple[Any, bool]], data: st.DataObject) -> None:
+def test_the_history_reports_its_gaps_and_never_guesses(steps: list[tuple[Any, bool]], data: st.DataObject) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
         server = HistoryMachine()
@@ -202,7 +202,7 @@ def test_a_change_tells_who_when_and_what(server: HistoryMachine) -> None:
     assert (created.before, created.after) == (None, changed.before)
 
 
-def test_it_is_listed_page_by_page(server: HistoryMachine, small: None) -> None:
+def test_the_history_is_listed_page_by_page(server: HistoryMachine, small: None) -> None:
     for number in range(20):
         server.do(c.KVSet(b"k%d" % number, b"v"))
     server.do(c.KVDeleteTree(b"k"))  # many changes with the same index
@@ -288,7 +288,7 @@ def test_a_heartbeat_does_not_hide_the_last_edit_of_its_folder(server: HistoryMa
     assert undone(server, b"app/") == {b"app/dsn": b"30"}
 
 
-def test_large_values_keep_their_fact(server: HistoryMachine) -> None:
+def test_a_change_of_a_large_value_is_recorded_without_the_value(server: HistoryMachine) -> None:
     made = server.do(c.KVSet(b"large", b"x" * (history_pages.VALUE_MAX + 1)), HOUR)
     server.do(c.KVSet(b"large", b"small"), HOUR)
     [change, _], _ = server.past().changes(10)
@@ -296,7 +296,7 @@ def test_large_values_keep_their_fact(server: HistoryMachine) -> None:
     assert server.past().undo(made).left == [(b"large", TOO_LARGE)]
 
 
-def test_a_folder_comes_back(server: HistoryMachine, small: None) -> None:
+def test_an_undo_restores_a_deleted_folder(server: HistoryMachine, small: None) -> None:
     for number in range(9):
         server.do(c.KVSet(b"app/%d" % number, b"%d" % number, number), HOUR)
     before = server.content()
@@ -319,7 +319,7 @@ def test_an_undo_leaves_locked_keys(server: HistoryMachine) -> None:
     assert server.past().undo(made).left == [(b"leader", LOCKED)]
 
 
-def test_the_past_by_time(server: HistoryMachine) -> None:
+def test_a_former_state_is_found_by_time(server: HistoryMachine) -> None:
     times = [(server.do(c.KVSet(b"k%d" % (n % 3), b"%d" % n), HOUR), server.now) for n in range(10)]
     past = server.past()
     for index, at in times:
@@ -361,7 +361,7 @@ def test_old_changes_are_dropped(server: HistoryMachine, small: None) -> None:
     assert not server.store.history.on and not server.store.history.open
 
 
-def test_what_is_forgotten_is_nowhere(server: HistoryMachine, small: None) -> None:
+def test_a_forgotten_value_is_kept_nowhere(server: HistoryMachine, small: None) -> None:
     for number in range(30):
         server.do(c.KVSet(b"app/secret", b"secret %d" % number), HOUR)
         server.do(c.KVSet(b"app/other", b"other %d" % number), HOUR)
@@ -418,7 +418,7 @@ def test_a_failed_transaction_leaves_no_trace(server: HistoryMachine) -> None:
     assert server.past().changes(10) == ([], None)
 
 
-def test_it_begins_anew_with_a_restored_state(server: HistoryMachine) -> None:
+def test_the_history_starts_anew_after_a_restore(server: HistoryMachine) -> None:
     server.do(c.HistoryExclude([b"secret/"], BEGUN))
     server.do(c.KVSet(b"a", b"before"), HOUR)
     [rows] = encode_rows([KVEntry(b"a", b"restored", 0, 900, 900)])
@@ -432,7 +432,7 @@ def test_it_begins_anew_with_a_restored_state(server: HistoryMachine) -> None:
     assert known(server, end) == {b"a": (b"restored", 0)}
 
 
-def test_signatures() -> None:
+def test_the_audit_header_is_added_parsed_and_removed() -> None:
     command = c.encode(c.KVSet(b"a", b"b"))
     data = with_header(command, b"me", 77)
     assert parse_header(data) == (77, b"me") and without_header(data) == command

@@ -32,7 +32,7 @@ def reads(monkeypatch: pytest.MonkeyPatch) -> list[Page]:
 
 
 @pytest.mark.parametrize("recurse", [False, True])
-def test_many_purges_cost_a_step_what_few_do(recurse: bool) -> None:
+def test_the_cost_of_a_cleanup_step_does_not_grow_with_the_purges(recurse: bool) -> None:
     longest = []
     for count in (20, 1000):
         server = filled(4)

@@ -57,7 +57,7 @@ def test_cas_0_only_creates(driver: Any) -> None:
     assert driver.do(c.KVCas(b"none", b"2", 0, 5)) is False and driver.kv.get(b"none") is None
 
 
-def test_delete_cas(driver: Any) -> None:
+def test_a_delete_with_cas_needs_the_exact_index(driver: Any) -> None:
     index = driver.set(b"k")
     assert driver.do(c.KVDeleteCas(b"k", 0)) is False
     assert driver.do(c.KVDeleteCas(b"k", index + 1)) is False
@@ -66,7 +66,7 @@ def test_delete_cas(driver: Any) -> None:
     assert driver.do(c.KVDeleteCas(b"k", index)) is True and driver.kv.get(b"k") is None
 
 
-def test_lists_and_names(driver: Any) -> None:
+def test_keys_are_listed_by_prefix_in_byte_order(driver: Any) -> None:
     for key in (b"a/b/c", b"a/b", b"a", b"ab", b"b", b"a/\xff", b"\xff\xff", b"\xff\xff\x00"):
         driver.set(key)
     assert driver.kv.keys(b"a/") == [b"a/b", b"a/b/c", b"a/\xff"]
@@ -172,7 +172,7 @@ def test_acquire_by_another_is_refused_and_moves_nothing(locked: Any) -> None:
     assert locked.kv.index == index and locked.kv.get(b"k").value == b"v"
 
 
-def test_acquire_again_by_the_holder(locked: Any) -> None:
+def test_the_holder_can_acquire_its_lock_again(locked: Any) -> None:
     index = locked.kv.index
     assert locked.lock(b"k", SID) is True
     assert locked.kv.index == index
@@ -224,7 +224,7 @@ def test_another_spelling_is_another_holder_and_ends_with_the_session(locked: An
         ("abc", 'invalid session "abc"'),
     ],
 )
-def test_refused_acquires(driver: Any, session: str, text: str) -> None:
+def test_an_invalid_acquire_is_refused_and_writes_nothing(driver: Any, session: str, text: str) -> None:
     result = driver.lock(b"k", session)
     assert isinstance(result, ApplyError) and str(result).startswith(text)
     assert driver.kv.get(b"k") is None and driver.kv.index == 1

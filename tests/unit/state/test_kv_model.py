@@ -126,7 +126,7 @@ steps = st.one_of(
 
 @settings(max_examples=150)
 @given(st.lists(steps, min_size=20, max_size=50))
-def test_the_table_is_the_model(new_driver: Any, commands: list[Any]) -> None:
+def test_the_kv_table_agrees_with_a_model(new_driver: Any, commands: list[Any]) -> None:
     driver, model = new_driver(), Model()
     driver.node("n")
     driver.session(1, behavior="delete")
@@ -178,7 +178,7 @@ def test_a_view_shows_the_moment_it_was_made(new_driver: Any, before: list[Any],
     assert got + list(entries) == expected
 
 
-def test_a_long_view_while_everything_changes(new_driver: Any) -> None:
+def test_a_view_stays_unchanged_while_all_keys_change(new_driver: Any) -> None:
     driver = new_driver()
     for n in range(3000):
         driver.set(b"%05d" % (2 * n))

@@ -30,7 +30,7 @@ def ready(driver: Any) -> Any:
     return driver
 
 
-def test_create(ready: Any) -> None:
+def test_creating_a_session_stores_it_and_emits_one_effect(ready: Any) -> None:
     assert ready.session(1, node="N", checks=("C",), ttl="10s") == SID
     session = ready.sessions.get(SID.upper())
     assert session == ready.sessions.list()[0] == ready.sessions.of_node("n")[0]
@@ -49,7 +49,7 @@ def test_create(ready: Any) -> None:
         ({"node": "m", "checks": ("bad",)}, "Missing check 'bad' registration"),
     ],
 )
-def test_refused(ready: Any, more: dict[str, Any], text: str) -> None:
+def test_an_invalid_session_is_refused_and_not_stored(ready: Any, more: dict[str, Any], text: str) -> None:
     ready.check("n", "bad", "critical")
     result = ready.session(1, **more)
     assert isinstance(result, ApplyError) and str(result) == text
@@ -61,7 +61,7 @@ def test_an_id_is_used_once(ready: Any) -> None:
     assert isinstance(ready.session(1), ApplyError)
 
 
-def test_list_is_by_id(ready: Any) -> None:
+def test_sessions_are_listed_in_the_order_of_their_ids(ready: Any) -> None:
     for number in (3, 1, 2):
         ready.session(number)
     assert [session.id[-1] for session in ready.sessions.list()] == ["1", "2", "3"]
@@ -75,7 +75,7 @@ def test_what_is_no_uuid_is_no_session(ready: Any, bad: str) -> None:
     assert ready.do(c.SessionDestroy(bad)) is True
 
 
-def test_destroy_of_an_unknown_one(ready: Any) -> None:
+def test_destroying_an_unknown_session_succeeds_and_changes_nothing(ready: Any) -> None:
     assert ready.do(c.SessionDestroy(SID)) is True
     assert ready.sessions.index == 1 and ready.machine.drain_effects() == []
 
@@ -111,7 +111,7 @@ STAYS: dict[str, Any] = {
 
 @pytest.mark.parametrize("how", ENDS)
 @pytest.mark.parametrize("behavior", ["release", "delete"])
-def test_ends(ready: Any, how: str, behavior: str) -> None:
+def test_an_invalidated_session_releases_or_deletes_its_keys(ready: Any, how: str, behavior: str) -> None:
     ready.session(1, behavior=behavior, checks=("c",), service_checks=("sc",), lock_delay_ns=7)
     for key in (b"b", b"a"):
         ready.lock(key, SID)
@@ -137,7 +137,7 @@ def test_ends(ready: Any, how: str, behavior: str) -> None:
 
 
 @pytest.mark.parametrize("how", STAYS)
-def test_stays(ready: Any, how: str) -> None:
+def test_a_session_survives_changes_that_do_not_invalidate_it(ready: Any, how: str) -> None:
     ready.session(1, behavior="delete", checks=("c",), service_checks=("sc",))
     ready.lock(b"k", SID)
     index, entry = ready.sessions.index, ready.kv.get(b"k")
@@ -149,7 +149,7 @@ def test_stays(ready: Any, how: str) -> None:
     assert fired == [[], []] and ready.machine.drain_effects() == []
 
 
-def test_does_not_come_back(ready: Any) -> None:
+def test_an_invalidated_session_does_not_come_back(ready: Any) -> None:
     ready.session(1, checks=("c",))
     ready.check("n", "c", "critical")
     ready.check("n", "c", "passing")

@@ -48,7 +48,7 @@ def check(found: Any, expected: dict[bytes, int]) -> None:
 @settings(max_examples=300)
 @given(steps)
 @example([*(("put", name) for name in (b"ba", b"bc", b"c", b"bb")), ("undone", b"bb"), ("undone", b"b")])
-def test_it_is_a_sorted_dict(commands: list[tuple[str, bytes]]) -> None:
+def test_the_map_behaves_like_a_sorted_dict(commands: list[tuple[str, bytes]]) -> None:
     rows: SortedMap[int] = SortedMap(int)
     model: dict[bytes, int] = {}
     views = []
@@ -80,7 +80,7 @@ def test_it_is_a_sorted_dict(commands: list[tuple[str, bytes]]) -> None:
 
 
 @given(st.lists(st.tuples(names, st.integers(1, 99))))
-def test_it_is_filled_from_rows(given_rows: list[tuple[bytes, int]]) -> None:
+def test_a_map_is_built_from_rows(given_rows: list[tuple[bytes, int]]) -> None:
     rows = SortedMap(int, given_rows)
     check(rows.under(b""), under(dict(given_rows), b""))
     assert rows.newest_under(b"") == max(dict(given_rows).values(), default=0)
@@ -90,7 +90,9 @@ bounds = st.lists(st.binary(max_size=3), max_size=8, unique=True).map(sorted)
 
 
 @given(st.sets(names), bounds, st.booleans())
-def test_parts_of_a_slice(given_names: set[bytes], ends: list[bytes], endless: bool) -> None:
+def test_a_slice_has_the_names_and_values_of_its_range(
+    given_names: set[bytes], ends: list[bytes], endless: bool
+) -> None:
     """Every other range between the bounds; ``endless``: the last one has no end."""
     found = SortedMap(int, ((name, len(name)) for name in given_names)).under(b"")
     ranges: list[tuple[bytes, bytes | None]] = list(zip(ends[::2], ends[1::2], strict=False))
@@ -116,7 +118,7 @@ def test_a_map_filled_in_order_needs_no_more_memory_than_one_made_of_all_rows(mo
     assert sizes[0] <= 1.1 * sizes[1]
 
 
-def test_the_oldest_go_without_a_look_at_the_others() -> None:
+def test_the_oldest_rows_are_removed_without_a_scan() -> None:
     rows = SortedMap(int, [(b"a", 2), (b"b", 1), (b"c", 2), (b"d", 2)])
     for name, newest in ((b"b", 2), (b"c", 2), (b"a", 2), (b"d", 0)):
         rows.remove(name, oldest=True)

@@ -64,7 +64,7 @@ def test_a_session_still_holds_what_a_refused_transaction_had_deleted_and_locked
     assert list(ready.kv.held_by(SID)) == [b"k"]
 
 
-def test_all_share_one_index_and_later_ones_see_earlier_ones(driver: Any) -> None:
+def test_operations_share_one_index_and_see_the_earlier_ones(driver: Any) -> None:
     ops = [kv("set", b"a", b"1"), kv("get", b"a"), kv("set", b"ab"), kv("get-tree", b"a"), kv("delete", b"a")]
     result = driver.do(c.Txn([*ops, kv("check-not-exists", b"a")]))
     one = KVEntry(b"a", b"1", 0, driver.index, driver.index)
@@ -88,7 +88,7 @@ def test_all_share_one_index_and_later_ones_see_earlier_ones(driver: Any) -> Non
         (kv("check-session", session=SID), False),
     ],
 )
-def test_verbs_with_one_result(ready: Any, op: KVOp, with_value: bool) -> None:
+def test_these_verbs_return_the_entry_of_their_key(ready: Any, op: KVOp, with_value: bool) -> None:
     result = ready.do(c.Txn([op]))
     assert result == TxnResult([KVResult(ready.kv.get(op.key), with_value)], [])
 
@@ -106,7 +106,7 @@ def test_verbs_with_one_result(ready: Any, op: KVOp, with_value: bool) -> None:
         kv("get-tree", b"none"),
     ],
 )
-def test_verbs_without_result(ready: Any, op: KVOp) -> None:
+def test_these_verbs_succeed_without_a_result(ready: Any, op: KVOp) -> None:
     assert ready.do(c.Txn([op])) == TxnResult([], [])
 
 
@@ -134,23 +134,23 @@ def test_verbs_without_result(ready: Any, op: KVOp) -> None:
         (kv("get-tree", b""), "Must provide key"),
     ],
 )  # fmt: skip
-def test_texts(ready: Any, op: KVOp, text: str) -> None:
+def test_a_failed_kv_operation_has_the_exact_error_and_changes_nothing(ready: Any, op: KVOp, text: str) -> None:
     before = ready.state()
     assert errors(ready.do(c.Txn([kv("set", b"other"), op]))) == [(1, text)]
     assert ready.state() == before
 
 
-def test_all_errors_each_as_if_those_before_had_not_failed(ready: Any) -> None:
+def test_every_failed_operation_of_a_transaction_is_reported(ready: Any) -> None:
     result = ready.do(c.Txn([kv("cas", b"a", b"1", index=7), kv("set", b"b"), kv("get", b"b"), kv("get", b"a")]))
     assert errors(result) == [(0, 'failed to set key "a", index is stale'), (3, 'key "a" doesn\'t exist')]
 
 
-def test_preconditions_hide_the_rest(ready: Any) -> None:
+def test_failed_preconditions_hide_the_other_errors(ready: Any) -> None:
     result = ready.do(c.Txn([kv("get", b"none"), kv("set", b"")]))
     assert errors(result) == [(1, "Must provide key")]
 
 
-def test_lock_delays_are_the_callers(driver: Any) -> None:
+def test_lock_delays_are_checked_by_the_caller_of_a_transaction(driver: Any) -> None:
     ops = [kv("lock", b"a"), kv("lock", b"b"), kv("set", b"a")]
     assert precheck(ops, lambda key: key == b"a") == [OpError(0, 'failed to lock key "a" due to lock delay')]
     assert precheck(ops) == []
@@ -176,7 +176,7 @@ def test_writes_without_change_show_the_old_index(ready: Any) -> None:
         ([CheckOp("delete", Check("n", "c", "c"))], False),
     ],
 )
-def test_reads(ops: list[Any], read: bool) -> None:
+def test_a_read_only_transaction_is_recognized(ops: list[Any], read: bool) -> None:
     assert is_read(ops) is read
 
 
@@ -195,7 +195,7 @@ def test_read_only_evaluation_changes_nothing(ready: Any) -> None:
 # Catalog
 
 
-def test_node_service_check(driver: Any) -> None:
+def test_a_transaction_writes_a_node_a_service_and_a_check(driver: Any) -> None:
     service, check = Service("n", "w", "web", ["t"]), Check("n", "c", "c", service_id="w")
     result = driver.do(c.Txn([NodeOp("set", N), ServiceOp("set", service), CheckOp("set", check)]))
     catalog = driver.catalog
@@ -213,7 +213,7 @@ def test_node_service_check(driver: Any) -> None:
     assert catalog.nodes() == catalog.services() == catalog.checks() == []
 
 
-def test_node_get_by_id(driver: Any) -> None:
+def test_a_transaction_reads_a_node_by_its_id(driver: Any) -> None:
     node_id = "11111111-1111-4111-8111-111111111111"
     driver.node("n", node_id=node_id)
     get = NodeOp("get", Node(node_id, "", "", ""))
@@ -232,7 +232,7 @@ OPS = {
 
 
 @pytest.mark.parametrize("kind", OPS)
-def test_catalog_check_and_set(driver: Any, kind: str) -> None:
+def test_catalog_operations_with_cas_compare_the_index(driver: Any, kind: str) -> None:
     op, row, name = OPS[kind]
     driver.node("n")
 
@@ -274,7 +274,7 @@ def test_catalog_check_and_set(driver: Any, kind: str) -> None:
         (CheckOp("set", Check("n", "c", "c", service_id="no")), "Missing service registration"),
     ],
 )
-def test_catalog_texts(driver: Any, op: Any, text: str) -> None:
+def test_a_failed_catalog_operation_has_the_exact_error_and_changes_nothing(driver: Any, op: Any, text: str) -> None:
     driver.node("n")
     before = driver.state()
     assert errors(driver.do(c.Txn([op]))) == [(0, text)]

@@ -36,7 +36,7 @@ PREFIXES = [b"", b"a", b"a/", b"a/b", b"a/b/c/d", b"c", b"\xff"]
         (c.TombstoneReap(99), False),
     ],
 )
-def test_a_key(driver: Any, command: Any, wakes: bool) -> None:
+def test_a_key_watch_fires_only_for_changes_of_its_key(driver: Any, command: Any, wakes: bool) -> None:
     driver.set(b"k", b"v")
     driver.set(b"k/x", b"v")
     driver.do(c.KVDelete(b"k/x"))
@@ -64,7 +64,7 @@ def test_the_end_of_a_session_wakes_its_keys(driver: Any) -> None:
     assert woken == [[driver.index]] * 2 and not still
 
 
-def test_once_after_the_whole_transaction(driver: Any) -> None:
+def test_a_watch_fires_once_after_the_whole_transaction(driver: Any) -> None:
     seen: list[Any] = []
     driver.watches.prefix(b"p/", lambda: seen.append(driver.kv.keys(b"p/")))
     driver.do(c.Txn([KVOp("set", b"p/1", b""), KVOp("set", b"p/2", b""), KVOp("delete", b"p/1")]))
@@ -85,7 +85,7 @@ def test_a_callback_may_watch_again(driver: Any) -> None:
     assert fired == indexes
 
 
-def test_cancel(driver: Any) -> None:
+def test_a_cancelled_watch_does_not_fire(driver: Any) -> None:
     fired: list[str] = []
     handles = [driver.watches.key(b"k", lambda: fired.append("a")), driver.watches.prefix(b"k", lambda: None)]
     driver.watches.key(b"k", lambda: fired.append("b"))
@@ -97,7 +97,7 @@ def test_cancel(driver: Any) -> None:
     assert len(driver.watches) == 0
 
 
-def test_cancel_of_one_that_fires_in_the_same_round(driver: Any) -> None:
+def test_a_watch_can_be_cancelled_in_the_round_in_which_it_would_fire(driver: Any) -> None:
     watches = Watches()
     fired: list[str] = []
 
@@ -112,7 +112,7 @@ def test_cancel_of_one_that_fires_in_the_same_round(driver: Any) -> None:
     assert fired == ["a"], "a cancelled callback is not called"
 
 
-def test_sessions(driver: Any) -> None:
+def test_session_watches_fire_only_for_their_sessions(driver: Any) -> None:
     driver.node("n")
     driver.node("m")
     driver.session(2, node="m")
@@ -158,7 +158,7 @@ changes = st.one_of(
 
 @settings(deadline=None)
 @given(st.lists(changes, min_size=5, max_size=12), st.booleans())
-def test_exactly_the_watches_whose_part_changed(new_driver: Any, commands: list[Any], crowded: bool) -> None:
+def test_exactly_the_watches_of_changed_data_fire(new_driver: Any, commands: list[Any], crowded: bool) -> None:
     """``crowded`` makes recursive deletes go through the keys, otherwise through the watches."""
     driver = new_driver()
     for name in NAMES:

@@ -229,7 +229,7 @@ def test_every_stop_leaves_the_old_or_the_new_state(keeping: str, kind: type[Sto
 
 
 @pytest.mark.parametrize("forgotten", ["sync", "sync_dir", "reset", "hard state", "supersede"])
-def test_storage_that_forgets_something_is_found_out(forgotten: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_deliberate_durability_bug_is_detected(forgotten: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The tests above have teeth: each of these deliberate faults fails them."""
 
     class Forgetful(StoppingFiles):

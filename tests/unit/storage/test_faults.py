@@ -69,7 +69,7 @@ def test_a_save_is_one_write_and_one_sync() -> None:
     assert files.calls == ["write", "sync"]
 
 
-def test_nothing_new_is_no_work() -> None:
+def test_an_empty_save_does_no_io() -> None:
     files, storage = opened()
     storage.save(HardState(1, "me", 0), [])
     storage.save(None, [])
@@ -95,7 +95,7 @@ def test_a_full_disk_changes_nothing_and_can_be_tried_again(code: int, short: in
 
 
 @pytest.mark.parametrize("name", ["create", "write", "rename"])
-def test_a_disk_that_is_full_when_a_segment_is_due(name: str) -> None:
+def test_a_full_disk_at_a_segment_rollover_is_survived(name: str) -> None:
     files, storage = opened(segment_bytes=100)
     before = whole_disk(files)
     for _ in range(3):
@@ -109,7 +109,7 @@ def test_a_disk_that_is_full_when_a_segment_is_due(name: str) -> None:
     assert storage.recovered.hard_state == HardState(2, "you", 2)
 
 
-def test_a_full_disk_after_the_new_segment_was_made() -> None:
+def test_a_full_disk_after_a_segment_rollover_is_survived() -> None:
     files, storage = opened(segment_bytes=100)
     files.fail("write", errno.ENOSPC, after=2)  # the segment, and log-end
     with pytest.raises(DiskFullError):
@@ -193,7 +193,7 @@ def test_writes_that_get_nowhere_end_all_writing() -> None:
 
 
 @pytest.mark.parametrize("name", ["make_dir", "lock"])
-def test_a_read_only_file_system_at_start(name: str) -> None:
+def test_a_read_only_file_system_fails_the_start(name: str) -> None:
     files = FaultyFiles()
     files.fail(name, errno.EROFS)
     with pytest.raises(StorageError, match=f"{ROOT}.*{os.strerror(errno.EROFS)}"):
@@ -201,7 +201,7 @@ def test_a_read_only_file_system_at_start(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["create", "write", "rename"])
-def test_a_full_disk_at_the_first_start(name: str) -> None:
+def test_a_full_disk_fails_the_first_start(name: str) -> None:
     files = FaultyFiles()
     files.fail(name, errno.ENOSPC)
     with pytest.raises(DiskFullError):
@@ -210,7 +210,7 @@ def test_a_full_disk_at_the_first_start(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["read", "names", "open", "sync", "sync_dir"])
-def test_a_disk_that_fails_at_start(name: str) -> None:
+def test_an_io_error_fails_the_start(name: str) -> None:
     files, _ = opened()
     files.kill()
     files.fail(name, errno.EIO)
@@ -328,7 +328,7 @@ def test_receiving_on_a_full_disk_starts_again_later() -> None:
     assert storage.snapshots.receive(META, 3, b"def") == 0
 
 
-def test_room_that_cannot_be_reserved_is_done_without_and_a_broken_disk_is_told() -> None:
+def test_failed_preallocation_is_tolerated_but_an_io_error_is_reported() -> None:
     files = FaultyFiles()  # in memory no room can be reserved
     storage = RaftStorage.open(ROOT, files)
     files.calls.clear()

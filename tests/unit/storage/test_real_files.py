@@ -17,7 +17,7 @@ from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.steps import Steps
 
 
-def test_a_whole_life(tmp_path: Path) -> None:
+def test_log_and_snapshot_on_a_real_disk_survive_a_reopening(tmp_path: Path) -> None:
     path = tmp_path / "new" / "raft"
     storage = RaftStorage.open(path, segment_bytes=2000)
     entries = [Entry(1, index, 0, b"%d" % index * 20) for index in range(1, 101)]
@@ -95,7 +95,7 @@ def test_a_large_save_takes_several_writes(tmp_path: Path, monkeypatch: pytest.M
     storage.close()
 
 
-def test_a_really_full_disk() -> None:
+def test_a_real_full_disk_is_reported_as_full() -> None:
     """/dev/full refuses every write with ENOSPC."""
     files, guard = Files(), Guard()
     handle = files.open(Path("/dev/full"))
@@ -120,7 +120,7 @@ def test_a_permission_is_not_taken_for_a_broken_disk(number: int, advice: str) -
         assert str(error.value).endswith(advice)
 
 
-def test_file_systems_that_can_do_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Shared folders of virtual machines cannot sync a folder, and sandboxes cannot reserve room."""
     sync = os.fsync
 

@@ -33,7 +33,7 @@ def torn_bytes(data: bytes, last: int) -> int:
 
 
 @reserved
-def test_the_last_batch_torn_at_every_byte(reserved: int) -> None:
+def test_a_last_batch_that_is_torn_at_any_byte_is_dropped(reserved: int) -> None:
     files = written()
     [path] = segments(files)
     data = files.contents(path)
@@ -56,7 +56,7 @@ def test_the_last_batch_torn_at_every_byte(reserved: int) -> None:
 
 
 @reserved
-def test_the_last_batch_with_any_sector_missing(reserved: int) -> None:
+def test_a_last_batch_with_any_missing_sector_is_dropped(reserved: int) -> None:
     files = MemoryFiles()
     storage = RaftStorage.open(ROOT, files)
     storage.save(HardState(1, "me", 0), entries(1, 1, 1))
@@ -313,7 +313,7 @@ def test_what_is_recovered_is_synced_before_it_is_relied_on() -> None:
     assert storage.recovered.hard_state == HardState(9, "you", 0)
 
 
-def test_a_term_that_no_election_reaches_is_as_if_it_had_not_come() -> None:
+def test_an_impossibly_large_stored_term_is_ignored() -> None:
     files = MemoryFiles()
     storage = RaftStorage.open(ROOT, files)
     storage.save(HardState(4, "me", 0), entries(3, 1, 3))

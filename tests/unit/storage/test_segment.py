@@ -61,7 +61,7 @@ def test_what_is_written_is_read_back(batches: list[list[Entry]]) -> None:
         assert [Entry(term, index, kind - 16, payload) for kind, term, index, payload, _ in batch.frames] == written
 
 
-def test_the_byte_table_of_the_design_page() -> None:
+def test_a_segment_has_the_byte_layout_of_the_design_page() -> None:
     data = HEADER.encode()
     assert len(data) == 64
     assert data[:8] == b"PYCWAL\r\n"
@@ -161,9 +161,9 @@ def test_entries_that_contain_a_copy_of_the_log_do_not_look_like_a_later_batch()
 
 @pytest.mark.parametrize("vote", ["", "a", "3a\0004\0005", "\udcff"])
 @pytest.mark.parametrize("forgotten", [NOTHING, (3, 17), ANYTHING])
-def test_a_vote_and_what_is_forgotten(vote: str, forgotten: Position) -> None:
+def test_a_vote_is_encoded_together_with_the_record_of_a_disk_loss(vote: str, forgotten: Position) -> None:
     assert decode_vote(encode_vote(HardState(5, vote, 1, forgotten))) == (vote, forgotten)
 
 
-def test_a_vote_of_an_earlier_version() -> None:
+def test_a_vote_of_an_earlier_version_is_decoded() -> None:
     assert decode_vote(b"a\0b\0c") == ("a\0b\0c", NOTHING)

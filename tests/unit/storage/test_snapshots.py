@@ -170,7 +170,7 @@ def with_received(index: int, last: int = 20) -> tuple[MemoryFiles, RaftStorage]
     return files, storage
 
 
-def test_a_snapshot_travels_in_pieces() -> None:
+def test_a_snapshot_is_transferred_in_chunks() -> None:
     _, source = opened()
     sent = take(source, 15, state=b"much state " * 100)
     files, target = opened(last=0)

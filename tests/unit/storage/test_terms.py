@@ -43,7 +43,7 @@ def test_terms_agree_with_a_dictionary(data: st.DataObject) -> None:
             assert terms.term_at(index) == model.get(index)
 
 
-def test_a_base_nobody_knows_the_term_of() -> None:
+def test_the_term_of_the_base_index_may_be_unknown() -> None:
     terms = Terms(10, UNKNOWN)
     assert terms.term_at(10) is None
     terms.check([Entry(1, 11, 0, b"")])

@@ -13,7 +13,7 @@ from pyconsul.storage.files import Files
 from pyconsul.storage.text_file import TEXT_BYTES_MAX, TextFile
 
 
-def test_nothing_then_a_text_then_another(tmp_path: Path) -> None:
+def test_a_text_file_is_missing_then_written_then_replaced(tmp_path: Path) -> None:
     path = tmp_path / "data" / "node-id"
     file = TextFile(path)
     assert file.read() is None
@@ -30,7 +30,7 @@ def test_blanks_around_the_text_do_not_count(tmp_path: Path) -> None:
     assert TextFile(tmp_path / "x").read() == "a"
 
 
-def test_a_text_that_people_have_written(tmp_path: Path) -> None:
+def test_a_text_file_saved_by_an_editor_is_read(tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes("13\r\n".encode("utf-16"))
     assert TextFile(tmp_path / "x").read() == "13"
     (tmp_path / "x").write_bytes(b"\xfc")
@@ -38,13 +38,13 @@ def test_a_text_that_people_have_written(tmp_path: Path) -> None:
         TextFile(tmp_path / "x").read()
 
 
-def test_a_leftover_of_a_crash_is_in_nobodys_way(tmp_path: Path) -> None:
+def test_a_leftover_temporary_file_does_not_prevent_a_write(tmp_path: Path) -> None:
     (tmp_path / "x.tmp").write_text("half")
     TextFile(tmp_path / "x").write("whole")
     assert TextFile(tmp_path / "x").read() == "whole"
 
 
-def test_a_long_file_is_not_ours(tmp_path: Path) -> None:
+def test_an_oversized_text_file_is_refused(tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(b"x" * (TEXT_BYTES_MAX + 1))
     with pytest.raises(StorageError, match="not a file of this program"):
         TextFile(tmp_path / "x").read()

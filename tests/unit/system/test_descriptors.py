@@ -44,7 +44,7 @@ def test_files_are_opened_from_the_reserve(exhausted: None, tmp_path: Path) -> N
     assert resource.getrlimit(resource.RLIMIT_NOFILE) == limit
 
 
-def test_the_last_descriptors_are_not_for_others() -> None:
+def test_the_last_file_descriptors_are_reserved_for_the_agent() -> None:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     assert descriptors.is_reserved(limit - 1, from_agent=True)
     assert not descriptors.is_reserved(limit // 2, from_agent=False)

@@ -46,7 +46,7 @@ FORMS: dict[str, Callable[[bytes], bytes]] = {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_all_forms_are_used(form: str, authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
+def test_pem_files_are_accepted_in_all_forms(form: str, authority: KeyPair, made: KeyPair, tmp_path: Path) -> None:
     files = {"cert": made.certificate_pem, "key": made.key_pem, "ca": authority.certificate_pem}
     for name, pem in files.items():
         (tmp_path / name).write_bytes(FORMS[form](pem))

@@ -13,7 +13,7 @@ from pyconsul.system.tasks import Tasks, errors_logged
 pytestmark = pytest.mark.virtual_time
 
 
-async def test_all_have_ended_after_stop() -> None:
+async def test_stop_waits_for_all_tasks() -> None:
     tasks, ended = Tasks(reported_as("a test")), []
 
     async def work(name: str) -> None:

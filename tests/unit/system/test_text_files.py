@@ -8,7 +8,7 @@ from pyconsul.errors import ConfigError
 from pyconsul.system.text_files import read_data, read_text
 
 
-def test_a_text_and_its_bytes(tmp_path: Path) -> None:
+def test_read_text_drops_the_bom_and_carriage_returns_and_read_data_keeps_them(tmp_path: Path) -> None:
     file = tmp_path / "notepad.txt"
     file.write_bytes(b"\xef\xbb\xbfa\r\n")
     assert read_text(file) == "a\n"

@@ -20,7 +20,7 @@ class Worker:
         self.done.append(name)
 
 
-async def test_a_turn_ends_when_its_time_is_used_up() -> None:
+async def test_a_time_slice_ends_when_its_budget_is_used() -> None:
     time = SetClock(0.0)
     time_slices, worker = TimeSlices(time), Worker(time, 0.6)
     assert not time_slices.is_over()
@@ -32,7 +32,7 @@ async def test_a_turn_ends_when_its_time_is_used_up() -> None:
     assert not time_slices.is_over()
 
 
-async def test_what_waits_comes_first_and_in_order() -> None:
+async def test_queued_work_runs_first_and_in_order() -> None:
     time = SetClock(0.0)
     time_slices, worker = TimeSlices(time), Worker(time, 0.1)
     for name in "abc":
@@ -55,7 +55,7 @@ async def test_the_loop_gets_its_turn_in_between(part: float, each: int) -> None
 
 
 @pytest.mark.parametrize("queues", [1, 3])  # several share their time
-async def test_a_large_step_has_a_turn_for_itself(queues: int) -> None:
+async def test_a_large_step_gets_a_whole_time_slice(queues: int) -> None:
     common = TimeSlices(SetClock(0.0))
     time_slices = [common] if queues == 1 else [TimeSlices(SetClock(0.0), common) for _ in range(queues)]
     steps: list[int] = []
@@ -73,7 +73,7 @@ async def test_a_large_step_has_a_turn_for_itself(queues: int) -> None:
     await asyncio.gather(*tasks)
 
 
-async def test_what_was_begun_may_take_the_whole_turn() -> None:
+async def test_started_work_may_take_the_whole_time_slice() -> None:
     time_slices = TimeSlices(SetClock(0.0))
     assert not time_slices.is_over()
     time_slices.end()
@@ -97,7 +97,7 @@ async def test_held_work_waits_until_it_is_released() -> None:
     assert worker.done == ["a", "b"]
 
 
-async def test_queues_with_a_common_one_share_its_time_fairly() -> None:
+async def test_child_queues_share_the_time_of_their_parent_fairly() -> None:
     time = SetClock(0.0)
     common, worker = TimeSlices(time), Worker(time, 0.6)
     for name in "abc":
@@ -113,7 +113,7 @@ async def test_queues_with_a_common_one_share_its_time_fairly() -> None:
     assert set(worker.done[:6]) == set("abc"), "nobody waits until another has finished"
 
 
-async def test_who_begins_something_asks_for_the_common_time_too() -> None:
+async def test_new_work_also_checks_the_time_slice_of_the_parent() -> None:
     time = SetClock(0.0)
     common = TimeSlices(time)
     first, second = TimeSlices(time, common), TimeSlices(time, common)

@@ -18,7 +18,7 @@ def some(naming: Naming | None = None) -> Metrics:
     return metrics
 
 
-def test_json() -> None:
+def test_an_interval_is_rendered_as_json() -> None:
     shown = as_objects(some().end_interval(1_637_661_257.0), Naming())
     assert shown["Timestamp"] == "2021-11-23 09:54:00 +0000 UTC"
     assert shown["Gauges"] == [
@@ -32,7 +32,7 @@ def test_json() -> None:
     assert (sample["Count"], sample["Sum"], sample["Rate"], sample["Mean"]) == (2, 1.0, 0.1, 0.5)
 
 
-def test_dump() -> None:
+def test_an_interval_is_rendered_as_a_text_dump() -> None:
     metrics = some()
     metrics.set(STATE_NODES[0], 1, "a b:c\n")
     for value in (1, 3):
@@ -48,7 +48,7 @@ def test_dump() -> None:
     ]
 
 
-def test_prometheus() -> None:
+def test_metrics_are_rendered_in_the_prometheus_format() -> None:
     lines = as_prometheus(some()).splitlines()
     assert "# TYPE consul_raft_apply counter" in lines and "consul_raft_apply 4" in lines
     assert "# TYPE consul_raft_peers gauge" in lines and "consul_raft_peers 3" in lines
@@ -93,7 +93,7 @@ def test_statsd_has_labels_in_the_name() -> None:
     ]
 
 
-def test_dogstatsd_has_them_as_tags() -> None:
+def test_dogstatsd_has_labels_as_tags() -> None:
     naming = Naming(host="host1")
     assert list(as_dogstatsd(some().end_interval(10.0), naming, ["env:test"])) == [
         "consul.raft.peers:3.000000|g|#env:test",
@@ -119,6 +119,6 @@ def test_filters_by_the_longest_prefix() -> None:
     assert "consul_api_http" not in as_prometheus(some(Naming(rules=["+consul.raft"], keep=False)))
 
 
-def test_another_prefix() -> None:
+def test_the_prefix_of_metrics_can_be_changed_or_empty() -> None:
     assert "\npyconsul_raft_apply 4\n" in as_prometheus(some(Naming("pyconsul")))
     assert "\nraft_apply 4\n" in as_prometheus(some(Naming("")))

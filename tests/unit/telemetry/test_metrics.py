@@ -72,7 +72,7 @@ def test_a_batch_weighs_as_much_as_it_has_events() -> None:
 
 
 @given(st.integers(1, 20_000))
-def test_some_values_stand_for_all(count: int) -> None:
+def test_a_bounded_sample_represents_all_values(count: int) -> None:
     sample = Sample()
     for value in range(count):
         sample.add(float(value))

@@ -37,7 +37,7 @@ def test_time_can_be_moved(consul_server: TestServer) -> None:
     assert client.services.find("web") == []
 
 
-def test_faults(consul_server: TestServer) -> None:
+def test_the_fixture_injects_failures_and_a_missing_leader(consul_server: TestServer) -> None:
     with pyconsul.Client(consul_server.url, retry_s=0) as client:
         with consul_server.no_leader():
             assert client.leader() == ""

@@ -17,7 +17,7 @@ WITHOUT_EFFECT = {"chunked_body_max", "pipelined_max"}
 @pytest.mark.parametrize(
     "settings", [HttpSettings(kv_max_value_size=10), agent_config(limits={"kv_max_value_size": 10})]
 )
-def test_a_server_in_a_thread(settings):
+def test_a_server_in_a_thread_applies_its_settings(settings):
     with running_local_server(settings) as address:
         assert_limit_of_ten_bytes(address)
 
@@ -52,5 +52,5 @@ async def test_each_field_has_an_effect():
     assert {name for name, each in changed.items() if in_effect(each) == in_effect(usual)} == WITHOUT_EFFECT
 
 
-async def test_the_response_of_a_coroutine():
+async def test_response_of_accepts_a_coroutine():
     assert (await response_of(LocalApi().respond("GET", "/v1/kv/none"))).status == 404

@@ -38,7 +38,7 @@ async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
     await made.close()
 
 
-async def test_a_change_excludes_others(store: AgentStore) -> None:
+async def test_a_commit_makes_a_conflicting_one_fail(store: AgentStore) -> None:
     assert await store.commit(TRANSACTION)
     assert not await store.commit([RepairWrite(NETWORKS, 0, 0, None, b'{"networks": []}')])
     assert set((await store.read()).networks) == {7}
@@ -59,7 +59,9 @@ async def test_a_change_whose_answer_is_lost_is_made_once(
     assert set((await store.read()).networks) == {7}
 
 
-async def test_without_a_leader(store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reads_and_commits_raise_a_retry_error_without_a_leader(
+    store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
     with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
         await store.read()
@@ -78,7 +80,7 @@ async def test_a_host_is_held_by_its_session(store: AgentStore) -> None:
     assert list(view.sessions.values()) == [session]
 
 
-async def test_who_may_not_read_does_not_see_an_empty_store(
+async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
     store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It looks the same: no hosts and no networks."""

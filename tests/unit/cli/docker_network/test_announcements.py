@@ -10,7 +10,7 @@ from pyconsul_cli.docker_network.announcements import announcement
 MAC = "02:42:0a:4d:00:02"
 
 
-def test_an_ipv4_address() -> None:
+def test_an_ipv4_address_is_announced_by_gratuitous_arp() -> None:
     """Asked by itself for itself, by ARP."""
     frame = announcement("10.77.0.2", MAC)
     assert frame[:14] == b"\xff" * 6 + bytes.fromhex("02420a4d00020806")
@@ -18,7 +18,7 @@ def test_an_ipv4_address() -> None:
     assert sender == target == ip_address("10.77.0.2").packed
 
 
-def test_an_ipv6_address() -> None:
+def test_an_ipv6_address_is_announced_to_all_nodes_with_a_valid_checksum() -> None:
     """Its checksum over the packet and the addresses is right."""
     frame = announcement("fd00:5::2", MAC)
     assert frame[:14] == bytes.fromhex("33330000000102420a4d000286dd")

@@ -69,7 +69,9 @@ async def ask(address: tuple[str, int], question: bytes, over_tcp: bool = False)
         ("all", wire.AAAA, wire.NOERROR, ANSWERS_MAX),
     ],
 )
-async def test_answers(name: str, kind: int, code: int, count: int, over_tcp: bool) -> None:
+async def test_a_dns_answer_has_the_right_code_and_fits_into_a_datagram(
+    name: str, kind: int, code: int, count: int, over_tcp: bool
+) -> None:
     async with served() as address:
         answer = await ask(address, wire.write_question(name, kind), over_tcp)
     assert answer[3] & 0xF == code
@@ -137,7 +139,7 @@ async def test_other_names_are_those_that_the_host_knows_at_that_moment(hosts: d
 
 
 @pytest.mark.virtual_time
-async def test_a_question_that_comes_back_goes_round_once(
+async def test_a_dns_forwarding_loop_ends_after_one_round(
     hosts: dict[str, Host], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The host's resolver is a container, which asks Docker's DNS, which asks us."""

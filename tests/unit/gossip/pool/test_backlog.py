@@ -18,7 +18,7 @@ class WorkingClock(SystemClock):
         return self.time
 
 
-async def test_a_turn_does_some_and_leaves_the_rest_in_order() -> None:
+async def test_one_iteration_handles_part_of_the_backlog_and_keeps_the_order() -> None:
     clock = WorkingClock()
     done: list[int] = []
 
@@ -38,7 +38,7 @@ async def test_a_turn_does_some_and_leaves_the_rest_in_order() -> None:
     assert done[-1] == 5
 
 
-async def test_what_has_no_room_is_lost() -> None:
+async def test_a_full_backlog_drops_work() -> None:
     clock = WorkingClock()
     done: list[str] = []
 

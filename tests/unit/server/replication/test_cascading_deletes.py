@@ -49,7 +49,7 @@ def applied(machine: StateMachine, command: Command[Any]) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize("command", [Deregister("big"), Deregister("big", check_id="alive"), FAILS])
-def test_much_ends_in_steps(command: Command[Any]) -> None:
+def test_a_large_cascading_delete_is_split_into_bounded_entries(command: Command[Any]) -> None:
     machine = filled(3 * ROWS_AT_ONCE, 3, KEYS_AT_ONCE // 2)
     entries, longest = applied(machine, command)
     assert entries >= 4 and longest < STEPS_MAX
@@ -78,7 +78,7 @@ def test_many_services_of_a_node_are_deleted_in_entries_of_their_own_before_the_
     assert left == [ROWS_AT_ONCE + 1, 1, 0]
 
 
-def test_little_ends_at_once() -> None:
+def test_a_small_cascading_delete_is_not_split() -> None:
     store = filled(ROWS_AT_ONCE, 3, 10).store
     for command in (Deregister("big"), Deregister("big", "s1"), Deregister("none"), FAILS, Register(NODE)):
         assert list(split_cascade(command, store)) == []

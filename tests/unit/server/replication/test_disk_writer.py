@@ -75,7 +75,7 @@ class Writer:
         return done
 
 
-async def test_what_waits_for_a_sync_is_saved_by_one_more() -> None:
+async def test_batches_queued_during_a_sync_share_the_next_one() -> None:
     writer = Writer()
     writer.disk.gate.clear()
     first = writer.save(1)
@@ -110,7 +110,7 @@ async def test_after_a_failure_nothing_is_reported_as_done() -> None:
     assert writer.disk.saves == []
 
 
-async def test_what_makes_room_does_not_wait_for_it() -> None:
+async def test_a_cleanup_job_does_not_wait_on_a_full_disk() -> None:
     writer = Writer()
     writer.disk.fail = [DiskFullError("full")] * 1_000_000
     done = writer.save(1)

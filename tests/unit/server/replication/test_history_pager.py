@@ -246,7 +246,7 @@ def test_damage_does_not_get_into_a_snapshot(number: int) -> None:
     assert bool(server.store.history.gaps) == (number == FORMAT_4)
 
 
-def test_a_damaged_page_in_a_snapshot_of_the_last_release(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_damaged_page_in_a_snapshot_of_the_last_release_is_tolerated(caplog: pytest.LogCaptureFixture) -> None:
     server = PagedServer(MemoryFiles(), FORMAT_3)
     rows = list(filter(None, server.store.history.freeze()))
     at, row = next((at, row) for at, row in enumerate(rows) if row.kind == PAGE)

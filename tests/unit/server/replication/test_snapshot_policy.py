@@ -35,7 +35,7 @@ def test_snapshots_follow_entries_and_keys(keys: int, rested: bool, first: int, 
 
 @pytest.mark.parametrize("rested", [False, True])
 @pytest.mark.parametrize("keys", [0, 1000, 10_000])
-def test_each_server_has_moments_of_its_own(rested: bool, keys: int) -> None:
+def test_servers_take_snapshots_at_different_indexes(rested: bool, keys: int) -> None:
     """Also when they look rarely, and when they begin together."""
     moments = [taken(keys, rested, turn / 3, 50_000, step=7) for turn in range(3)]
     assert all(len(each) > 5 for each in moments)

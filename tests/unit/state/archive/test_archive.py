@@ -68,7 +68,7 @@ def without_empty(value: Any) -> Any:
 
 
 @pytest.mark.parametrize("name", NAMES)
-async def test_archives_of_consul_hold_what_it_said(name: str) -> None:
+async def test_archives_of_consul_contain_the_recorded_state(name: str) -> None:
     expected = json.loads((DATA / f"{name}.json").read_text())
     found = await told(contents_of((DATA / f"{name}.snap").read_bytes()), expected)
     assert without_newer(found) == without_newer({part: expected[part] for part in found})
@@ -82,7 +82,7 @@ def test_pieces_of_any_size_are_read(name: str, size: int) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_what_is_written_is_read_again(name: str) -> None:
+def test_a_written_archive_is_read_back(name: str) -> None:
     contents = contents_of((DATA / f"{name}.snap").read_bytes())
     assert contents_of(archive_of(contents)) == contents
 

@@ -15,7 +15,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 
 
-def test_results(empty: StateMachine) -> None:
+def test_apply_returns_the_result_of_a_command_and_advances_the_index(empty: StateMachine) -> None:
     assert empty.apply(5, c.KVSet(b"k", b"v")) is True
     assert empty.apply(7, c.KVCas(b"k", b"v", 0, 9)) is False
     refused = empty.apply(8, c.KVLock(b"k", b"v", 0, ""))
@@ -23,7 +23,7 @@ def test_results(empty: StateMachine) -> None:
     assert empty.applied_index == 8 and empty.store.kv.index == 5
 
 
-def test_entries_without_a_command_count(empty: StateMachine) -> None:
+def test_an_entry_without_a_command_advances_the_applied_index(empty: StateMachine) -> None:
     empty.skip(3)
     assert empty.applied_index == 3 and empty.store.kv.index == 1
     with pytest.raises(InvariantError):
@@ -39,7 +39,7 @@ def test_no_entry_is_applied_twice(empty: StateMachine, index: int) -> None:
 
 
 @pytest.mark.parametrize("entry", [[999], [1, b"key", b"value", 0, "a field of a newer version"]])
-def test_what_cannot_be_read_changes_nothing(empty: StateMachine, entry: list[object]) -> None:
+def test_an_unreadable_entry_changes_nothing(empty: StateMachine, entry: list[object]) -> None:
     with pytest.raises(StorageError, match=r"entry 1 of the log .* start the newer version"):
         empty.apply_bytes(1, msgspec.msgpack.encode(entry))
     assert empty.applied_index == 0 and len(empty.store.kv.list(b"")) == 0
@@ -66,7 +66,7 @@ def test_effects_are_told_once_in_order(machine: StateMachine) -> None:
     assert machine.drain_effects() == []
 
 
-def test_autopilot_configuration(empty: StateMachine) -> None:
+def test_the_autopilot_configuration_is_stored_with_its_indexes(empty: StateMachine) -> None:
     store = empty.store
     assert store.autopilot.config is None
     assert empty.apply(1, c.AutopilotConfigSet({"a": 1}, 5)) is False
@@ -81,7 +81,7 @@ def test_autopilot_configuration(empty: StateMachine) -> None:
     assert config is not None and (config.config, config.create_index, config.modify_index) == ({"a": True}, 2, 6)
 
 
-def test_same_log_same_bytes(machine: StateMachine, log: list[c.AnyCommand]) -> None:
+def test_the_same_log_gives_the_same_snapshot_bytes(machine: StateMachine, log: list[c.AnyCommand]) -> None:
     """One server applies everything, another starts from a snapshot of a third at every place of the log."""
     expected = b"".join(machine.snapshot())
     for at in range(len(log) + 1):

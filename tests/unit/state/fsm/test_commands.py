@@ -65,7 +65,7 @@ ALL = [
 
 
 @pytest.mark.parametrize("command", ALL, ids=lambda command: type(command).__name__)
-def test_round_trip(command: c.AnyCommand) -> None:
+def test_a_command_survives_encoding_and_decoding(command: c.AnyCommand) -> None:
     assert c.decode(c.encode(command)) == command
 
 
@@ -88,7 +88,7 @@ def test_a_command_never_gets_other_fields() -> None:
         assert tuple(layout.fields) == now[layout.name], layout.name
 
 
-def test_the_bytes_of_old_logs() -> None:
+def test_commands_of_old_logs_are_decoded() -> None:
     """Written down by hand: tag, then the fields in their order."""
     assert c.decode(msgspec.msgpack.encode([1, b"k", b"v"])) == c.KVSet(b"k", b"v", 0)
     assert c.decode(msgspec.msgpack.encode([2, b"k", b"v", 3, 4])) == c.KVCas(b"k", b"v", 3, 4)
@@ -101,7 +101,7 @@ def test_the_bytes_of_old_logs() -> None:
     [b"", b"\x90", b"\xc1", msgspec.msgpack.encode([9999, b"k"]), msgspec.msgpack.encode([1, "text"]),
      c.encode(c.KVSet(b"k", b"v"))[:-1], c.encode(c.KVSet(b"k", b"v")) + b"x"],
 )  # fmt: skip
-def test_what_is_no_command(data: bytes) -> None:
+def test_bytes_that_are_not_a_command_are_refused(data: bytes) -> None:
     with pytest.raises(DecodeError, match="unreadable command in the log"):
         c.decode(data)
 

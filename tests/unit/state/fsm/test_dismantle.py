@@ -20,7 +20,7 @@ def filled() -> StateMachine:
     return machine
 
 
-def test_it_ends_empty_in_steps_and_needs_no_garbage_collector() -> None:
+def test_a_store_is_freed_in_steps_without_the_garbage_collector() -> None:
     machine = filled()
     steps = sum(1 for _ in machine.dismantle())
     assert steps >= KEYS // BLOCK_MAX

@@ -60,7 +60,7 @@ def test_a_second_restore_ends_the_first() -> None:
     assert names(state.store) == [b"b"]
 
 
-def test_what_is_given_up_is_left_to_be_freed_in_steps() -> None:
+def test_an_aborted_restore_is_freed_in_steps() -> None:
     state = machine()
     state.drain_effects()
     state.apply(2, piece("x", 0, b"a"))
@@ -80,7 +80,7 @@ def test_a_missing_piece_is_noticed() -> None:
     assert state.store.restoring is None and names(state.store) == [b"old"]
 
 
-def test_what_has_not_changed_is_in_memory_once() -> None:
+def test_a_restore_shares_unchanged_rows_with_the_old_state() -> None:
     state = machine()
     known = state.store.kv.get(b"old")
     assert known is not None

@@ -41,7 +41,7 @@ def records_in(kind: Any) -> frozenset[type[msgspec.Struct]]:
     return frozenset(found())
 
 
-def test_everything_tells_since_when_it_is_there() -> None:
+def test_every_command_and_part_declares_its_data_format() -> None:
     commands = set(get_args(c.AnyCommand))
     parts = Store().parts
     assert COMMANDS.keys() == commands, PLACE
@@ -106,7 +106,7 @@ def test_released_records_keep_the_number_of_their_fields() -> None:
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_what_a_command_needs(command: c.Command[Any], need: Requirement) -> None:
+def test_each_command_requires_the_right_data_format(command: c.Command[Any], need: Requirement) -> None:
     assert required_format(command) == need
     assert newest_format(type(command)) >= need.format
 

@@ -29,7 +29,7 @@ def test_rows_are_stored_as_released_versions_read_and_wrote_them() -> None:
     layouts.check("snapshots", {f"kind {kind}": part.row_type for kind, part in Store().parts.items()}, FORMAT)
 
 
-def test_everything_comes_back(machine: StateMachine) -> None:
+def test_a_snapshot_restores_the_whole_state(machine: StateMachine) -> None:
     other = restored(b"".join(machine.snapshot()))
     a, b = machine.store, other.store
     assert other.applied_index == machine.applied_index
@@ -54,7 +54,7 @@ def test_everything_comes_back(machine: StateMachine) -> None:
     assert a.ca.current == b.ca.current is not None
 
 
-def test_the_bytes_are_the_same_again(machine: StateMachine) -> None:
+def test_a_restored_state_gives_the_same_snapshot_bytes(machine: StateMachine) -> None:
     data = b"".join(machine.snapshot())
     assert b"".join(restored(data).snapshot()) == data
 
@@ -69,7 +69,7 @@ def test_the_format_of_the_data_comes_back(empty: StateMachine, number: int) -> 
     assert version == (1 if number <= FORMAT_2 else number)
 
 
-def test_an_empty_state(empty: StateMachine) -> None:
+def test_an_empty_state_survives_a_snapshot(empty: StateMachine) -> None:
     data = b"".join(empty.snapshot())
     assert b"".join(restored(data).snapshot()) == data
     assert restored(data).store.kv.index == 1
@@ -89,7 +89,7 @@ def test_chunks_are_small(machine: StateMachine) -> None:
     assert max(sizes) <= state_stream.CHUNK_BYTES_MAX and len(sizes) > 10 and min(sizes) > 0
 
 
-def test_it_is_of_one_moment(machine: StateMachine, log: list[Any]) -> None:
+def test_a_snapshot_is_not_affected_by_later_writes(machine: StateMachine, log: list[Any]) -> None:
     expected = b"".join(machine.snapshot())
     chunks = machine.snapshot()
     got = []
@@ -131,7 +131,7 @@ ROW = frame(2, [[b"k", b"v", 0, 5, 5]])
 END = frame(1, [])
 
 
-def test_the_format_by_hand() -> None:
+def test_a_snapshot_has_the_specified_byte_layout() -> None:
     entry = restored(HEAD + ROW + END).store.kv.get(b"k")
     assert entry is not None and (entry.value, entry.modify_index) == (b"v", 5)
 
@@ -155,7 +155,9 @@ def test_the_format_by_hand() -> None:
         (HEAD + struct.pack(">IB", 2**32 - 1, 2), "frame of 4294967295 bytes"),
     ],
 )
-def test_refused(machine: StateMachine, data: bytes, text: str) -> None:
+def test_an_invalid_snapshot_is_refused_and_leaves_the_state_unchanged(
+    machine: StateMachine, data: bytes, text: str
+) -> None:
     before = b"".join(machine.snapshot())
     fired: list[int] = []
     machine.store.watches.prefix(b"", lambda: fired.append(1))

@@ -71,7 +71,7 @@ def stored() -> Stored:
     return Stored()
 
 
-def test_a_networks_life(stored: Stored) -> None:
+def test_a_network_is_created_used_and_removed(stored: Stored) -> None:
     network = stored.network()
     assert network == Network(FIRST_VNI, "10.77.0.0/24", "10.77.0.1", "docker1", "", "prod", False, {"team": "a"}, {})
     assert stored.endpoint(network.vni) == "10.77.0.2"
@@ -94,7 +94,7 @@ def test_an_endpoint_and_a_removal_at_the_same_moment_exclude_each_other(stored:
     assert {change.key for change in removal} & {change.key for change in endpoint}
 
 
-def test_equal_names(stored: Stored) -> None:
+def test_a_second_network_cannot_take_the_name_of_the_first(stored: Stored) -> None:
     first, second = stored.network(), stored.network(name="")
     assert first.subnet != second.subnet
     with pytest.raises(NotSharedError):
@@ -112,7 +112,7 @@ def test_equal_names(stored: Stored) -> None:
         ("10.5.0.0/24", "10.6.0.0/28", "the range 10.6.0.0/28 is not a part of 10.5.0.0/24"),
     ],
 )
-def test_subnets_that_cannot_be(stored: Stored, subnet: str, part: str, text: str) -> None:
+def test_an_invalid_subnet_is_refused(stored: Stored, subnet: str, part: str, text: str) -> None:
     stored.network()
     with pytest.raises(Refused, match=text):
         stored.network(subnet, part)
@@ -128,14 +128,14 @@ def test_subnets_that_cannot_be(stored: Stored, subnet: str, part: str, text: st
         ("10.77.0.9", "is in use on docker2"),
     ],
 )
-def test_addresses_that_cannot_be(stored: Stored, address: str, text: str) -> None:
+def test_an_invalid_endpoint_address_is_refused(stored: Stored, address: str, text: str) -> None:
     vni = stored.network().vni
     assert stored.endpoint(vni, "docker2", "10.77.0.9") == "10.77.0.9"
     with pytest.raises(Refused, match=text):
         stored.endpoint(vni, "docker1", address)
 
 
-def test_only_a_part_of_the_subnet_for_containers(stored: Stored) -> None:
+def test_containers_get_addresses_only_from_the_ip_range(stored: Stored) -> None:
     vni = stored.network("10.5.0.0/24", "10.5.0.0/30").vni
     assert [stored.endpoint(vni) for _ in range(2)] == ["10.5.0.2", "10.5.0.3"]
     with pytest.raises(Refused, match="all addresses of prod"):
@@ -153,7 +153,7 @@ def test_the_gateway_is_chosen_before_the_name(stored: Stored) -> None:
         changes.set_gateway(stored.view, vni, "10.5.0.3")
 
 
-def test_ipv6_addresses_beside_the_others(stored: Stored) -> None:
+def test_ipv6_addresses_are_allocated_beside_ipv4_ones(stored: Stored) -> None:
     vni = stored.network(name="").vni
     subnet = changes.subnet6("FD00:5:0::/64", 1)
     stored.apply(changes.set_ipv6(stored.view, vni, subnet, "fd00:5::1"))
@@ -171,7 +171,7 @@ def test_ipv6_addresses_beside_the_others(stored: Stored) -> None:
         stored.endpoint(vni, wanted="fd00:5::2", is_ipv6=True)
 
 
-def test_ipv6_subnets_that_cannot_be(stored: Stored) -> None:
+def test_an_invalid_ipv6_subnet_is_refused(stored: Stored) -> None:
     first, other = (stored.network(name="").vni for _ in range(2))
     stored.apply(changes.set_ipv6(stored.view, first, "fd00:5::/64", "fd00:5::1"))
     with pytest.raises(Refused, match="fd00:5::/48 overlaps with fd00:5::/64 of the network that is being made"):
@@ -183,7 +183,7 @@ def test_ipv6_subnets_that_cannot_be(stored: Stored) -> None:
     assert changes.subnet6("", 1) != changes.subnet6("", 2)
 
 
-def test_all_subnets_in_use(stored: Stored) -> None:
+def test_a_network_is_refused_when_the_pool_has_no_free_subnet(stored: Stored) -> None:
     stored.network("10.77.0.0/16")
     with pytest.raises(Refused, match=r"all subnets of 10\.77\.0\.0/16 are in use"):
         stored.network(name="other")

@@ -26,12 +26,12 @@ def view(**reaches: list[str] | None) -> View:
     )
 
 
-def test_all_is_well() -> None:
+def test_a_healthy_overlay_has_no_problems() -> None:
     assert find_problems(view(a=["b"], b=["a"])) == []
     assert find_problems(view()) == []
 
 
-def test_a_tunnel_is_closed() -> None:
+def test_a_closed_tunnel_is_reported() -> None:
     (problem,) = find_problems(view(a=["b"], b=["a", "c"], c=["a", "b"]))
     assert problem.startswith("No packets of networks get from a to c and back: UDP port 4789 must be open")
 

@@ -40,7 +40,7 @@ def find(vni: int, asker: str, name: str) -> list[str] | None:
     return find_addresses(view(), vni, asker, name)
 
 
-def test_names_of_one_network() -> None:
+def test_a_container_resolves_the_names_in_its_own_network() -> None:
     assert find(1, "10.77.0.2", "DB") == ["10.77.0.3"]
     assert find(1, "10.77.0.2", "www") == ["10.77.0.2", "10.77.0.3"]
     assert find(1, "10.77.0.2", "db.prod_net") == ["10.77.0.3"]
