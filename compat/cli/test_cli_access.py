@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from compat.cli.exceptions import lacking
+from compat.cli.exceptions import ACL_EXCEPTIONS, lacking
 from compat.cli.recordings import UUID, Recording, difference, load
 from compat.cli.runner import run_line
 from pyconsul.testing.config import agent_config
@@ -39,19 +39,6 @@ SERVERS: dict[str, Callable[[], LocalBackend]] = {
 """By the beginning of their setups."""
 
 GIVEN_SECRET = "bootstrap json with a given secret"
-WORDS = "the same in other words"
-EXCEPTIONS = {
-    "acl: token read -expanded": WORDS,
-    "acl: policy create with bad rules": WORDS,
-    "acl: auth-method create unknown type": "aws-iam is not supported",
-    "acl: binding-rule create bad selector": WORDS,
-    "login: with a token that is no JWT": WORDS,
-    "login: with a JWT": "the recorded token has expired; tests/unit/api/test_logins.py logs in",
-    "logout: of a login token": "nobody could log in",
-    "acl: policy delete of global-management": "Consul loses the error's text",
-    "acl: policy delete by id": "Consul loses the error's text",
-    "acl: members with a token": "the test's store has another node",
-}
 
 FILES = {
     "rules.hcl": 'node_prefix "" { policy = "read" }\nagent_prefix "" { policy = "read" }\n',
@@ -132,7 +119,7 @@ def test_recordings_of_access_control(tmp_path: Path, monkeypatch: pytest.Monkey
                 ):
                     continue
                 found = stage.play(recording)
-                if found and (recording.title in EXCEPTIONS or lacking(recording)):
+                if found and (recording.title in ACL_EXCEPTIONS or lacking(recording)):
                     counts["excepted"] += 1
                 elif found:
                     wrong.append(f"{recording.title}: {recording.argv}: {found}")

@@ -15,30 +15,10 @@ import pytest
 
 from compat.cli.agent_runs import Run
 from compat.cli.agents import Stage
+from compat.cli.exceptions import AGENT_EXCEPTIONS, AGENT_NOT_PLAYED
 from compat.cli.recordings import Recording, load
 from tests.kit.processes import PYCONSUL
 
-INTERFACES = "needs its own network interfaces; unit tests cover the banner"
-NAME = "agent: {}".format
-EXCEPTIONS = {
-    NAME("HTTP address in use only"): "the log has the same errors on one line",
-    NAME("retry-join unknown provider"): "the error also names the providers that there are, and `exec=`",
-    NAME("leave that takes too long"): "a single server becomes the leader at once, so it can leave in time",
-    NAME("raft.db is damaged"): "the log has another format; the error names the file, the position and the remedy",
-    NAME("data directory in use by another server"): "the agent refuses at once and says why; Consul's waits for ever",
-    NAME("server, second signal during the leave"): "a single server leaves gossip at once; in Consul, that takes 6 s",
-    NAME("TLS in the banner"): "the certificates of the recorded agent were not kept",
-    NAME("same node name and another id joining"): "pyconsul's agent leaves before it ends, as its exit code says",
-}
-NOT_PLAYED = {
-    NAME("one private IPv4 address is chosen"): INTERFACES,
-    NAME("only loopback is up: 127.0.0.1 is chosen"): INTERFACES,
-    NAME("bind template GetInterfaceIP"): INTERFACES,
-    NAME("bind template GetPrivateIP"): INTERFACES,
-    NAME("advertise template"): INTERFACES,
-    NAME("client template with a fixed part"): INTERFACES,
-    NAME("advertise differs from bind"): "binds 0.0.0.0, which disturbs other tests; unit tests cover the banner",
-}
 FILES = {
     "cd1/10-a.hcl": 'datacenter = "from-10-a"\nnode_name = "n10a"\n',
     "cd1/20-b.json": '{"datacenter": "from-20-b"}',
@@ -105,7 +85,7 @@ class Agents(Stage):
             found = run.end()
             if other is not None:
                 self._end_other()
-        self.judge(recording, EXCEPTIONS, found)
+        self.judge(recording, AGENT_EXCEPTIONS, found)
         self._look_at_files(recording)
 
     def _look_at_files(self, recording: Recording) -> None:
@@ -169,7 +149,7 @@ def played(quick: bool) -> list[Recording]:
     return [
         each
         for each in runs()
-        if each.title not in NOT_PLAYED
+        if each.title not in AGENT_NOT_PLAYED
         and quick == ("Error starting agent" in each.stdout and "Cluster Addr: 127.0.0.50" in each.stdout)
     ]
 

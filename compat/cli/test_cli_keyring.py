@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from compat.cli.agents import Stage
+from compat.cli.exceptions import PLAIN_EXCEPTIONS
 from compat.cli.recordings import load
 from tests.kit.processes import sees, wait_for
 
@@ -55,9 +56,6 @@ def test_recordings_of_gossip_encryption(stage: Stage) -> None:
 PLAIN = ("one server without gossip encryption", "one server with enable_debug")
 MOMENT = re.compile(r"interval [0-9-]+ [0-9:.]+ \+0000 UTC \(\d\)\n")
 PLAYED_ELSEWHERE = ("acl", "login", "logout", "other commands")
-PLAIN_EXCEPTIONS = {
-    "debug: with metrics": "the recorded agent failed to write its metrics as JSON",
-}
 
 
 def play_plain(folder: Path, monkeypatch: pytest.MonkeyPatch, slow: bool) -> None:

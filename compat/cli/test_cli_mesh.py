@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from compat.cli import exceptions
+from compat.cli.exceptions import MESH_EXCEPTIONS
 from compat.cli.files import write_files
 from compat.cli.recordings import Recording, difference, load
 from compat.cli.runner import run_line
@@ -21,10 +21,6 @@ RECORDED_ADDRESS = "127.0.0.47:8500"
 RECORDED_ID = "aaaaaaaa-0004-4000-8000-000000000004"
 """Of the intention whose source is ``*``."""
 CREATED = re.compile(r"(?<=Created At:).*")
-EXCEPTIONS = {
-    **exceptions.EXCEPTIONS,
-    "intention: delete beside an intention with meta": "it is deleted; Consul fails to write the others back",
-}
 
 
 def played() -> list[Recording]:
@@ -49,7 +45,7 @@ def test_recordings_of_a_mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
             found = difference(expected, code, CREATED.sub("", stdout), stderr)
             if not found:
                 counts["hold"] += 1
-            elif recording.title in EXCEPTIONS:
+            elif recording.title in MESH_EXCEPTIONS:
                 counts["excepted"] += 1
             else:
                 wrong.append(f"{recording.title}: {recording.argv}: {found}")

@@ -13,6 +13,7 @@ import msgspec
 import pytest
 
 from compat.cli.agents import Stage
+from compat.cli.exceptions import THREE_SERVER_EXCEPTIONS
 from compat.cli.masks import masked
 from compat.cli.recordings import Recording, load
 from tests.kit.processes import AgentProcess, sees, wait_for
@@ -25,24 +26,6 @@ TWO = "docker1 and docker2 joined, docker3 alone"
 HURRY = ["-hcl", 'performance { rpc_hold_timeout = "500ms" leave_drain_time = "500ms" }']
 PATIENCE_S = 60.0
 NEEDS_NO_PATIENCE = re.compile(r"^(join|leave|force-leave|event|exec)$")
-
-NO_GRPC = "the tag of the gRPC port is missing, because that port is closed"
-OWN_WORDS = "the parser says in its own words what it expected"
-EXCEPTIONS = {
-    "members: unknown flag -filter": "Consul 1.16 and pyconsul have this flag",
-    "operator raft: list-peers -stale without leader": "-stale works without a leader, with this server's data",
-    "snapshot: save without leader": "its file is not recorded",
-    "rtt: one node: the agent is the other": "depends on how soon a new client agent is known",
-    "catalog: nodes -near=_agent": "depends on the current round-trip times",
-    "operator raft: list-peers shortly after the join": "depends on how soon the third server gets its vote",
-    "members: detailed": NO_GRPC,
-    "members: -detailed with a client": NO_GRPC,
-    "members: -segment= with a client": "clients come in order of their names, not last",
-    "members: -filter invalid": OWN_WORDS,
-    "catalog: nodes -filter invalid": OWN_WORDS,
-    "catalog: nodes -filter unknown field": "a follower looks at the expression itself, so no RPC fails",
-    "operator autopilot: state right after a change of leader": "a new leader has a state at once",
-}
 
 
 class ThreeServerStage(Stage):
@@ -185,5 +168,5 @@ def test_recordings_of_three_servers(cluster: ThreeServerStage, monkeypatch: pyt
         patience_s = 0 if NEEDS_NO_PATIENCE.match(recording.group) else PATIENCE_S
         if recording.exit == 1:
             patience_s = 0
-        cluster.play(cluster.ids(recording), EXCEPTIONS, partial(masked, recording), patience_s)
+        cluster.play(cluster.ids(recording), THREE_SERVER_EXCEPTIONS, partial(masked, recording), patience_s)
     cluster.report("three servers and a client")

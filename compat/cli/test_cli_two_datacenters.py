@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from compat.cli.agents import Stage
+from compat.cli.exceptions import TWO_DATACENTER_EXCEPTIONS
 from compat.cli.masks import masked
 from compat.cli.recordings import Recording, load
 from pyconsul.gossip.member import FAILED, LEFT
@@ -20,11 +21,6 @@ SETUP = "server w1 of dc1"
 HURRY = ["-hcl", 'gossip_wan { probe_interval = "200ms" gossip_interval = "100ms" }']
 """A first probe tells how far a server is."""
 PATIENCE_S = 30.0
-ALREADY_MISSED = "gossip has missed the server before somebody asks, so the error says that nobody is there"
-EXCEPTIONS = {
-    "kv get: -datacenter that is down": ALREADY_MISSED,
-    "kv put: -datacenter that is down": ALREADY_MISSED,
-}
 
 
 class Pair(Stage):
@@ -63,5 +59,5 @@ def test_recordings_of_two_datacenters(pair: Pair, monkeypatch: pytest.MonkeyPat
         if recording.setup.startswith(SETUP):
             pair.prepare(recording)
             patience_s = 0 if recording.exit else PATIENCE_S
-            pair.play(recording, EXCEPTIONS, partial(masked, recording), patience_s)
+            pair.play(recording, TWO_DATACENTER_EXCEPTIONS, partial(masked, recording), patience_s)
     pair.report("two datacenters")

@@ -9,31 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from compat.cli import exceptions
-from compat.cli.exceptions import lacking
+from compat.cli.exceptions import NOT_ALONE, ONE_SERVER, ONE_SERVER_EXCEPTIONS, ONE_SERVER_GROUPS, lacking
 from compat.cli.files import write_files
 from compat.cli.recordings import UUID, Recording, difference, load
 from compat.cli.runner import run_line
 from compat.cli.server import RECORDED_ADDRESS, Direct, running_server
 
-ONE_SERVER = "one server s1 of dc1 on 127.0.0.41, no ACLs"
-
-PLAYED = ("kv put", "kv get", "kv delete", "kv export", "kv import", "http options", "lock", "watch", "event")
-
-NOT_ALONE = re.compile(
-    r"SIG(INT|TERM)|another process|slots taken|is killed|meanwhile|is destroyed|twice|added and removed"
-)
-"""Setups that need something to happen meanwhile: tests/unit/cli plays those situations."""
-
 FOO_AGAIN = ("kv get: leading slash is stripped", "http options: -http-addr host:port")
 """Before these, somebody wrote bar to foo again."""
 
-EXCEPTIONS = {
-    **exceptions.EXCEPTIONS,
-    "http options: -http-addr with trailing slash": "the slash does no harm here; Consul asks for a wrong path",
-    "watch: service": "the test's store registers the service consul without metadata",
-    "watch: -filter on services by name": "the metadata has no grpc_tls_port, because that port is closed",
-}
 
 UNKNOWN_SESSION = "11111111-2222-3333-4444-555555555555"
 
@@ -113,7 +97,7 @@ def test_recordings_of_one_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     with running_server() as address:
         stage = Stage(address)
         for recording in load():
-            if not recording.setup.startswith(ONE_SERVER) or recording.group not in PLAYED:
+            if not recording.setup.startswith(ONE_SERVER) or recording.group not in ONE_SERVER_GROUPS:
                 continue
             if NOT_ALONE.search(recording.setup):
                 counts["need company"] += 1
@@ -125,7 +109,7 @@ def test_recordings_of_one_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             environ = {name: stage.here(value) for name, value in recording.env.items()}
             code, stdout, stderr = run_line(stage.argv(recording), recording.stdin, environ)
             found = difference(recording, code, stage.there(stdout), stage.there(stderr))
-            if found and (recording.title in EXCEPTIONS or lacking(recording)):
+            if found and (recording.title in ONE_SERVER_EXCEPTIONS or lacking(recording)):
                 counts["excepted"] += 1
             elif found:
                 wrong.append(f"{recording.title}: {recording.argv}: {found}")

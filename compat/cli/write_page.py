@@ -4,15 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from compat.cli import (
-    test_cli_access,
-    test_cli_agent,
-    test_cli_keyring,
-    test_cli_mesh,
-    test_cli_three_servers,
-    test_cli_two_datacenters,
-    test_cli_with_server,
-)
+from compat.cli import exceptions
 from compat.cli.recordings import load
 from tests.support.paths import ROOT
 
@@ -78,24 +70,24 @@ def page() -> str:
     company = sum(
         1
         for recording in recordings
-        if recording.setup.startswith(test_cli_with_server.ONE_SERVER)
-        and recording.group in test_cli_with_server.PLAYED
-        and test_cli_with_server.NOT_ALONE.search(recording.setup)
+        if recording.setup.startswith(exceptions.ONE_SERVER)
+        and recording.group in exceptions.ONE_SERVER_GROUPS
+        and exceptions.NOT_ALONE.search(recording.setup)
     )
     lines.append(f"| lock and watch, with signals or other clients | {company} | covered by tests/unit/cli |\n")
     refused = sum(1 for recording in recordings if recording.group == "agent" and recording.stderr.strip())
     lines.append(f"| agent, refused | {refused} | covered by tests/unit/config/test_config_recordings.py |\n")
-    for why, count in Counter(test_cli_agent.NOT_PLAYED.values()).items():
+    for why, count in Counter(exceptions.AGENT_NOT_PLAYED.values()).items():
         lines.append(f"| agent | {count} | {why} |\n")
     lines.append("\n## Recordings that differ\n\n| reason | recordings |\n| --- | --- |\n")
     excepted = {
-        **test_cli_with_server.EXCEPTIONS,
-        **test_cli_access.EXCEPTIONS,
-        **test_cli_agent.EXCEPTIONS,
-        **test_cli_mesh.EXCEPTIONS,
-        **test_cli_keyring.PLAIN_EXCEPTIONS,
-        **test_cli_three_servers.EXCEPTIONS,
-        **test_cli_two_datacenters.EXCEPTIONS,
+        **exceptions.ONE_SERVER_EXCEPTIONS,
+        **exceptions.ACL_EXCEPTIONS,
+        **exceptions.AGENT_EXCEPTIONS,
+        **exceptions.MESH_EXCEPTIONS,
+        **exceptions.PLAIN_EXCEPTIONS,
+        **exceptions.THREE_SERVER_EXCEPTIONS,
+        **exceptions.TWO_DATACENTER_EXCEPTIONS,
     }
     titles: dict[str, list[str]] = {}
     for title, why in sorted(excepted.items()):
