@@ -19,6 +19,8 @@ from unittest import SkipTest
 FETCH_S = 300.0
 RUN_S = 240.0
 FETCH_DEBIAN = Path(__file__).with_name("fetch_debian.sh")
+QUICK_BUILD = ("-gcflags=all=-l -dwarf=false", "-ldflags=-s -w")
+"""Go without inlining and debug information: for tests, not for benchmarks. Equal flags share Go's build cache."""
 
 
 def cache_folder(name: str, *pins: Path | str) -> Path:
@@ -103,7 +105,7 @@ def go_test(module: Path, address: str) -> str:
     if downloaded.returncode != 0:
         raise SkipTest(f"the Go modules cannot be fetched here: {downloaded.stderr[-500:]}")
     environment["CONSUL_HTTP_ADDR"] = address
-    return run([tool, "test", "-count=1", "-v", "."], module, environment)
+    return run([tool, "test", "-vet=off", *QUICK_BUILD, "-count=1", "-v", "."], module, environment)
 
 
 def run(command: Sequence[str], folder: Path, environment: dict[str, str]) -> str:

@@ -108,14 +108,18 @@ def play_here(names: list[str], settings: RuntimeConfig, tags: set[str], leader:
         return play_all(names, [f"http://{address}"], tags)
 
 
-@pytest.fixture(scope="module")
-def plain() -> Iterator[Results]:
+def play_on_several(names: list[str], settings: RuntimeConfig, tags: set[str]) -> Results:
     """Several servers share the files: most of the time goes into waiting for what must not happen."""
     results: Results = {}
     with ThreadPoolExecutor(SERVERS) as pool:
-        shares = [PLAIN[first::SERVERS] for first in range(SERVERS)]
-        for share in pool.map(lambda names: play_here(names, agent_config(), {"plain"}), shares):
+        for share in pool.map(lambda first: play_here(names[first::SERVERS], settings, tags), range(SERVERS)):
             results |= share
+    return results
+
+
+@pytest.fixture(scope="module")
+def plain() -> Iterator[Results]:
+    results = play_on_several(PLAIN, agent_config(), {"plain"})
     print(f"{summary(results)} on one server")
     yield results
 
@@ -127,7 +131,7 @@ def test_recordings_match_on_a_server_in_memory(plain: Results, file: str) -> No
 
 @pytest.fixture(scope="module")
 def agent() -> Iterator[Results]:
-    results = play_here(AGENT, agent_config(ui_config={"enabled": True}), set())
+    results = play_on_several(AGENT, agent_config(ui_config={"enabled": True}), set())
     print(f"{summary(results)} of the agent's services and checks")
     yield results
 
@@ -139,7 +143,7 @@ def test_services_and_checks_of_the_agent(agent: Results, file: str) -> None:
 
 @pytest.fixture(scope="module")
 def catalog() -> Iterator[Results]:
-    results = play_here(OF_CATALOG, agent_config(ui_config={"enabled": True}), set())
+    results = play_on_several(OF_CATALOG, agent_config(ui_config={"enabled": True}), set())
     print(f"{summary(results)} of catalog and health")
     yield results
 

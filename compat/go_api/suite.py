@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import FETCH_S, go
+from compat.fetching import FETCH_S, QUICK_BUILD, go
 
 MODULE = Path(__file__).parent
 CLIENT = "github.com/hashicorp/consul/api"
@@ -126,7 +126,7 @@ def _build(folder: Path) -> list[GoTest]:
     tests = []
     for package in (CLIENT, f"{CLIENT}/watch"):
         binary = folder / f"{Path(package).name}.test"
-        subprocess.run([tool, "test", "-c", "-o", binary, package], cwd=MODULE, check=True)
+        subprocess.run([tool, "test", "-c", "-vet=off", *QUICK_BUILD, "-o", binary, package], cwd=MODULE, check=True)
         tests += [GoTest(binary, name) for name in _output([binary, "-test.list", "."], folder).split()]
     return tests
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import cache_folder, fetch, go
+from compat.fetching import QUICK_BUILD, cache_folder, fetch, go
 from compat.programs.use_with import example
 from tests.kit.processes import AgentProcess, running, wait_for
 
@@ -21,7 +21,7 @@ CONSUL_TEMPLATE = "github.com/hashicorp/consul-template@v0.37.4"
 def test_prometheus_finds_services(agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path) -> None:
     """Debian's Prometheus is built without the catalog, so this asks Prometheus's own package about it."""
     built = cache_folder("prometheus-discovery", DISCOVERY / "main.go", DISCOVERY / "go.sum")
-    fetch(built, [go(), "build", "-C", str(DISCOVERY), "-o", str(built / "discover"), "."])
+    fetch(built, [go(), "build", "-C", str(DISCOVERY), *QUICK_BUILD, "-o", str(built / "discover"), "."])
     config = tmp_path / "prometheus.yml"
     config.write_text(example("prometheus", "yaml", {"127.0.0.1:8500": f"{agent.address}:8500"}))
     first = start_instance("web1")
@@ -44,7 +44,7 @@ def test_consul_template_writes_files_again(
     agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
 ) -> None:
     built = cache_folder(f"consul-template-{CONSUL_TEMPLATE.rpartition('@')[2]}")
-    fetch(built, ["env", f"GOBIN={built}", go(), "install", CONSUL_TEMPLATE])
+    fetch(built, ["env", f"GOBIN={built}", go(), "install", *QUICK_BUILD, CONSUL_TEMPLATE])
     file, reloaded = tmp_path / "app.conf", tmp_path / "reloaded"
     places = {
         "127.0.0.1:8500": f"{agent.address}:8500", "/etc/app.conf": str(file),

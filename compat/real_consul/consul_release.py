@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 from unittest import SkipTest
 
-from compat.fetching import FETCH_S, cache_folder, conda_package, debian_packages, fetch, go
+from compat.fetching import FETCH_S, QUICK_BUILD, cache_folder, conda_package, debian_packages, fetch, go
 
 T = TypeVar("T")
 
@@ -19,8 +19,6 @@ HERE = Path(__file__).parent
 MODULE = "github.com/hashicorp/consul"
 VERSION = "v1.16.1"
 BUILD_S = 3600.0
-QUICK_BUILD = ("-gcflags=all=-l -dwarf=false", "-ldflags=-s -w")
-"""No inlining and nothing for debuggers: enough for tests, but not for benchmarks."""
 OLD: dict[str, Callable[[], Path]] = {
     "1.8.7": lambda: debian_packages("bullseye", "usr/bin/consul", "consul") / "usr/bin/consul",
     "1.7.3": lambda: conda_package("consul=1.7.3") / "bin/consul",

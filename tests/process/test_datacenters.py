@@ -71,7 +71,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Cl
         for agent in (*dc1.agents, *dc2.agents):
             wait_for(
                 "all servers know each other", lambda agent=agent: wan_members(agent) == dict.fromkeys(names, ALIVE)
-            )  # type: ignore[misc]
+            )
         dc1.clients[0].wait_for_leader()
         yield dc1, dc2
 
