@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 
 from tests.support.memory_files import MemoryFiles
 
@@ -54,3 +55,43 @@ class FaultyFiles(MemoryFiles):
             data = data[: self.write_at_most]
         self._check("write")
         return super().write(handle, data, offset)
+
+
+CHANGES = ("create", "reserve", "write", "truncate", "sync", "rename", "remove", "sync_dir")
+
+
+def _counted(name: str) -> Callable[..., object]:
+    def call(self: StoppingFiles, *arguments: object) -> object:
+        self._next()
+        return getattr(MemoryFiles, name)(self, *arguments)
+
+    return call
+
+
+for _name in CHANGES:
+    setattr(StoppingFiles, _name, _counted(_name))
+
+
+def _checked(name: str) -> Callable[..., object]:
+    def call(self: FaultyFiles, *arguments: object) -> object:
+        self._check(name)
+        return getattr(MemoryFiles, name)(self, *arguments)
+
+    return call
+
+
+for _name in (
+    "reserve",
+    "create",
+    "truncate",
+    "sync",
+    "rename",
+    "remove",
+    "sync_dir",
+    "make_dir",
+    "lock",
+    "read",
+    "open",
+    "names",
+):
+    setattr(FaultyFiles, _name, _checked(_name))

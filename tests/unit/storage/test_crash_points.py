@@ -24,19 +24,6 @@ from tests.unit.storage.faulty_files import Stopped, StoppingFiles
 ROOT = Path("/data/raft")
 SEGMENT_BYTES = 900
 CONFIGURATION = Configuration((Server("a", "127.0.0.1:8300", True),))
-CHANGES = ("create", "reserve", "write", "truncate", "sync", "rename", "remove", "sync_dir")
-
-
-def _counted(name: str) -> Callable[..., object]:
-    def call(self: StoppingFiles, *arguments: object) -> object:
-        self._next()
-        return getattr(MemoryFiles, name)(self, *arguments)
-
-    return call
-
-
-for _name in CHANGES:
-    setattr(StoppingFiles, _name, _counted(_name))
 
 
 class ReservingFiles(StoppingFiles):

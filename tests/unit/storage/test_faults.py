@@ -12,36 +12,10 @@ import pytest
 from pyconsul.errors import DiskFullError, InvariantError, StorageError
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage.raft_storage import RaftStorage
-from tests.support.memory_files import MemoryFiles
 from tests.unit.storage.faulty_files import FaultyFiles
 from tests.unit.storage.written_logs import ROOT, small_entries
 
 META = SnapshotMeta(2, 1, Configuration())
-
-
-def _checked(name: str) -> Callable[..., object]:
-    def call(self: FaultyFiles, *arguments: object) -> object:
-        self._check(name)
-        return getattr(MemoryFiles, name)(self, *arguments)
-
-    return call
-
-
-for _name in (
-    "reserve",
-    "create",
-    "truncate",
-    "sync",
-    "rename",
-    "remove",
-    "sync_dir",
-    "make_dir",
-    "lock",
-    "read",
-    "open",
-    "names",
-):
-    setattr(FaultyFiles, _name, _checked(_name))
 
 
 def opened(segment_bytes: int = 1 << 20) -> tuple[FaultyFiles, RaftStorage]:
