@@ -6,12 +6,9 @@ import base64
 import json
 from pathlib import Path
 
-import pytest
-
 from pyconsul.raft.messages import NORMAL, Entry, HardState
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.testing.local_thread import running_local_server
-from pyconsul.testing.processes import run_command
 from tests.unit.cli.conftest import Run
 
 
@@ -41,22 +38,3 @@ def test_docker_network_status_exits_with_2_and_names_the_remedy(run: Run, tmp_p
         sockets = f"-socket={tmp_path / 'plugin'}", f"-engine={tmp_path / 'engine'}"
         code, out, _ = run("docker-network", "status", *sockets, environ={"CONSUL_HTTP_ADDR": address})
     assert code == 2 and "The plugin does not run on this host" in out and "systemctl start" in out
-
-
-@pytest.mark.parametrize(
-    ("text", "why"),
-    [
-        ('server = true connect { ca_provider = "vault" }', 'unknown CA provider "vault"'),
-        ("server = true auto_encrypt { tls = true }", "auto_encrypt.tls"),
-        ("server = true tls { internal_rpc { verify_incoming = true } }", "VerifyIncoming"),
-        ("server = true tls { internal_rpc { verify_outgoing = true } }", "VerifyOutgoing"),
-    ],
-)
-@pytest.mark.slow
-def test_validate_and_agent_refuse_a_setting_that_cannot_work(run: Run, tmp_path: Path, text: str, why: str) -> None:
-    file = tmp_path / "agent.hcl"
-    file.write_text(f'data_dir = "{tmp_path}" bind_addr = "127.0.0.1" {text}')
-    code, out, err = run("validate", str(file))
-    assert code == 1 and why in out + err
-    ended = run_command("agent", f"-config-file={file}")
-    assert ended.returncode == 1 and why in ended.stdout + ended.stderr

@@ -103,6 +103,18 @@ async def test_two_expected_servers_elect_and_the_third_becomes_a_voter(cluster:
     assert sorted(peer.node for peer in peers) == ["n0", "n1", "n2"]
     assert all(peer.voter for peer in peers)
     assert sum(peer.leader for peer in peers) == 1
+    for server in cluster.running:
+        assert (await server.consensus.raft_configuration(stale=False))[0] == peers
+
+
+async def test_a_server_that_does_not_reply_delays_the_bootstrap_until_gossip_drops_it(cluster: Cluster) -> None:
+    await cluster.start(0)
+    await cluster.stop(0)
+    core = (await cluster.start(1)).raft.core
+    await asyncio.sleep(1)
+    assert core.last_index == 0
+    del cluster.gossip.known["n0"]
+    await until(lambda: core.last_index > 0, "the bootstrap", 1)
 
 
 async def test_a_lone_server_confirms_reads_itself_until_there_is_another_voter(cluster: Cluster) -> None:

@@ -16,11 +16,12 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.readiness import why_not_ready
 from pyconsul.server.replication import snapshotter
-from pyconsul.server.verification import comparison
+from pyconsul.server.verification import checkpoints, comparison
 from pyconsul.state.archive.container import ArchiveReader, state_in
 from pyconsul.state.fsm.commands import KVSet
+from pyconsul.state.fsm.digests import StateDigests
 from tests.kit.cluster import Cluster
-from tests.kit.virtual_time import until
+from tests.kit.virtual_time import block, until
 from tests.unit.server.verification.harness import NO_REPAIR, corrupt, repaired, start_with_key, value
 
 pytestmark = pytest.mark.virtual_time
@@ -169,3 +170,16 @@ async def test_an_older_leader_is_not_asked_to_verify(cluster: Cluster) -> None:
     cluster.announce(cluster.servers.index(leader), format=str(FORMAT_4))
     with pytest.raises(NotYetError, match="upgraded first"):
         await follower.operators.verify()
+
+
+async def test_hashing_that_takes_many_time_slices_gives_the_same_verdicts(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leader, one, other = await start_with_key(cluster)
+    corrupt(one)
+    monkeypatch.setattr(checkpoints, "SLICE_SECONDS", 1e-6)
+    monkeypatch.setattr(checkpoints, "REST_SHARE", 10_000)
+    steps = StateDigests.steps
+    monkeypatch.setattr(StateDigests, "steps", lambda digests: (block(2e-6) for _ in steps(digests)))
+    found = await leader.operators.verify()
+    assert [verdict(found, each).status for each in (leader, one, other)] == [AGREES, DIFFERS, AGREES]
