@@ -1,31 +1,96 @@
-"""``tests`` and ``compat`` are packages that share ``tests.support`` and nothing else."""
+"""Rules for the files in ``tests`` and ``compat``: what they import, and that unit tests do not use real time."""
 
 import ast
+import re
 from collections.abc import Iterator
-from pathlib import Path
+from functools import cache
 
 import pytest
 
 from tests.support.paths import ROOT
 
+SHARED = ("tests.support.", "tests.kit.")
+IMPORT = re.compile(r"^ *((?:from|import) (?:tests|compat)\b[\w., ]*(?:\([^)]*\))?)", re.MULTILINE)
+"""Parsing whole files would take seconds."""
+REAL_TIME = re.compile(r"\b(time\.(sleep|(time|monotonic|perf_counter)(_ns)?)|datetime\.(utc)?now|date\.today)\b")
+MARK = "pytest.mark.virtual_time"
 
-def imported_by(path: Path) -> Iterator[str]:
-    """Full names of what is imported from the two packages. Each ends with a dot."""
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.Import | ast.ImportFrom):
+
+@cache
+def sources(package: str) -> dict[str, str]:
+    paths = (ROOT / package.replace(".", "/")).rglob("*.py")
+    return {path.relative_to(ROOT).as_posix(): path.read_text() for path in paths}
+
+
+def imports_of(package: str) -> Iterator[tuple[str, str]]:
+    """The file and the full name of each import from the two packages. Each name ends with a dot."""
+    for path, text in sources(package).items():
+        for node in ast.parse("\n".join(IMPORT.findall(text))).body:
             start = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
-            names = (f"{start}{alias.name}." for alias in node.names)
-            yield from (name for name in names if name.startswith(("tests.", "compat.")))
+            yield from ((path, f"{start}{alias.name}.") for alias in node.names)
+
+
+def uses_of_real_time(text: str) -> Iterator[int]:
+    """The lines that read a real clock or sleep. A helper may await a sleep if any test of its file is marked."""
+    if not (REAL_TIME.search(text) or re.search(r"from time import|asyncio\.sleep\((?!0\))", text)):
+        return
+    parts = ast.parse(text).body
+    all_marked = any(
+        re.match(f"pytestmark = .*{MARK}", ast.unparse(part)) for part in parts if type(part) is ast.Assign
+    )
+    for part in parts:
+        is_test = getattr(part, "name", "").startswith("test_")
+        is_virtual = all_marked or MARK in (map(ast.unparse, part.decorator_list) if is_test else text)
+        for node in ast.walk(part):
+            match node:
+                case ast.Attribute(ast.Name(owner) | ast.Attribute(attr=owner), name) if REAL_TIME.fullmatch(
+                    f"{owner}.{name}"
+                ):
+                    yield node.lineno
+                case ast.ImportFrom("time", names) if any(REAL_TIME.fullmatch(f"time.{each.name}") for each in names):
+                    yield node.lineno
+                case ast.Await(ast.Call(ast.Attribute(ast.Name("asyncio"), "sleep"), [delay, *_])):
+                    if not is_virtual and ast.unparse(delay) != "0":
+                        yield node.lineno
 
 
 @pytest.mark.parametrize("package", ["tests", "compat", "tests.support"])
 def test_a_package_imports_only_itself_and_the_support_code(package: str) -> None:
-    files = (ROOT / package.replace(".", "/")).rglob("*.py")
-    imports = [(str(path), name) for path in files for name in imported_by(path)]
+    imports = list(imports_of(package))
     assert imports
-    assert [(path, name) for path, name in imports if not name.startswith((f"{package}.", "tests.support."))] == []
+    assert [(path, name) for path, name in imports if not name.startswith((f"{package}.", *SHARED))] == []
+
+
+@pytest.mark.parametrize("package", ["tests", "compat"])
+def test_nothing_is_imported_from_a_test_file(package: str) -> None:
+    found = [(path, name) for path, name in imports_of(package) if ".test_" in name]
+    assert not found, f"move what is shared to a module without tests: {found}"
+
+
+def test_no_unit_test_sleeps_or_reads_a_real_clock() -> None:
+    on_simulated_loop = "tests/unit/server/replication/health_kit.py"
+    files = {path: text for path, text in sources("tests.unit").items() if path != on_simulated_loop}
+    found = [f"{path}:{line}" for path, text in files.items() for line in uses_of_real_time(text)]
+    assert not found, f"use tests/kit/virtual_time.py, or a clock that the test sets: {found}"
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        ("began = time.monotonic()", [1]),
+        ("from time import sleep", [1]),
+        ("datetime.datetime.now()", [1]),
+        ("script = 'time.sleep(1)'", []),
+        ("async def test_a(): await asyncio.sleep(0)", []),
+        ("async def helper(): await asyncio.sleep(1)", [1]),
+        (f"@{MARK}\nasync def test_a(): await asyncio.sleep(1)\nasync def test_b(): await asyncio.sleep(1)", [3]),
+        (f"pytestmark = {MARK}\nasync def test_a():\n await asyncio.sleep(1)\n time.sleep(1)", [4]),
+    ],
+)
+def test_real_time_is_told_apart_from_virtual_time(text: str, lines: list[int]) -> None:
+    assert list(uses_of_real_time(text)) == lines
 
 
 def test_every_folder_with_modules_is_a_package() -> None:
-    folders = {path.parent for top in ("tests", "compat") for path in (ROOT / top).rglob("*.py")}
+    folders = {(ROOT / path).parent for top in ("tests", "compat") for path in sources(top)}
     assert [folder for folder in folders if not (folder / "__init__.py").exists()] == []
