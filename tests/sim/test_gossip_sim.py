@@ -7,7 +7,7 @@ import pytest
 from pyconsul.gossip.messages import STATE_DEAD, STATE_SUSPECT
 from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
-from tests.sim.gossip_cluster import Cluster
+from tests.sim.gossip_cluster import GossipSimulation
 from tests.sim.gossip_tables import Measured, crash_formula, datagrams_formula, event_formula, measure
 
 pytestmark = pytest.mark.timeout(0)
@@ -18,8 +18,8 @@ JOINED_MAX = 100  # larger clusters are put together without joins, which take f
 DEAD_SECONDS_MAX = 3.0  # to hear of one's death and to tell all otherwise: two spreads of about a second, and chance
 
 
-def formed(size: int, seed: int, loss: float = 0.0) -> Cluster:
-    cluster = Cluster(size, seed, loss=0.0)
+def formed(size: int, seed: int, loss: float = 0.0) -> GossipSimulation:
+    cluster = GossipSimulation(size, seed, loss=0.0)
     if size > JOINED_MAX:
         cluster.form_at_once()
     else:
@@ -50,7 +50,7 @@ def test_nobody_is_suspected_on_a_good_network(size: int) -> None:
 
 
 @pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), (3, 0.2), (30, 0.2)])
-def test_loss_kills_nobody(size: int, loss: float) -> None:
+def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss: float) -> None:
     """A member may be suspected for a moment, even be declared dead; it refutes before long."""
     cluster = formed(size, seed=200 + size, loss=loss)
     longest_dead: dict[str, float] = {}

@@ -11,7 +11,7 @@ import os
 import pytest
 
 from tests.sim.runtime import IO, SimFiles, Violation
-from tests.sim.servers.cluster import Cluster
+from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS
 
 SEED = 10
@@ -21,10 +21,10 @@ FAST_EVERY = 151
 SLOW_EVERY = int(os.environ.get("CRASH_EVERY", "4"))  # each test takes a share of these
 
 
-def run(at: int, after: bool, power: bool, gossip: str = HEARSAY) -> tuple[Cluster, int]:
+def run(at: int, after: bool, power: bool, gossip: str = HEARSAY) -> tuple[ServerSimulation, int]:
     """``at`` 0: nobody dies. With real gossip the file of known members is on the disk too. Returns the cluster and
     how many operations the victim's disk saw until all is quiet: who dies later has no time to come back."""
-    cluster = Cluster(SEED, SECONDS, frozenset(FAULTS), gossip=gossip)
+    cluster = ServerSimulation(SEED, SECONDS, frozenset(FAULTS), gossip=gossip)
     setting = cluster.setting
     setting.snapshot_threshold, setting.trailing, setting.segment_bytes = 20, 5, 1024
     setting.client_pause = 0.05
@@ -50,7 +50,7 @@ def check(operations: list[int], gossip: str = HEARSAY) -> None:
                 assert cluster.nodes[VICTIM].die_at_operation is None, f"operation {at} was never reached"
 
 
-def test_the_victim_does_all_kinds_of_operations(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_crashed_server_performs_all_kinds_of_disk_operations(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: set[str] = set()
     step = SimFiles._step
 
@@ -64,7 +64,7 @@ def test_the_victim_does_all_kinds_of_operations(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.soak
-def test_some_operations_are_the_last() -> None:
+def test_invariants_hold_after_a_crash_at_some_disk_operations() -> None:
     _, count = run(0, False, False)
     check(list(range(1, count - 10, FAST_EVERY)))
 
@@ -79,7 +79,7 @@ def test_some_operations_are_the_last() -> None:
         pytest.param(MEMBERS, 4, marks=pytest.mark.soak),
     ],
 )
-def test_many_operations_are_the_last(gossip: str, share: int) -> None:
+def test_invariants_hold_after_a_crash_at_many_disk_operations(gossip: str, share: int) -> None:
     _, count = run(0, False, False, gossip)
     assert count > 100
     check(list(range(2, count - 10, share * SLOW_EVERY)), gossip)

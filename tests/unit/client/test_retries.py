@@ -15,47 +15,16 @@ from pyconsul.client.kv import AsyncKv
 from pyconsul.client.locks import LOCK_FLAGS, AsyncLock
 from pyconsul.client.requests import PermissionDenied, Requests
 from pyconsul.client.threads import run
-from pyconsul.client.transport import Call, Helper, Query, Stream, Transport
+from pyconsul.client.transport import Call, Helper, Transport
+from tests.unit.client.scripted_responses import REFUSED, Script
 
 TRUE = Answer(200, {"x-consul-index": "5"}, b"true")
 NO_LEADER = Answer(500, {}, b"No cluster leader")
 LOST_LEADER = Answer(500, {}, b"rpc error making call: leadership lost while committing log")
-REFUSED = RequestError("connection refused", refused=True)
 BROKEN = RequestError("EOF", sent=True)
 OLD_LEADER = Answer(500, {}, b"raft apply failed: node is not the leader")
 BUSY_LEADER = Answer(500, {}, b"raft apply failed: leadership transfer in progress")
 """Consul says these before it stores anything."""
-
-
-class Script:
-    """A transport that gives these answers in turn, the last one for ever. Time passes in pauses only."""
-
-    def __init__(self, *answers: Answer | RequestError) -> None:
-        self.answers = list(answers)
-        self.calls: list[Call] = []
-        self.time = 0.0
-
-    def now(self) -> float:
-        return self.time
-
-    async def request(self, call: Call) -> Answer:
-        self.calls.append(call)
-        answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
-        if isinstance(answer, RequestError):
-            raise answer
-        return answer
-
-    async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> Stream:
-        raise NotImplementedError
-
-    async def pause(self, seconds: float) -> None:
-        self.time += seconds
-
-    def beside(self, work: Callable[[Transport], Awaitable[None]]) -> Helper:
-        raise NotImplementedError
-
-    async def close(self) -> None:
-        """Nothing is open."""
 
 
 def write(script: Script) -> None:
@@ -77,14 +46,14 @@ def test_a_write_that_may_have_been_carried_out_is_not_sent_again(first: Answer 
     assert len(script.calls) == 1
 
 
-def test_it_gives_up_when_the_time_is_over() -> None:
+def test_retries_end_at_the_deadline() -> None:
     script = Script(NO_LEADER)
     with pytest.raises(StatusError, match="No cluster leader"):
         write(script)
     assert 13 < script.time <= 15
 
 
-def test_who_is_waited_for_is_told_once_and_soon() -> None:
+def test_a_wait_for_the_agent_is_reported_once_and_early() -> None:
     told: list[tuple[float, str]] = []
     script = Script(REFUSED)
     requests = Requests(script, tell=lambda text: told.append((script.time, text)))
@@ -155,7 +124,7 @@ class Alone(Script):
         return SimpleNamespace(stop=self.close)
 
 
-def test_who_has_waited_longer_than_its_session_lives_begins_another() -> None:
+def test_a_waiter_whose_session_has_expired_creates_another() -> None:
     def pair(session: str) -> Answer:
         value = f'[{{"Key":"a","Flags":{LOCK_FLAGS},"ModifyIndex":7,"Session":"{session}"}}]'
         return Answer(200, {"x-consul-index": "7"}, value.encode())

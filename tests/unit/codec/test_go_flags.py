@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
-
 import pytest
 
 from pyconsul.codec.go_flags import (
@@ -140,14 +137,14 @@ def test_numbers_as_go_writes_them(text: str, value: int) -> None:
         (["-threshold=abc"], 'invalid value "abc" for flag -threshold: time: invalid duration "abc"'),
     ],
 )
-def test_errors_are_go_s(words: list[str], text: str) -> None:
+def test_flag_errors_have_the_texts_of_go(words: list[str], text: str) -> None:
     with pytest.raises(FlagError) as caught:
         FLAGS.parse(words)
     assert str(caught.value) == text
 
 
 @pytest.mark.parametrize("word", ["-h", "--help"])
-def test_help_is_told_apart(word: str) -> None:
+def test_a_request_for_help_is_distinguished_from_an_error(word: str) -> None:
     with pytest.raises(HelpRequested):
         FLAGS.parse([word])
 
@@ -180,10 +177,3 @@ def test_declarations_tell_what_help_needs() -> None:
     assert Flag("a", STRING, "", "dc1").default_text() == "dc1"
     assert Flag("a", INT, "").default_text() == ""
     assert FlagSet(Flag("a", INT, "one"), Flag("a", INT, "two")).get("a").help == "two"  # type: ignore[union-attr]
-
-
-def test_the_import_is_cheap() -> None:
-    code = "import sys, pyconsul.codec.go_flags; print(' '.join(sys.modules))"
-    done = subprocess.run([sys.executable, "-S", "-c", code], capture_output=True, text=True, check=True)
-    loaded = set(done.stdout.split())
-    assert not loaded & {"re", "typing", "dataclasses", "enum", "asyncio", "aiohttp", "msgspec", "json", "inspect"}

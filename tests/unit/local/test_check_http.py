@@ -2,38 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import gzip
 import ssl
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 import pytest
 
 from pyconsul.local.check_http import run_http
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from tests.unit.local.listening import listening
-
-LONG_S = 60.0
-OK = b"HTTP/1.1 200 OK\r\n"
-
-
-@asynccontextmanager
-async def serving(
-    answer: bytes, hang_up: bool = True, context: ssl.SSLContext | None = None
-) -> AsyncIterator[tuple[str, list[bytes]]]:
-    """The server's address, and the heads of the requests it got."""
-    asked: list[bytes] = []
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked.append(await reader.readuntil(b"\r\n\r\n"))
-        writer.write(answer)
-        if not hang_up:
-            await reader.read()
-
-    async with listening(serve, context) as port:
-        yield f"127.0.0.1:{port}", asked
+from tests.unit.local.listening import LONG_S, OK, listening, serving
 
 
 @pytest.mark.parametrize(
@@ -62,6 +39,7 @@ async def test_nothing_after_the_status_makes_a_check_critical(method: str, answ
         assert (await run_http(definition, LONG_S))[0] == PASSING
 
 
+@pytest.mark.virtual_time
 async def test_a_body_without_end_passes_with_what_came_in_time() -> None:
     async with serving(OK + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n", hang_up=False) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"http://{address}"), 1)
@@ -83,7 +61,7 @@ async def test_a_given_authorization_counts_more_than_the_credentials_in_the_url
     assert asked[0].lower().count(b"authorization:") == 1 and b"Bearer x" in asked[0]
 
 
-async def test_a_certificate_of_a_private_authority(home_made: ssl.SSLContext) -> None:
+async def test_an_http_check_trusts_a_private_ca_of_the_system(home_made: ssl.SSLContext) -> None:
     async with serving(OK + b"Content-Length: 0\r\n\r\n", context=home_made) as (address, _):
         status, output = await run_http(CheckDefinition(http=f"https://{address}"), LONG_S)
         assert status == PASSING, output
@@ -107,7 +85,7 @@ async def test_tls_is_verified_unless_told_otherwise(untrusted: ssl.SSLContext) 
     ],
     ids=["sloppy", "many headers", "a length beside chunks", "gzip"],
 )
-async def test_odd_responses(response: bytes) -> None:
+async def test_unusual_http_responses_still_pass(response: bytes) -> None:
     async with serving(response) as (address, _):
         output = f"HTTP GET http://{address}: 200 OK Output: hi"
         assert await run_http(CheckDefinition(http=f"http://{address}"), LONG_S) == (PASSING, output)
@@ -128,7 +106,7 @@ async def test_the_output_names_the_cause_but_not_the_password(response: bytes, 
     assert status == CRITICAL and output.endswith(f'{address}/": {cause}') and "secret" not in output
 
 
-async def test_a_server_that_closes_in_the_handshake() -> None:
+async def test_a_close_during_the_tls_handshake_is_critical() -> None:
     async with listening(lambda reader, _: reader.read(1)) as port:
         _, output = await run_http(CheckDefinition(http=f"https://127.0.0.1:{port}", tls_skip_verify=True), LONG_S)
     assert output.endswith("tls: the server closed the connection during the handshake")
@@ -146,7 +124,9 @@ async def test_secrets_follow_a_redirect_on_the_same_host_only(host: str, code: 
     assert asked[0].count(b"secret") == (2 if host == "127.0.0.1" else 0)
 
 
-async def test_the_proxy_of_the_environment(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_http_check_follows_the_proxy_variables(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     async with serving(OK + b"\r\n") as (proxy, asked):
         monkeypatch.setenv("HTTP_PROXY", f"u:p@{proxy}")
         monkeypatch.setenv("NO_PROXY", "other")

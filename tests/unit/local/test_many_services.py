@@ -7,7 +7,6 @@ import logging
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from itertools import pairwise
 
 import pytest
 
@@ -44,22 +43,27 @@ def many(count=MANY, **check):
 
 
 @asynccontextmanager
-async def turns() -> AsyncIterator[list[set[asyncio.Task]]]:
-    """The tasks that there are in each turn that others get meanwhile."""
-    seen = [asyncio.all_tasks()]
+async def turns() -> AsyncIterator[list[int]]:
+    """For each iteration of the event loop meanwhile: how many tasks were created in it."""
+    loop, seen = asyncio.get_running_loop(), [0]
+
+    def counted_task(loop, coroutine, **options):
+        seen[-1] += 1
+        return asyncio.Task(coroutine, loop=loop, **options)
 
     async def other():
         while True:
-            seen.append(asyncio.all_tasks())
+            seen.append(0)
             await asyncio.sleep(0)
 
     task = asyncio.create_task(other())
+    loop.set_task_factory(counted_task)
     yield seen
     task.cancel()
-    seen.append(asyncio.all_tasks())
+    loop.set_task_factory(None)
 
 
-async def test_others_come_between_while_many_services_are_configured_and_compared():
+async def test_configuring_and_syncing_many_services_yields_to_the_event_loop():
     here = local()
     async with turns() as configuring:
         await here.configure(many(ttl_ns=10 * SECOND), [])
@@ -71,13 +75,12 @@ async def test_others_come_between_while_many_services_are_configured_and_compar
 async def test_checks_begin_to_run_some_at_a_time():
     here, never = local(), 10**9 * SECOND
     await here.configure(many(tcp="127.0.0.1:1", interval_ns=never), [])
-    async with turns() as seen, asyncio.timeout(60):
+    async with turns() as new, asyncio.timeout(60):
         here.start()
-        while len(asyncio.all_tasks()) < MANY:
+        while sum(new) < MANY:
             await asyncio.sleep(0)
         await here.configure(many(tcp="127.0.0.1:1", interval_ns=2 * never), [])
     await here.stop()
-    new = [len(after - before) for before, after in pairwise(seen)]
     assert sum(new) >= 2 * MANY and max(new) < MANY / 2
 
 
@@ -91,7 +94,7 @@ async def test_a_reload_looks_only_for_the_files_of_what_comes_or_goes(tmp_path,
     assert sorted(removed) == ["web0", "web0", "web3", "web3"]
 
 
-async def test_a_change_is_not_looked_for_where_thousands_were_before():
+async def test_the_cost_of_finding_a_change_does_not_grow_with_earlier_ones():
     here = local()
     await here.configure(many(ttl_ns=SECOND), [])
     assert await here.sync.sync_full()
@@ -104,7 +107,7 @@ async def test_a_change_is_not_looked_for_where_thousands_were_before():
     ("status", "output", "waits"),
     [(PASSING, "good", False), (PASSING, "fine", True), (CRITICAL, "good", True), (PASSING, "", True)],
 )
-def test_only_a_report_with_news_waits_for_the_disk(tmp_path, monkeypatch, status, output, waits):
+def test_only_a_changed_ttl_update_waits_for_the_disk(tmp_path, monkeypatch, status, output, waits):
     files, synced = LocalFiles(tmp_path), []
     files.save_report(SavedReport("c", PASSING, "good", 1_800_000_000.125))
     monkeypatch.setattr(Files, "sync", lambda _, handle: synced.append(handle))

@@ -17,6 +17,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock, seeded_random
+from tests.unit.local.harness import state
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", LAN, {"rack": "1"})
@@ -72,10 +73,6 @@ class Agent:
         )  # fmt: skip
 
 
-def state() -> LocalState:
-    return LocalState("here", seeded_random(1))
-
-
 @pytest.mark.parametrize(
     ("there", "is_written"),
     [
@@ -90,7 +87,7 @@ def state() -> LocalState:
         (changed(address="10.0.0.2"), False),
     ],
 )
-async def test_what_differs_is_written(there: Node, is_written: bool) -> None:
+async def test_the_node_is_written_only_if_it_differs_from_the_catalog(there: Node, is_written: bool) -> None:
     replicated, here = Replicated(there), state()
     await mark_differences(here, NODE, replicated.store.catalog)
     assert here.has_changes == is_written

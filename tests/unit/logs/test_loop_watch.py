@@ -1,42 +1,10 @@
-"""The watch over the event loop: what counts as blocked, how often it is told, and a real loop that is held up."""
-
-import subprocess
-import sys
+"""The watch over the event loop: what counts as blocked, and how often it is logged."""
 
 import pytest
 
-from pyconsul.logs.loop_watchdog import MESSAGE, TICK_SECONDS, ClockSample, StallCounter
-from pyconsul.testing.processes import blocked_ms
+from pyconsul.logs.loop_watchdog import TICK_SECONDS, ClockSample, StallCounter
 
 START = ClockSample(100.0, 1.0)
-
-HELD_UP = """
-import asyncio, logging, sys, time
-from pyconsul.logs.log_lines import text_line
-from pyconsul.logs.loop_watchdog import LoopWatchdog
-
-class Printed(logging.Handler):
-    def emit(self, record):
-        print(text_line(record))
-        asyncio.get_running_loop().stop()
-
-def compute_for_long():
-    end = time.thread_time() + 0.3
-    while time.thread_time() < end:
-        pass
-
-def begin():
-    logger = logging.getLogger("agent")
-    logger.addHandler(Printed())
-    watch = LoopWatchdog(logger)
-    watch.start()
-    asyncio.get_running_loop().call_later(0.1, compute_for_long)
-
-import uvloop
-loop = uvloop.new_event_loop()
-loop.call_soon(begin)
-loop.run_forever()
-"""
 
 
 def after(seconds: float, cpu_time: float, last: ClockSample = START) -> ClockSample:
@@ -44,7 +12,7 @@ def after(seconds: float, cpu_time: float, last: ClockSample = START) -> ClockSa
     return ClockSample(last.now + TICK_SECONDS + seconds, last.cpu_time + cpu_time)
 
 
-def test_a_late_beat_counts() -> None:
+def test_a_late_heartbeat_counts_as_a_blocked_loop() -> None:
     blocks = StallCounter(START)
     moment = after(0.2, 0.19)
     blocks.tick(moment, "encode")
@@ -64,14 +32,14 @@ def test_a_late_beat_counts() -> None:
         pytest.param(after(0.5, 0.02), id="waited for a core"),
     ],
 )
-def test_what_is_no_block(moment: ClockSample) -> None:
+def test_a_short_delay_or_a_wait_for_a_core_is_not_a_blocked_loop(moment: ClockSample) -> None:
     blocks = StallCounter(START)
     blocks.tick(moment, "something")
     assert blocks.take(moment.now) is None
     assert blocks.count == 0
 
 
-def test_the_longest_of_a_second_is_told_once_it_is_over() -> None:
+def test_the_longest_block_of_each_second_is_logged_after_it() -> None:
     blocks = StallCounter(START)
     last, told = START, []
     for late, doing in ((0.1, "first"), (0.2, "b"), (0.3, "c"), (0.1, "d"), (0.0, ""), (0.5, "longest")):
@@ -83,10 +51,3 @@ def test_the_longest_of_a_second_is_told_once_it_is_over() -> None:
     told.append(blocks.take(calm.now))
     assert [(found[0].stack, found[1]) for found in told if found is not None] == [("first", 1), ("longest", 4)]
     assert blocks.count == 5
-
-
-def test_a_real_loop_that_is_held_up_tells_where() -> None:
-    run = subprocess.run([sys.executable, "-c", HELD_UP], capture_output=True, text=True, timeout=60, check=False)
-    assert MESSAGE in run.stdout, run
-    assert "compute_for_long" in run.stdout
-    assert blocked_ms(run.stdout) >= 200

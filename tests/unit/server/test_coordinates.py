@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
+
+import pytest
 
 from pyconsul.errors import NoLeaderError
 from pyconsul.model.catalog import Coordinate
 from pyconsul.server.coordinates import BATCH_MAX, BATCHES_MAX, CoordinateBatches, send_interval
 from pyconsul.state.fsm.commands import Command, CoordinateBatch
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
 
 
 def at(node: str, place: float) -> Coordinate:
@@ -29,9 +33,7 @@ class Written:
         return True
 
     async def until(self, count: int) -> None:
-        async with asyncio.timeout(10):
-            while len(self.batches) < count:
-                await asyncio.sleep(0.005)
+        await until(lambda: len(self.batches) >= count, f"{count} batches")
 
 
 async def test_the_last_coordinate_of_a_node_counts() -> None:
@@ -47,7 +49,7 @@ async def test_the_last_coordinate_of_a_node_counts() -> None:
     await batches.stop()
 
 
-async def test_there_is_a_limit_and_errors_are_survived() -> None:
+async def test_pending_coordinates_are_bounded_and_a_failed_write_is_survived() -> None:
     written = Written()
     written.fails = 1
     batches = CoordinateBatches(written.write, logging.getLogger("test"), 0.01)

@@ -18,8 +18,8 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
-from pyconsul.testing.local_api import LocalApi
 from pyconsul.testing.local_backend import tokens_of
+from tests.kit.memory import MemoryAgent
 
 NODE = Register(Node("", "n", "10.0.0.1", "dc2"), None, [])
 POLICY, ANONYMOUS = AclSet(MANAGEMENT), AclSet(Token(ANONYMOUS_ID, ANONYMOUS_SECRET))
@@ -49,7 +49,7 @@ STATES = {
 
 
 @pytest.mark.parametrize(("commands", "primary"), STATES.values(), ids=STATES)
-def test_primary_in_force(commands, primary):
+def test_the_stored_state_decides_whether_the_primary_datacenter_is_in_force(commands, primary):
     machine, compacted = StateMachine(Store()), StateMachine(Store())
     for index, command in enumerate(commands, 2):
         assert not isinstance(machine.apply(index, command), Exception)
@@ -76,8 +76,8 @@ def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
     assert any("dc2 loses its config entries" in warning for warning in check_all(config)) == warns
 
 
-async def test_nobody_gets_the_first_token_while_it_is_open_whose_the_tokens_are():
-    site = LocalApi(agent_config(datacenter="dc2", primary_datacenter="dc1"))
-    site.api.resolver = await tokens_of(site.backend, "")
-    site.backend.consensus.store.format = FORMAT_2
-    assert "primary_datacenter_confirmed" in await site.ask("PUT", "/v1/acl/bootstrap", status=403)
+async def test_acl_bootstrap_is_refused_while_the_primary_datacenter_is_unconfirmed():
+    agent = MemoryAgent(agent_config(datacenter="dc2", primary_datacenter="dc1"))
+    agent.api.resolver = await tokens_of(agent.backend, "")
+    agent.backend.consensus.store.format = FORMAT_2
+    assert "primary_datacenter_confirmed" in await agent.ask("PUT", "/v1/acl/bootstrap", status=403)

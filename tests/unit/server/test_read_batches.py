@@ -5,11 +5,12 @@ None of them is forgotten when a question fails.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast
+
+import pytest
 
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.raft.messages import ReadState
@@ -20,6 +21,9 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.read_rounds import WAIT_SECONDS_MAX, ReadRounds
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import SystemClock, seeded_random
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
 
 
 class Raft:
@@ -58,7 +62,7 @@ def ask(consensus: Consensus, answers: dict[str, ReadMeta | PyconsulError], name
     consensus.read_then(mode, lambda answer: answers.__setitem__(name, answer))
 
 
-async def test_reads_of_one_turn_and_mode_ask_once() -> None:
+async def test_reads_of_one_iteration_and_mode_share_a_read_index() -> None:
     raft, consensus, answers = site()
     for name in ("a", "b"):
         ask(consensus, answers, name, ReadMode.DEFAULT)
@@ -71,7 +75,7 @@ async def test_reads_of_one_turn_and_mode_ask_once() -> None:
     assert [type(answer) for answer in answers.values()] == [ReadMeta] * 3
 
 
-async def test_a_read_that_comes_after_the_question_was_sent_has_its_own() -> None:
+async def test_a_read_after_a_sent_read_index_request_gets_its_own() -> None:
     raft, consensus, answers = site()
     ask(consensus, answers, "before", ReadMode.DEFAULT)
     [first] = raft.begin()
@@ -116,10 +120,7 @@ async def test_reads_end_with_an_error_when_no_leader_comes() -> None:
     for mode in ReadMode:
         raft.heard_from_leader = False
         ask(consensus, answers, mode.value, mode)
-    deadline = asyncio.get_running_loop().time() + 10
-    while len(answers) < len(ReadMode):
-        assert asyncio.get_running_loop().time() < deadline
-        await asyncio.sleep(0.001)
+    await until(lambda: len(answers) == len(ReadMode), "all answers", 10)
     assert {type(answer) for answer in answers.values()} == {NoLeaderError}
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import random
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -18,41 +19,11 @@ from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.recovery import Replay
 from pyconsul.storage.wal import Wal
 from tests.support.memory_files import MemoryFiles
+from tests.unit.storage.faulty_files import Stopped, StoppingFiles
 
 ROOT = Path("/data/raft")
 SEGMENT_BYTES = 900
 CONFIGURATION = Configuration((Server("a", "127.0.0.1:8300", True),))
-CHANGES = ("create", "reserve", "write", "truncate", "sync", "rename", "remove", "sync_dir")
-
-
-class Stopped(BaseException):
-    """The process is gone. Not an Exception, so that nothing on the way catches it."""
-
-
-class StoppingFiles(MemoryFiles):
-    """Counts the operations that change the disk and stops before the one with number ``stop_at``."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.count = 0
-        self.stop_at: int | None = None
-
-    def _next(self) -> None:
-        if self.stop_at is not None and self.count >= self.stop_at:
-            raise Stopped
-        self.count += 1
-
-
-def _counted(name: str) -> Callable[..., object]:
-    def call(self: StoppingFiles, *arguments: object) -> object:
-        self._next()
-        return getattr(MemoryFiles, name)(self, *arguments)
-
-    return call
-
-
-for _name in CHANGES:
-    setattr(StoppingFiles, _name, _counted(_name))
 
 
 class ReservingFiles(StoppingFiles):
@@ -204,17 +175,23 @@ def keepers() -> dict[str, Callable[[], Callable[[], bool]]]:
     }
 
 
+@cache
+def stopped_story(kind: type[StoppingFiles], point: int, points: int) -> Story:
+    """It has stopped before this operation, or is complete. Tests share it, so they copy its files."""
+    files = kind()
+    files.stop_at = point
+    story = Story(files)
+    with contextlib.suppress(Stopped):
+        story.tell()
+        assert point == points
+    files.stop_at = None
+    return story
+
+
 def stop_everywhere(kind: type[StoppingFiles], keeping: str, points: int) -> None:
     for point in range(points + 1):
-        files = kind()
-        files.stop_at = point
-        story = Story(files)
-        try:
-            story.tell()
-            assert point == points
-        except Stopped:
-            pass
-        files.stop_at = None
+        story = stopped_story(kind, point, points)
+        files = story.files.copy()
         files.crash(keepers()[keeping]())
         storage = RaftStorage.open(ROOT, files, segment_bytes=SEGMENT_BYTES)
         agreeing = [state for state in (story.sure, story.maybe) if state.agrees(storage)]
@@ -239,7 +216,7 @@ def test_every_stop_leaves_the_old_or_the_new_state(keeping: str, kind: type[Sto
 
 
 @pytest.mark.parametrize("forgotten", ["sync", "sync_dir", "reset", "hard state", "supersede"])
-def test_storage_that_forgets_something_is_found_out(forgotten: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_deliberate_durability_bug_is_detected(forgotten: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The tests above have teeth: each of these deliberate faults fails them."""
 
     class Forgetful(StoppingFiles):
@@ -271,11 +248,8 @@ def _new_segment_without_hard_state(real: Callable[[Wal], None]) -> Callable[[Wa
 
 def test_a_stop_during_recovery_changes_nothing() -> None:
     for point in range(POINTS + 1):
-        files = StoppingFiles()
-        files.stop_at = point
-        story = Story(files)
-        with contextlib.suppress(Stopped):
-            story.tell()
+        story = stopped_story(StoppingFiles, point, POINTS)
+        files = story.files.copy()
         source = random.Random(point)
         files.crash(lambda source=source: source.random() < 0.5)  # type: ignore[misc]
         # Each attempt to start gets one operation further than the one before.

@@ -17,9 +17,8 @@ from pyconsul.storage.inspect import ProblemFound, inspect
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.segment import HEADER_BYTES
 from tests.support.memory_files import MemoryFiles
-from tests.unit.storage.test_crash_points import Stopped, StoppingFiles
-from tests.unit.storage.test_faults import FaultyFiles
-from tests.unit.storage.test_recovery import ROOT, batch_starts, entries, replace, segments, written
+from tests.unit.storage.faulty_files import FaultyFiles, Stopped, StoppingFiles
+from tests.unit.storage.written_logs import ROOT, batch_starts, entries, replace, segments, written
 
 LOG_END = ROOT / "log-end"
 ACCEPT_LOSS = ROOT / "accept-loss"
@@ -61,11 +60,11 @@ def assert_goes_on(storage: RaftStorage, files: MemoryFiles) -> None:
 def test_after_a_clean_stop_a_loss_from_any_byte_on_is_refused_until_it_is_accepted(
     loss: str, segment_bytes: int
 ) -> None:
-    files = written(True, segment_bytes)
-    data = files.contents(segments(files)[-1])
+    whole = written(True, segment_bytes)
+    path = segments(whole)[-1]
+    data = whole.contents(path)
     for size in range(len(data[: batch_starts(data)[-1]].rstrip(b"\0"))):
-        files = written(True, segment_bytes)
-        path = segments(files)[-1]
+        files = whole.copy()
         replace(files, path, LOSSES[loss](data, size))
         assert_refused(files, path)
         storage = accept_loss(files)

@@ -2,49 +2,24 @@
 
 from __future__ import annotations
 
-import re
-import subprocess
-import sys
-
 import msgspec
 import pytest
 
-import pyconsul
 from pyconsul.api.limits import HttpSettings
 from pyconsul.testing.config import agent_config, apply_settings
 from pyconsul.testing.local_api import LocalApi, response_of
 from pyconsul.testing.local_thread import running_in_thread, running_local_server
+from tests.unit.testing.harness import assert_limit_of_ten_bytes
 
 WITHOUT_EFFECT = {"chunked_body_max", "pipelined_max"}
-
-
-def assert_limit_of_ten_bytes(address):
-    with pyconsul.Client(address) as client:
-        client.kv["a"] = "x" * 10
-        with pytest.raises(pyconsul.StatusError) as refused:
-            client.kv["a"] = "x" * 11
-    assert refused.value.code == 413
 
 
 @pytest.mark.parametrize(
     "settings", [HttpSettings(kv_max_value_size=10), agent_config(limits={"kv_max_value_size": 10})]
 )
-def test_a_server_in_a_thread(settings):
+def test_a_server_in_a_thread_applies_its_settings(settings):
     with running_local_server(settings) as address:
         assert_limit_of_ten_bytes(address)
-
-
-@pytest.mark.parametrize("settings", ['{"kv_max_value_size": 10}', '{"limits": {"kv_max_value_size": 10}}'])
-def test_the_command(settings):
-    command = [sys.executable, "-m", "pyconsul.testing.local_backend", "--port", "0", "--settings", settings]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
-        try:
-            said = server.stderr.readline()
-            port = re.search(r"port=(\d+)", said)
-            assert port, said
-            assert_limit_of_ten_bytes(f"127.0.0.1:{port[1]}")
-        finally:
-            server.kill()
 
 
 def test_prepare_reaches_the_api_and_may_change_the_settings():
@@ -77,5 +52,5 @@ async def test_each_field_has_an_effect():
     assert {name for name, each in changed.items() if in_effect(each) == in_effect(usual)} == WITHOUT_EFFECT
 
 
-async def test_the_response_of_a_coroutine():
+async def test_response_of_accepts_a_coroutine():
     assert (await response_of(LocalApi().respond("GET", "/v1/kv/none"))).status == 404

@@ -16,6 +16,7 @@ from pyconsul_cli.docker_network import agent_store
 from pyconsul_cli.docker_network.agent_store import AgentStore
 from pyconsul_cli.docker_network.overlay.records import Host
 from pyconsul_cli.docker_network.overlay.view import NETWORKS, PREFIX
+from tests.kit.virtual_time import until
 
 HOST = b'{"address": "192.0.2.1"}'
 NETWORK = b'{"networks": [{"vni": 7, "subnet": "10.77.0.0/24", "gateway": "10.77.0.1", "maker": "docker1"}]}'
@@ -37,7 +38,7 @@ async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
     await made.close()
 
 
-async def test_a_change_excludes_others(store: AgentStore) -> None:
+async def test_a_commit_makes_a_conflicting_one_fail(store: AgentStore) -> None:
     assert await store.commit(TRANSACTION)
     assert not await store.commit([RepairWrite(NETWORKS, 0, 0, None, b'{"networks": []}')])
     assert set((await store.read()).networks) == {7}
@@ -52,14 +53,15 @@ async def test_a_change_whose_answer_is_lost_is_made_once(
     with consul.slow(100):
         monkeypatch.setattr(agent_store, "TIMEOUT_SECONDS", 0.05)
         change = asyncio.create_task(store.commit(TRANSACTION))
-        while tries() < 2:
-            await asyncio.sleep(0.01)
+        await until(lambda: tries() >= 2, "a second attempt")
         monkeypatch.undo()
     assert await change
     assert set((await store.read()).networks) == {7}
 
 
-async def test_without_a_leader(store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_reads_and_commits_raise_a_retry_error_without_a_leader(
+    store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
     with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
         await store.read()
@@ -78,7 +80,7 @@ async def test_a_host_is_held_by_its_session(store: AgentStore) -> None:
     assert list(view.sessions.values()) == [session]
 
 
-async def test_who_may_not_read_does_not_see_an_empty_store(
+async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
     store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It looks the same: no hosts and no networks."""

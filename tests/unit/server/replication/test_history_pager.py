@@ -21,9 +21,9 @@ from pyconsul.state.history_rows import PAGE
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.memory_files import MemoryFiles
 from tests.unit.server.replication.kit import logged
-from tests.unit.state.test_history import HOUR, Server, holds
-from tests.unit.storage.test_crash_points import Stopped, StoppingFiles
-from tests.unit.storage.test_faults import ROOT, FaultyFiles
+from tests.unit.state.history_machine import HOUR, HistoryMachine, holds
+from tests.unit.storage.faulty_files import FaultyFiles, Stopped, StoppingFiles
+from tests.unit.storage.written_logs import ROOT
 
 FOLDER = ROOT / "history"
 WRITES = 60
@@ -38,7 +38,7 @@ class Writer:
     free = run
 
 
-class PagedServer(Server):
+class PagedServer(HistoryMachine):
     """Has written ``a`` and ``b`` many times; ``values`` are those of ``a``, by index."""
 
     def __init__(self, files: MemoryFiles, number: int = FORMAT_4) -> None:
@@ -246,7 +246,7 @@ def test_damage_does_not_get_into_a_snapshot(number: int) -> None:
     assert bool(server.store.history.gaps) == (number == FORMAT_4)
 
 
-def test_a_damaged_page_in_a_snapshot_of_the_last_release(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_damaged_page_in_a_snapshot_of_the_last_release_is_tolerated(caplog: pytest.LogCaptureFixture) -> None:
     server = PagedServer(MemoryFiles(), FORMAT_3)
     rows = list(filter(None, server.store.history.freeze()))
     at, row = next((at, row) for at, row in enumerate(rows) if row.kind == PAGE)
