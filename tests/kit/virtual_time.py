@@ -23,6 +23,7 @@ from typing import Any
 from unittest import mock
 
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.retry import JITTER_SOURCE
 
 START_SECONDS = 1024.0
 """The monotonic time at which each loop begins."""
@@ -61,6 +62,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
     """The event loop of the tests that are marked ``virtual_time``. Its wall clock begins at the real date."""
 
     def __init__(self) -> None:
+        JITTER_SOURCE.seed(1)
         self._virtual = _Selector()
         self._wall_offset = time.time() - START_SECONDS
         super().__init__(self._virtual)

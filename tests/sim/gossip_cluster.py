@@ -19,7 +19,7 @@ from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import ALIVE, VERSIONS, Member, SwimNode
 from pyconsul.gossip.messages import STATE_ALIVE, STATE_DEAD, STATE_LEFT
 from pyconsul.gossip.packet import Security
-from pyconsul.gossip.serf import SerfConfig
+from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.serf_messages import encode_tags
 from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
 from pyconsul.gossip.swim import SwimConfig

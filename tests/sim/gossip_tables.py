@@ -1,7 +1,4 @@
-"""Measures the gossip core in simulated clusters, beside what the formulas of its sources predict; prints a table.
-
-    python -m tests.sim.gossip_tables 3 30 300 --seeds 3
-    python -m tests.sim.gossip_tables 1000 --seeds 1 --watched 15
+"""Measures the gossip core in simulated clusters, beside what the formulas of its sources predict.
 
 SWIM (Das et al. 2002): a crash is first noticed after e/(e-1) probe periods; a probe of a living member fails when the
 direct way and all indirect ones do. Lifeguard (Dadgar et al. 2018): with enough confirmations a suspicion lasts as long
@@ -11,10 +8,8 @@ rounds, where loss makes k smaller.
 
 from __future__ import annotations
 
-import argparse
 import gc
 import math
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
@@ -166,36 +161,3 @@ def measure(size: int, loss: float, seed: int, watched: float = WATCHED_SECONDS)
         crash_seconds = cluster.run_until(lambda: len(watch.know) == size - 1, LIMIT_SECONDS, "all know of the crash")
         watch.finish()
     return Measured(crash_seconds, event_seconds, len(watch.false_dead), watch.longest_dead, sent / size / watched)
-
-
-def row(size: int, loss: float, runs: list[Measured], watched: float) -> str:
-    """A line of the table in docs/performance.md, and what is predicted. False deaths per run, else the mean."""
-    count = len(runs)
-    crash = sum(run.crash for run in runs) / count
-    event = sum(run.event for run in runs) / count
-    sent = sum(run.datagrams_per_second for run in runs) / count
-    dead = sum(run.false_dead for run in runs) / count
-    longest = max(run.longest_dead for run in runs)
-    return (
-        f"| {size} | {loss:.0%} | {crash:.1f} s | {crash_formula(size):.1f} s | {event:.2f} s | "
-        f"{event_formula(size, loss):.2f} s | {dead:.2g} | {false_dead_formula(size, loss, watched):.2g} | "
-        f"{longest:.1f} s | {sent:.1f} | {datagrams_formula(size, loss):.1f} |"
-    )
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("sizes", nargs="+", type=int)
-    parser.add_argument("--loss", nargs="+", type=float, default=[0.0, 0.05, 0.2])
-    parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--watched", type=float, default=WATCHED_SECONDS)
-    arguments = parser.parse_args()
-    for size in arguments.sizes:
-        for loss in arguments.loss:
-            runs = [measure(size, loss, seed, arguments.watched) for seed in range(1, arguments.seeds + 1)]
-            sys.stdout.write(row(size, loss, runs, arguments.watched) + "\n")
-            sys.stdout.flush()
-
-
-if __name__ == "__main__":
-    main()

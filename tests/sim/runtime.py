@@ -22,6 +22,7 @@ from concurrent.futures import Executor
 from pathlib import Path
 from typing import Any
 
+from pyconsul.system.retry import JITTER_SOURCE
 from tests.support.memory_files import MemoryFiles
 
 
@@ -376,6 +377,7 @@ class Runtime:
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.random = random.Random(seed)
+        JITTER_SOURCE.seed(seed)
         self.now = 0.0
         self.steps = 0
         self.failures: list[BaseException] = []

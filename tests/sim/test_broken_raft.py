@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.raft import on_append, on_read, on_vote
+from pyconsul.raft import on_append, on_commit, on_read, on_vote
 from pyconsul.raft.core import Raft, RaftRole
 from pyconsul.raft.log import Log
 from pyconsul.raft.messages import (
@@ -23,6 +23,7 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
+from pyconsul.raft.pending import Rounds
 from tests.sim import raft_cluster
 from tests.sim.injected_bugs import cases, find
 
@@ -78,7 +79,7 @@ def older_terms_are_committed_by_counting(patch: Patch) -> None:
             raft.log.commit = index
             raft.uncommitted.committed(index)
 
-    patch.setattr(on_append, "advance_commit", hasty)
+    patch.setattr(on_commit, "advance_commit", hasty)
 
 
 @bug
@@ -89,7 +90,7 @@ def the_leader_counts_itself_before_its_sync(patch: Patch) -> None:
             raft.log.commit = index
             raft.uncommitted.committed(index)
 
-    patch.setattr(on_append, "advance_commit", hasty)
+    patch.setattr(on_commit, "advance_commit", hasty)
 
 
 @bug
@@ -125,7 +126,7 @@ def the_lease_never_ends(patch: Patch) -> None:
 
 @bug
 def the_lease_begins_with_the_answer(patch: Patch) -> None:
-    confirm = on_read.Rounds.confirm
+    confirm = Rounds.confirm
     count_round = on_read.count_round
 
     def late(raft: Raft) -> None:
@@ -134,7 +135,7 @@ def the_lease_begins_with_the_answer(patch: Patch) -> None:
         if raft.rounds.confirmed > before:
             raft.rounds.confirmed_tick = raft.ticks + 6
 
-    patch.setattr(on_read.Rounds, "confirm", confirm)
+    patch.setattr(Rounds, "confirm", confirm)
     patch.setattr(on_read, "count_round", late)
 
 
@@ -161,7 +162,7 @@ def the_lease_begins_before_the_first_commit(patch: Patch) -> None:
 def a_read_is_not_confirmed(patch: Patch) -> None:
     def hasty(raft: Raft) -> None:
         for asker, context in raft.reads.waiting:
-            on_read.answer(raft, asker, context, raft.log.commit)
+            raft.answer_read(asker, context, raft.log.commit)
         raft.reads.waiting = []
 
     patch.setattr(on_read, "share_round", hasty)
@@ -247,13 +248,12 @@ def a_majority_is_half(patch: Patch) -> None:
 
 @bug
 def nonvoters_count(patch: Patch) -> None:
-    from pyconsul.raft import on_config
 
     def everybody(raft: Raft) -> None:
         raft.voters = tuple(server.id for server in raft.configuration.servers)
         raft.is_voter = raft.id in raft.voters
 
-    patch.setattr(on_config, "read_members", everybody)
+    patch.setattr(Raft, "read_members", everybody)
 
 
 @bug

@@ -233,7 +233,7 @@ def a_leader_answers_for_its_followers_without_a_lease(patch: Patch) -> None:
         reads = raft.reads
         leased, reads.leased = reads.leased, []
         for asker, context in leased:
-            on_read.answer(raft, asker, context, raft.log.commit)
+            raft.answer_read(asker, context, raft.log.commit)
 
     patch.setattr(on_read, "answer_leased", hasty)
 

@@ -46,15 +46,11 @@ def linearizable(operations: Sequence[Operation], initial: State, step: Step) ->
         """Those not done that were called before the first of them returned; answered ones last, to be popped first."""
         found = []
         horizon = inf
-        number = first_open(done)
-        while number < count:
-            operation = ordered[number]
-            if operation.called > horizon:
-                break
-            if not done >> number & 1:
-                found.append(number)
-                horizon = min(horizon, operation.returned)
-            number += 1
+        taken = done
+        while (number := first_open(taken)) < count and ordered[number].called <= horizon:
+            found.append(number)
+            horizon = min(horizon, ordered[number].returned)
+            taken |= 1 << number
         found = [each for each in found if ordered[each].called <= horizon]
         found.sort(key=lambda each: (ordered[each].known, -ordered[each].returned))
         return found

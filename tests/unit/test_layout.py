@@ -56,7 +56,8 @@ def uses_of_real_time(text: str) -> Iterator[int]:
 
 @pytest.mark.parametrize("package", ["tests", "compat", "tests.support"])
 def test_a_package_imports_only_itself_and_the_support_code(package: str) -> None:
-    imports = list(imports_of(package))
+    """The benchmarks also use the simulator and the floods."""
+    imports = [(path, name) for path, name in imports_of(package) if not path.startswith("compat/bench/")]
     assert imports
     assert [(path, name) for path, name in imports if not name.startswith((f"{package}.", *SHARED))] == []
 

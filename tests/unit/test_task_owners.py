@@ -33,7 +33,7 @@ BARE = {
     "rpc/forwarding/server_monitor.py": (1, "awaited"),
     "rpc/wire/client.py": (1, "counts as a failed dial"),
     "rpc/wire/grpc_client.py": (1, "counts as a failed dial"),
-    "server/identity_providers.py": (1, "fails the requests, and is logged"),
+    "api/acl/identity_providers.py": (1, "fails the requests, and is logged"),
     "server/replication/disk_writer.py": (1, "stops the server"),
     "server/replication/snapshotter.py": (1, "logged"),
     "server/secondary/config_entry_replication.py": (2, "awaited"),

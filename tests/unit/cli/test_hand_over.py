@@ -16,6 +16,7 @@ from pyconsul.client.http.settings import Settings
 from pyconsul.config.build import validate_files
 from pyconsul.model.config_fields import KINDS
 from pyconsul.state.archive.state_reader import SKIPPED
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.memory_server import server
 from pyconsul.version import BUILD_TAG
 from pyconsul_cli.command import Context
@@ -363,7 +364,7 @@ def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
     old, new = movable
     for each in movable:
         each.configure(acl__enabled=True)
-    monkeypatch.setattr(cutover, "RETRY_SECONDS", 0.0)
+    monkeypatch.setattr(cutover, "RETRY", RetryPolicy(0.0))
     monkeypatch.setattr(Context, "confirm", lambda *_: not new.says("GET /v1/acl/token/self", {"SecretID": "secret"}))
     code, out, err = run("migrate", f"-from=http://{old.address}", "-agents", environ=new.environ)
     assert code == 1 and "acl.tokens.default of new1 is not" in err and "secret" not in out + err

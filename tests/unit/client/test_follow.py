@@ -22,6 +22,7 @@ from pyconsul.client.services import Instance
 from pyconsul.client.streams import InstanceChange, StreamEvent
 from pyconsul.client.threads import run
 from pyconsul.client.transport import Call, Query, Stream
+from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.signals import on_end_signals
 from tests.unit.client.scripted_responses import REFUSED, Script
 from tests.unit.client.scripted_stream import (
@@ -58,7 +59,7 @@ def _on_a_loop(address: str, count: int, *what: Any, **options: Any) -> list[Str
 @pytest.fixture(params=[_blocking, _on_a_loop])
 def follow(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Follow:
     """``follow(address, count, …)``: the first events."""
-    monkeypatch.setattr(streams, "PAUSE_FIRST_S", 0.0)
+    monkeypatch.setattr(streams, "RETRY", RetryPolicy(0.0, 1.0))
     chosen: Follow = request.param
     return chosen
 

@@ -6,7 +6,8 @@ import ipaddress
 
 from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import load
-from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute
 from pyconsul.config.runtime_config import RuntimeConfig
 
 HOST = HostNetwork(

@@ -8,14 +8,8 @@ from pathlib import Path
 import pytest
 
 from pyconsul.config.addresses import ListenAddress, is_any, parse_ip
-from pyconsul.config.interfaces import (
-    DefaultRoute,
-    InterfaceAddress,
-    default_routes,
-    host_interfaces,
-    private_ipv4,
-    public_ipv6,
-)
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute, default_routes, host_interfaces, private_ipv4, public_ipv6
 
 
 def address(name: str, ip: str, size: int, *, up: bool = True, loopback: bool = False) -> InterfaceAddress:

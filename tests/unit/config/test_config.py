@@ -20,7 +20,7 @@ from pyconsul.config.addresses import HostNetwork, ListenAddress
 from pyconsul.config.build import load, read, validate_files
 from pyconsul.config.checks import CHANGE_BYTES_MAX, check_protection, check_start
 from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
-from pyconsul.config.interfaces import InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.keys import CONFIG
 from pyconsul.config.schema import IGNORED, NAMED, OBJECTS, Schema, decode, go_text, leaves
 from pyconsul.config.sources import FILE_BYTES_MAX

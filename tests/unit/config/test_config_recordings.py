@@ -20,7 +20,8 @@ from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import load, validate_files
 from pyconsul.config.checks import check_start
-from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs.agent_log import AgentLog

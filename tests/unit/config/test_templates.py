@@ -8,7 +8,8 @@ import pytest
 
 from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import read
-from pyconsul.config.interfaces import DefaultRoute, InterfaceAddress
+from pyconsul.config.interface_address import InterfaceAddress
+from pyconsul.config.interfaces import DefaultRoute
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.templates import legacy
 from pyconsul.config.templates.expand import expand

@@ -10,7 +10,7 @@ from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.member import VERSIONS, Member, SwimNode
 from pyconsul.gossip.messages import STATE_ALIVE, Alive, NodeState, PushPull, SimpleMessage, UserMessage
 from pyconsul.gossip.packet import Security, decode_packet, encode_packet
-from pyconsul.gossip.serf import SerfConfig
+from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.serf_messages import AnySerfMessage, SerfState, decode_serf, encode_tags
 from pyconsul.gossip.stream_codec import StreamDecoder
 from pyconsul.gossip.swim import SwimConfig

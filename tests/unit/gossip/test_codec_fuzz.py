@@ -18,8 +18,9 @@ from pyconsul.gossip.lzw import CLEAR, END, compress, decompress
 from pyconsul.gossip.messages import COMPRESS, Alive, Ping, UserMessage
 from pyconsul.gossip.msgpack_codec import pack
 from pyconsul.gossip.serf_messages import decode_serf, decode_tags, encode_tags
-from pyconsul.gossip.stream_codec import COMPRESSED_MAX, StreamDecoder, StreamError, encode_stream, encode_user_stream
+from pyconsul.gossip.stream_codec import COMPRESSED_MAX, StreamDecoder, StreamError, encode_stream
 from tests.support.steps import steps_of
+from tests.unit.gossip.user_stream import encode_user_stream
 
 FILE = pathlib.Path(__file__).parents[2] / "data" / "gossip-vectors.json"
 CAPTURED = [bytes.fromhex(vector["hex"]) for vector in json.loads(FILE.read_text()) if len(vector["hex"]) < 3000]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-
 from pyconsul.api.warning_head import CHARACTERS_MAX
+
 from pyconsul.gossip.core import NO_MEMBERS
 from pyconsul.gossip.foreign import SENTINEL
 from pyconsul.gossip.member import VERSIONS

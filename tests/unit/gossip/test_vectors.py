@@ -18,7 +18,8 @@ from pyconsul.gossip import packet as p
 from pyconsul.gossip import serf_messages as s
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.msgpack_codec import unpack_map
-from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream, encode_user_stream
+from pyconsul.gossip.stream_codec import StreamDecoder, encode_stream
+from tests.unit.gossip.user_stream import encode_user_stream
 
 FILE = pathlib.Path(__file__).parents[2] / "data" / "gossip-vectors.json"
 VECTORS: list[dict[str, Any]] = json.loads(FILE.read_text())

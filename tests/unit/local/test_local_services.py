@@ -14,7 +14,8 @@ from pyconsul.errors import CallerError, DiskFullError, StorageError
 from pyconsul.formats import FORMAT
 from pyconsul.local.agent_tokens import FILE as TOKENS
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.persistence import LocalFiles, SavedCheck, SavedReport, SavedService
+from pyconsul.local.persistence import LocalFiles
+from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
 from pyconsul.local.services import LocalServices
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import SystemClock

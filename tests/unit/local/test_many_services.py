@@ -12,7 +12,8 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.persistence import LocalFiles, SavedReport
+from pyconsul.local.persistence import LocalFiles
+from pyconsul.local.saved import SavedReport
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import CRITICAL, PASSING, Node, Service

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.acl.agent_tokens import AgentResolver, AgentTokens
-from pyconsul.acl.resolver import ResolvedToken, UnknownTokenError
+from pyconsul.acl.agent_tokens import AgentTokens
+from pyconsul.acl.resolver import ANONYMOUS_ID, UnknownTokenError
 from pyconsul.errors import StorageError
 from pyconsul.local.agent_tokens import FILE, AgentTokenStore
+from tests.kit.memory import MemoryAgent
 
 
 async def test_a_persisted_token_is_readable_by_its_owner_only(tmp_path: Path) -> None:
@@ -61,18 +62,13 @@ def test_a_file_of_another_format_is_named_without_its_content(tmp_path: Path) -
 
 
 async def test_the_recovery_token_is_known_to_this_agent_only() -> None:
-    class Nobody:
-        learn = None
-
-        def resolve(self, secret: str) -> ResolvedToken:
-            raise UnknownTokenError
-
-    resolver, tokens = AgentResolver(Nobody(), "here"), AgentTokenStore()
-    tokens.changed = resolver.take
+    agent = await MemoryAgent().with_acls()
+    agent.caller.node = "here"
+    assert agent.caller.resolve_token("").accessor_id == ANONYMOUS_ID
+    await agent.api.tokens.set("agent_recovery", "recovery")
     with pytest.raises(UnknownTokenError):
-        resolver.resolve("")
-    await tokens.set("agent_recovery", "recovery")
-    access = resolver.resolve("recovery")
+        agent.api.resolver.resolve("recovery")
+    access = agent.caller.resolve_token("recovery")
     assert access.accessor_id == "agent-recovery:here"
     assert access.allows("agent:write", "here") and access.allows("node:read", "elsewhere")
     assert not access.allows("agent:read", "elsewhere") and not access.allows("key:read", "a")

@@ -22,6 +22,7 @@ from pyconsul.logs.agent_log import MONITOR_LINES_MAX, AgentLog
 from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import TRACE, json_line, level_name, parse_level, text_line
 from pyconsul.system.clock import GRACE_SECONDS
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.clocks import SetClock
 
 ROOT = "agent-under-test"
@@ -384,7 +385,7 @@ def test_the_writer_tries_a_batch_twice_and_goes_on_after_an_exception(
             written.set()
             return super().write(data)
 
-    monkeypatch.setattr(agent_logging, "RETRY_SECONDS", 0.0)
+    monkeypatch.setattr(agent_logging, "RETRY", RetryPolicy(0.0))
     output = Output()
     log = AgentLog(log_config(), output, root=ROOT)
     log.start()

@@ -12,6 +12,7 @@ from pyconsul.server.leadership import retry
 from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
 from pyconsul.state.fsm.commands import Command, ConfigEntrySet, R
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.local_backend import LocalConsensus
 
 
@@ -44,7 +45,7 @@ async def test_only_missing_entries_are_written() -> None:
 async def test_bootstrap_entries_wait_for_an_upgrade_and_log_that_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(retry, "UPGRADE_SECONDS", 0.0)
+    monkeypatch.setattr(retry, "UPGRADE_RETRY", RetryPolicy(0.0))
     caplog.set_level(logging.INFO)
     consensus = OldServers(SystemClock(), "n", "", "")
     await write_bootstrap_entries(consensus, ENTRIES, logging.getLogger("test"))

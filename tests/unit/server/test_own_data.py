@@ -11,11 +11,11 @@ from pyconsul.formats import FORMAT_2
 from pyconsul.model.acl import Token
 from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Node
-from pyconsul.server.secondary.own_data import primary_of
 from pyconsul.server.secondary.own_data_duties import SECONDARY as FORMAT_3
 from pyconsul.state.acl import TOKENS
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, AuthoritySet, Deregister, HistoryKeep, Register
+from pyconsul.state.own_data import primary_of
 from pyconsul.state.store import Store
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import tokens_of

@@ -8,6 +8,7 @@ import pytest
 
 from pyconsul.errors import InvariantError, StorageError
 from pyconsul.system.failures import reported_as
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks, errors_logged
 
 pytestmark = pytest.mark.virtual_time
@@ -67,7 +68,7 @@ def test_a_loop_goes_on_after_an_error_and_the_log_shows_where_an_unforeseen_one
 async def test_a_supervised_task_is_restarted_with_backoff_until_it_returns(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("pyconsul.system.tasks.RESTART_SECONDS_MIN", 0.001)
+    monkeypatch.setattr("pyconsul.system.tasks.RESTART", RetryPolicy(0.001, 60.0, jitter=0))
     failures: list[BaseException] = []
     work = AsyncMock(side_effect=[MemoryError(), StorageError("disk"), ValueError(), None])
     await Tasks(failures.append).supervise("job", work, logging.getLogger("agent"))

@@ -14,7 +14,7 @@ from pyconsul.gossip.packet import Security
 from pyconsul.gossip.pool.exchanges import Exchanges
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.streams import GossipStreams
-from pyconsul.gossip.serf import SerfConfig
+from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.stream_codec import StreamMessage
 from pyconsul.gossip.swim import SwimConfig
 from pyconsul.gossip.timings import LAN

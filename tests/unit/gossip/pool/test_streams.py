@@ -10,7 +10,8 @@ import pytest
 from pyconsul.gossip.messages import Ping, UserMessage
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.pool.streams import BUFFERED_GUARANTEED, BUFFERED_MAX, CHUNK, GossipStreams
-from pyconsul.gossip.stream_codec import StreamError, encode_stream, encode_user_stream
+from pyconsul.gossip.stream_codec import StreamError, encode_stream
+from tests.unit.gossip.user_stream import encode_user_stream
 
 SECURITY = Security(nonce=bytes)
 

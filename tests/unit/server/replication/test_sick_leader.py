@@ -14,7 +14,7 @@ from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.health import RECOVERY_TICKS, STALLED_TICKS
 from pyconsul.server.peer_health import CALL_SECONDS_MAX
 from pyconsul.server.replication import sick_leader
-from pyconsul.server.replication.sick_leader import FULL_FOLLOWER, FULL_LEADER, RETRY_SECONDS
+from pyconsul.server.replication.sick_leader import FULL_FOLLOWER, FULL_LEADER, RETRY
 from tests.unit.server.replication.health_kit import Disks
 from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Replica, ReplicaSet, logged, types
 
@@ -82,7 +82,7 @@ def test_the_leader_asks_again_until_a_quorum_has_space(cluster: ReplicaSet) -> 
     Disks(cluster)
     report_full(follower, leader)
     report_full(follower, full=False)
-    cluster.wait(RETRY_SECONDS - 0.25)
+    cluster.wait(RETRY.first_seconds - 0.25)
     assert successors(cluster) == []
     cluster.wait(0.25)
     assert successors(cluster) == [follower.id]
@@ -93,7 +93,7 @@ def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(c
     disks = Disks(cluster)
     for full in (True, False, True, False):
         report_full(leader, full=full)
-    cluster.wait(2 * RETRY_SECONDS)
+    cluster.wait(2 * RETRY.first_seconds)
     assert disks.asked == [follower.id] and leader.write(b"k") == [True]
     report_full(leader)
     assert disks.asked == [follower.id] * 2
@@ -105,7 +105,7 @@ def test_a_follower_with_a_full_disk_asks_nobody_until_it_is_elected(cluster: Re
     report_full(follower)
     assert disks.asked == []
     leader.call(leader.core.transfer_leadership, follower.id)
-    cluster.wait(RETRY_SECONDS)
+    cluster.wait(RETRY.first_seconds)
     assert disks.asked == [leader.id, other.id] and leader.raft.is_leader
 
 
@@ -123,7 +123,7 @@ def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster
     Disks(cluster).delays[slow.id] = 0.5
     report_full(leader)
     report_full(leader, full=False)
-    cluster.wait(RETRY_SECONDS)
+    cluster.wait(RETRY.first_seconds)
     assert successors(cluster) == [] and leader.raft.is_leader
 
 
@@ -231,7 +231,7 @@ def test_leadership_stays_if_the_disks_of_a_quorum_stall(cluster: ReplicaSet, al
     leader, *followers = cluster.start()
     Disks(cluster)
     stall(cluster, leader, *followers[:also_stalled])
-    cluster.wait(2 * RETRY_SECONDS)
+    cluster.wait(2 * RETRY.first_seconds)
     assert successors(cluster) == [] and leader.raft.lease_is_valid
 
 
@@ -253,7 +253,7 @@ def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
     cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = (STALLED_TICKS + RECOVERY_TICKS) * TICK + 2
-    monkeypatch.setattr(sick_leader, "BACKOFF_SECONDS_MIN", first)
+    monkeypatch.setattr(sick_leader, "BACKOFF", sick_leader.BACKOFF._replace(first_seconds=first))
     slow, other, _ = cluster.start()
     Disks(cluster)
     times = []
@@ -265,8 +265,8 @@ def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
         cluster.tick(RECOVERY_TICKS + 1)
         other.call(other.core.transfer_leadership, slow.id)
         cluster.until(lambda: slow.raft.leads_and_caught_up)
-    assert first <= times[1] - times[0] <= first + RETRY_SECONDS
-    assert 2 * first <= times[2] - times[1] <= 2 * first + RETRY_SECONDS
+    assert first <= times[1] - times[0] <= first + RETRY.first_seconds
+    assert 2 * first <= times[2] - times[1] <= 2 * first + RETRY.first_seconds
 
 
 def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: ReplicaSet) -> None:
@@ -277,7 +277,7 @@ def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: Rep
     other.call(other.core.transfer_leadership, slow.id)
     cluster.until(lambda: slow.raft.leads_and_caught_up)
     report_full(slow)
-    cluster.wait(RETRY_SECONDS)
+    cluster.wait(RETRY.first_seconds)
     assert other.raft.is_leader
 
 
