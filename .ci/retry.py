@@ -27,11 +27,12 @@ NEVER_RETRIED = {
     "storage": """
         tests/releases/ tests/unit/state/ tests/unit/test_formats.py tests/process/test_history.py
         tests/process/test_upgrade.py tests/process/test_released_settings.py compat/real_consul/test_takeover.py
+        tests/process/test_million_keys_in_store.py tests/process/test_data_dir_lock.py
         backup backups disk fsm migrate restore snapshot snapshots storage
     """,
     "access control": """
         tests/unit/api/test_endpoint.py tests/unit/api/test_logins.py tests/process/test_expiry.py
-        tests/unit/rpc/consul/test_auto_config.py tests/unit/rpc/consul/test_signing.py
+        tests/unit/rpc/consul/test_auto_config.py tests/unit/rpc/consul/test_signing.py tests/unit/api/test_caller.py
         compat/real_consul/test_two_datacenters.py tests/process/test_secondary_datacenter.py
         access acl permissions policies policy rights secure secured token tokens
     """,

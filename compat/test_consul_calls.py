@@ -11,7 +11,7 @@ import pytest
 
 from compat.consul_calls import captured
 from compat.consul_calls.conversation import STEPS, differences, play
-from pyconsul.rpc.consul.auto_encrypt import WITHOUT_CERTIFICATE
+from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, SIGN
 from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.wire.argument import Argument
@@ -80,5 +80,5 @@ async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Pat
 def test_there_is_an_answer_to_each_method_that_an_agent_calls() -> None:
     """``real_consul/test_agent_methods.py`` compares this list with the program's source."""
     called = (HERE / "consul_calls/methods.txt").read_text().split()
-    known = {*METHODS.by_method, *WITHOUT_CERTIFICATE}
+    known = {*METHODS.by_method, SIGN, CONFIGURE}
     assert [method for method in called if method not in known and handler_for(method, Argument({})) is None] == []

@@ -22,7 +22,7 @@ MOCKS = ("moto[s3]",)
 
 TESTS = {
     "aiohttp": "tests/unit/client tests/unit/local",
-    "boto3": "tests/unit/agent/auto_join tests/unit/cli/test_backups.py",
+    "boto3": "tests/process/auto_join tests/unit/cli/test_backups.py",
     "cryptography": "tests/unit/server/test_ca.py tests/unit/cli/test_secure.py tests/unit/gossip",
     "google-re2": "tests/unit/codec/test_pattern.py tests/unit/codec/test_filters.py",
     "h2": "tests/unit/local",
@@ -31,7 +31,7 @@ TESTS = {
     "msgspec": "tests/unit/model tests/unit/config tests/unit/api/test_handlers.py tests/unit/server/test_old_data.py",
     "pyjwt": "tests/unit/api/test_logins.py",
     "pyroute2": "tests/unit/cli/docker_network tests/process/test_network_plugin.py",
-    "pyyaml": "tests/unit/agent/auto_join",
+    "pyyaml": "tests/process/auto_join",
     "sortedcontainers": "tests/unit/state/test_sorted_map.py tests/unit/state/test_kv_model.py",
     "uvloop": "tests/process/test_https.py",
 }

@@ -16,7 +16,7 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from compat.bench.peers import Peer, Pyconsul, Server
+from compat.bench.peers import Peer, PeerProcess, Pyconsul
 from compat.bench.results import Results, Table
 
 MB = 1_048_576
@@ -38,7 +38,7 @@ class WithClient(Pyconsul):
         ]  # fmt: skip
 
 
-async def ask(server: Server, requests: Iterable[tuple[str, str, bytes]]) -> list[bytes]:
+async def ask(server: PeerProcess, requests: Iterable[tuple[str, str, bytes]]) -> list[bytes]:
     """Sends methods, paths and bodies on a new connection. Raises RuntimeError for an answer that is an error."""
     reader, writer = await asyncio.open_connection(server.address, server.http_port)
     sent = list(requests)
@@ -55,7 +55,7 @@ async def ask(server: Server, requests: Iterable[tuple[str, str, bytes]]) -> lis
     return answers
 
 
-async def come_and_go(names: list[str], server: Server, agent: Server) -> None:
+async def come_and_go(names: list[str], server: PeerProcess, agent: PeerProcess) -> None:
     """A session, a key that it locks, and a service of each name: they all come, then they all go."""
     created = await ask(server, (("PUT", "/v1/session/create", b'{"TTL": "60s"}') for _ in names))
     sessions = [json.loads(answer)["ID"] for answer in created]
@@ -71,7 +71,9 @@ async def come_and_go(names: list[str], server: Server, agent: Server) -> None:
     await ask(agent, (("PUT", f"/v1/agent/service/deregister/{name}", b"") for name in names))
 
 
-async def churn(leader: Server, follower: Server, agent: Server, minutes: int, rate: int, table: Table) -> None:
+async def churn(
+    leader: PeerProcess, follower: PeerProcess, agent: PeerProcess, minutes: int, rate: int, table: Table
+) -> None:
     servers, items = (leader, follower, agent), 0
     await come_and_go(["first"], follower, agent)  # what only some work needs is loaded before anything is measured
     for minute in range(minutes + 1):

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from compat.bench import load
-from compat.bench.peers import Peer, Server
+from compat.bench.peers import Peer, PeerProcess
 
 if TYPE_CHECKING:
     from compat.bench.rows import Settings, Values
@@ -83,6 +83,6 @@ def frequent(peer: Peer, settings: Settings) -> Iterator[Values]:
             yield {"wake few": few.latency, "wake cost": many.cost}
 
 
-def _session(server: Server) -> str:
+def _session(server: PeerProcess) -> str:
     _, answer = server.request("PUT", "/v1/session/create", b'{"TTL": "3600s"}')
     return str(json.loads(answer)["ID"])

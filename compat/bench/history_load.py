@@ -24,6 +24,7 @@ from pathlib import Path
 
 from compat.bench.results import Results, Table
 from pyconsul.testing.processes import HTTP_PORT, AgentProcess, request, wait_for, whole_cluster
+from tests.kit.processes import cpu_seconds, memory_bytes
 
 MIB = 1 << 20
 CAP_BYTES = 1400 * MIB
@@ -59,21 +60,15 @@ def fill(agent: AgentProcess, keys: int) -> None:
             list(pool.map(write, iter(lambda numbers=numbers: list(islice(numbers, 64)), [])))
 
 
-def processor_seconds(agent: AgentProcess) -> float:
-    fields = Path(f"/proc/{agent.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def mebibytes(agent: AgentProcess, field: str) -> int:
-    lines = Path(f"/proc/{agent.pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith(field)) // 1024
+    return memory_bytes(agent, field) // MIB
 
 
 def settle(agent: AgentProcess) -> None:
     while True:
-        before = processor_seconds(agent)
+        before = cpu_seconds(agent)
         threading.Event().wait(1)
-        if processor_seconds(agent) - before <= IDLE_SECONDS:
+        if cpu_seconds(agent) - before <= IDLE_SECONDS:
             return
 
 
@@ -90,7 +85,7 @@ def measure(table: Table, agent: AgentProcess, name: str, work: Callable[[], byt
                 longest = max(longest, time.monotonic() - began)
 
     Path(f"/proc/{agent.pid}/clear_refs").write_text("5")  # resets the peak
-    seconds, memory = processor_seconds(agent), mebibytes(agent, "VmRSS")
+    seconds, memory = cpu_seconds(agent), mebibytes(agent, "VmRSS")
     with ThreadPoolExecutor(1) as pool:
         reader = pool.submit(read)
         try:
@@ -99,7 +94,7 @@ def measure(table: Table, agent: AgentProcess, name: str, work: Callable[[], byt
         finally:
             done.set()
         reader.result()
-    seconds, memory = processor_seconds(agent) - seconds, mebibytes(agent, "VmHWM") - memory
+    seconds, memory = cpu_seconds(agent) - seconds, mebibytes(agent, "VmHWM") - memory
     table.add(name, "bytes returned", size)
     table.add(name, "CPU time", seconds, "s")
     table.add(name, "more memory", memory, "MiB")

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from compat.bench import load
-from compat.bench.peers import Pyconsul, Server
+from compat.bench.peers import PeerProcess, Pyconsul
 from compat.bench.results import Results
 
 CONNECTIONS = 64
@@ -22,7 +22,7 @@ class Forgetful(Pyconsul):
         return [[*command, "-hcl=key_history { enabled = false }"] for command in super().commands(count)]
 
 
-def rate(peer: Pyconsul, server: Server, keys: int, seconds: int) -> float:
+def rate(peer: Pyconsul, server: PeerProcess, keys: int, seconds: int) -> float:
     """Each call writes keys of its own if they are too many to come again."""
     script = load.PUT_SCRIPT.format(path=peer.key_path("bench/"), keys=keys, prefix="", headers="")
     script = script.replace("local n = 0", "local n = (os.time() % 1000) * 1000000")

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple, cast
 
-from compat.bench.peers import HTTPS_PORT, Peer, Server
+from compat.bench.peers import HTTPS_PORT, Peer, PeerProcess
 
 _UNITS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
 
@@ -55,7 +55,7 @@ class Rate:
 
 
 def http_rate(
-    server: Server, path: str, connections: int, seconds: float, script: str | None = None, https: bool = False
+    server: PeerProcess, path: str, connections: int, seconds: float, script: str | None = None, https: bool = False
 ) -> Rate:
     """What ``wrk`` measures."""
     place = f"https://{server.address}:{HTTPS_PORT}" if https else f"http://{server.address}:{server.http_port}"
@@ -81,12 +81,12 @@ def http_rate(
     return Rate(float(rate[1]) if rate else 0.0, latency(50), latency(99), errors, requests)
 
 
-def get_rate(peer: Peer, server: Server, key: str, query: str, connections: int, seconds: float) -> Rate:
+def get_rate(peer: Peer, server: PeerProcess, key: str, query: str, connections: int, seconds: float) -> Rate:
     return http_rate(server, f"{peer.key_path(key)}{query}", connections, seconds)
 
 
 def put_rate(
-    peer: Peer, server: Server, connections: int, seconds: float, keys: int = 1000, https: bool = False
+    peer: Peer, server: PeerProcess, connections: int, seconds: float, keys: int = 1000, https: bool = False
 ) -> Rate:
     headers = ", ".join(f'["{name}"] = "{value}"' for name, value in server.headers.items())
     prefix = peer.put_body(b"").decode()
@@ -94,12 +94,12 @@ def put_rate(
     return http_rate(server, "/", connections, seconds, script, https)
 
 
-def handshake_rate(server: Server, path: str, connections: int, seconds: float) -> Rate:
+def handshake_rate(server: PeerProcess, path: str, connections: int, seconds: float) -> Rate:
     """A new TLS connection for each GET."""
     return http_rate(server, path, connections, seconds, 'wrk.headers["Connection"] = "close"', https=True)
 
 
-def dns_rate(server: Server, questions: list[str], seconds: float) -> float:
+def dns_rate(server: PeerProcess, questions: list[str], seconds: float) -> float:
     """Answers per second over UDP by ``dnsperf``. ``questions``: texts such as ``web.service.consul SRV``, in turn."""
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as file:
         file.write("\n".join(questions) + "\n")
@@ -153,7 +153,7 @@ class Woken(NamedTuple):
     cost: float
 
 
-async def wake(peer: Peer, server: Server, watchers: int, times: int = 1) -> Woken:
+async def wake(peer: Peer, server: PeerProcess, watchers: int, times: int = 1) -> Woken:
     """One write wakes so many blocking reads of its key: the medians of ``times``."""
     loop = asyncio.get_running_loop()
     ends: list[float] = []
@@ -190,7 +190,7 @@ async def wake(peer: Peer, server: Server, watchers: int, times: int = 1) -> Wok
     return Woken(statistics.median(taken), statistics.median(costs))
 
 
-def _blocking_read(peer: Peer, server: Server, path: str) -> bytes:
+def _blocking_read(peer: Peer, server: PeerProcess, path: str) -> bytes:
     """The request that waits until what is there changes."""
     if peer.name == "etcd":
         query = "?wait=true"
@@ -202,14 +202,18 @@ def _blocking_read(peer: Peer, server: Server, path: str) -> bytes:
     return f"GET {path}{query} HTTP/1.1\r\nHost: bench\r\n\r\n".encode()
 
 
-async def fill(peer: Peer, server: Server, prefix: str, count: int, value: bytes) -> None:
+async def fill(peer: Peer, server: PeerProcess, prefix: str, count: int, value: bytes) -> None:
     """Writes so many keys."""
     body = peer.put_body(value)
     await put_all(server, count, lambda number: (peer.key_path(f"{prefix}{number:07d}"), body))
 
 
 async def put_all(
-    server: Server, count: int, request: Callable[[int], tuple[str, bytes]], connections: int = 8, pipelined: int = 64
+    server: PeerProcess,
+    count: int,
+    request: Callable[[int], tuple[str, bytes]],
+    connections: int = 8,
+    pipelined: int = 64,
 ) -> None:
     """Sends so many requests, a window of them on each connection. ``request``: path and body by number."""
 

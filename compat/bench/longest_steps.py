@@ -48,7 +48,7 @@ from pyconsul.state.fsm.commands import (
 )
 from pyconsul.state.store import Store
 from pyconsul.testing.processes import HTTP_PORT, AddressBlock, is_too_long
-from tests.support.acl_cluster import MANAGEMENT
+from tests.kit.processes import MANAGEMENT
 
 NODES, ON_EACH, SERVICES = 5_000, 5, 500
 KEYS, SESSIONS, TOKENS, QUERIES = 100_000, 20_000, 20_000, 5_000

@@ -17,7 +17,7 @@ from contextlib import closing
 from pathlib import Path
 
 from compat.bench import load
-from compat.bench.peers import Pyconsul, Server
+from compat.bench.peers import PeerProcess, Pyconsul
 from compat.bench.results import Results
 
 PAGE_SIZE = 100
@@ -31,7 +31,7 @@ def key(prefix: str, count: int, number: int) -> str:
     return f"{prefix}{number * FOLDERS // count:03d}/{number:07d}"
 
 
-def fill(server: Server, count: int) -> dict[tuple[str, str], str]:
+def fill(server: PeerProcess, count: int) -> dict[tuple[str, str], str]:
     """Writes so many keys under a prefix of their own. Returns the path of each page, by query and place."""
     prefix, paths = f"{count}/", {}
     asyncio.run(load.put_all(server, count, lambda number: (f"/v1/kv/{key(prefix, count, number)}", b"v" * 100)))
@@ -43,7 +43,7 @@ def fill(server: Server, count: int) -> dict[tuple[str, str], str]:
     return paths
 
 
-def measure(server: Server, path: str, requests: int) -> tuple[float, float]:
+def measure(server: PeerProcess, path: str, requests: int) -> tuple[float, float]:
     """The median time of a request, and the server's CPU time for one, in seconds."""
     times, before = [], server.processor_seconds()
     with closing(http.client.HTTPConnection(server.address, server.http_port, timeout=60)) as connection:

@@ -21,7 +21,7 @@ START_SECONDS_MAX = 40.0
 HTTPS_PORT = 8501
 
 
-class Server:
+class PeerProcess:
     """One process of a peer. ``address`` is the host part; all servers of a peer use the same ports."""
 
     def __init__(self, address: str, http_port: int, command: list[str], log: Path, token: str = "") -> None:
@@ -86,7 +86,7 @@ class Peer:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.servers: list[Server] = []
+        self.servers: list[PeerProcess] = []
         some = f"127.{random.randint(64, 120)}.{random.randint(1, 250)}.1"
         self._first = IPv4Address(self.first_address or some)
 
@@ -106,7 +106,7 @@ class Peer:
     def put_body(self, value: bytes) -> bytes:
         return value
 
-    def is_leader(self, server: Server) -> bool:
+    def is_leader(self, server: PeerProcess) -> bool:
         raise NotImplementedError
 
     @property
@@ -114,11 +114,11 @@ class Peer:
         raise NotImplementedError
 
     @contextlib.contextmanager
-    def running(self, count: int) -> Iterator[list[Server]]:
+    def running(self, count: int) -> Iterator[list[PeerProcess]]:
         """Fresh servers that have taken a write."""
         self.folder.mkdir(parents=True, exist_ok=True)
         self.servers = [
-            Server(self.address(number), self.http_port, command, self.folder / f"{number}.log", self.token)
+            PeerProcess(self.address(number), self.http_port, command, self.folder / f"{number}.log", self.token)
             for number, command in enumerate(self.commands(count))
         ]
         try:
@@ -131,7 +131,7 @@ class Peer:
             for server in self.servers:
                 server.kill()
 
-    def wait_for_write(self, server: Server, seconds_max: float = START_SECONDS_MAX) -> None:
+    def wait_for_write(self, server: PeerProcess, seconds_max: float = START_SECONDS_MAX) -> None:
         """Returns when a write through this server succeeded."""
         deadline = time.monotonic() + seconds_max
         while time.monotonic() < deadline:
@@ -142,7 +142,7 @@ class Peer:
             time.sleep(0.005)
         raise RuntimeError(f"{self.name} at {server.address} took no write; log: {server.log}")
 
-    def leader_and_follower(self) -> tuple[Server, Server]:
+    def leader_and_follower(self) -> tuple[PeerProcess, PeerProcess]:
         leader = next(server for server in self.servers if self.is_leader(server))
         return leader, next(server for server in self.servers if server is not leader)
 
@@ -181,7 +181,7 @@ class Pyconsul(Peer):
     def key_path(self, key: str) -> str:
         return f"/v1/kv/{key}"
 
-    def is_leader(self, server: Server) -> bool:
+    def is_leader(self, server: PeerProcess) -> bool:
         _, body = server.request("GET", "/v1/status/leader")
         return str(json.loads(body)).startswith(f"{server.address}:")
 
@@ -201,7 +201,7 @@ class Guarded(Pyconsul):
         flag = f'-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}'
         return [[*command, flag] for command in super().commands(count)]
 
-    def use_plain_token(self, server: Server) -> None:
+    def use_plain_token(self, server: PeerProcess) -> None:
         """From now on, requests have a token whose rules have to be looked at."""
         policy = json.dumps({"Name": "bench", "Rules": self.rules}).encode()
         server.request("PUT", "/v1/acl/policy", policy)
@@ -260,7 +260,7 @@ class Etcd(Peer):
     def put_body(self, value: bytes) -> bytes:
         return b"value=" + value
 
-    def is_leader(self, server: Server) -> bool:
+    def is_leader(self, server: PeerProcess) -> bool:
         _, body = server.request("GET", "/v2/stats/self")
         return bool(json.loads(body)["state"] == "StateLeader")
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from compat.bench import load
-from compat.bench.peers import Peer, Server
+from compat.bench.peers import Peer, PeerProcess
 
 if TYPE_CHECKING:
     from compat.bench.rows import Settings, Values
@@ -49,11 +49,11 @@ class Sizes:
         }
         return "/v1/catalog/register", json.dumps(body).encode()
 
-    def register(self, server: Server) -> None:
+    def register(self, server: PeerProcess) -> None:
         asyncio.run(load.put_all(server, self.nodes * self.each, self.registration))
 
     @contextlib.contextmanager
-    def changing(self, server: Server) -> Iterator[None]:
+    def changing(self, server: PeerProcess) -> Iterator[None]:
         """Meanwhile, one check after the other changes its status."""
         over = threading.Event()
 

@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from compat.bench.peers import Pyconsul, Server, peer_makers
+from compat.bench.peers import PeerProcess, Pyconsul, peer_makers
 from compat.bench.results import Results, Table
 from compat.bench.watchers import BlockingQuery, CompressedBlockingQuery, EtcdWatch, Stream, Watcher
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
@@ -59,7 +59,7 @@ def new_value() -> bytes:
     return random.randbytes(50).hex().encode()
 
 
-def write(server: Server, values: dict[str, bytes]) -> None:
+def write(server: PeerProcess, values: dict[str, bytes]) -> None:
     """In one request. etcd's goes to its JSON gateway."""
 
     def text(data: bytes) -> str:
@@ -75,26 +75,26 @@ def write(server: Server, values: dict[str, bytes]) -> None:
         raise RuntimeError(f"a write failed with {status}: {body.decode()}")
 
 
-def fill(server: Server, keys: int) -> None:
+def fill(server: PeerProcess, keys: int) -> None:
     for first in range(0, keys, TRANSACTION_KEYS):
         numbers = range(first, min(first + TRANSACTION_KEYS, keys))
         write(server, {f"{PREFIX}{number:07}": new_value() for number in numbers})
 
 
-async def busy_share(server: Server, seconds: float) -> float:
+async def busy_share(server: PeerProcess, seconds: float) -> float:
     began, used = time.perf_counter(), server.processor_seconds()
     await asyncio.sleep(seconds)
     return (server.processor_seconds() - used) / (time.perf_counter() - began)
 
 
-async def settle(server: Server) -> None:
+async def settle(server: PeerProcess) -> None:
     async with asyncio.timeout(DEADLINE_S):
         while await busy_share(server, 0.1) > 0.1:
             pass
 
 
 @asynccontextmanager
-async def watching(server: Server, kind: type[Watcher], prefixes: Sequence[str]) -> AsyncIterator[list[Watcher]]:
+async def watching(server: PeerProcess, kind: type[Watcher], prefixes: Sequence[str]) -> AsyncIterator[list[Watcher]]:
     connect = partial(asyncio.get_running_loop().create_connection, host=server.address, port=server.http_port)
     watchers = [(await connect(partial(kind, prefix)))[1] for prefix in prefixes]
     try:
@@ -106,7 +106,7 @@ async def watching(server: Server, kind: type[Watcher], prefixes: Sequence[str])
             watcher.transport.abort()
 
 
-async def measure(server: Server, watchers: list[Watcher], seconds: float) -> Cost:
+async def measure(server: PeerProcess, watchers: list[Watcher], seconds: float) -> Cost:
     """Changes the first key of ``PREFIX`` for so long."""
     idle = await busy_share(server, seconds)
     concerned = [watcher for watcher in watchers if watcher.prefix == PREFIX]
@@ -129,7 +129,7 @@ async def measure(server: Server, watchers: list[Watcher], seconds: float) -> Co
     return Cost(changes, sent / changes, used / changes, statistics.median(latencies), idle)
 
 
-async def compare(table: Table, name: str, server: Server, keys: int, count: int, seconds: float) -> None:
+async def compare(table: Table, name: str, server: PeerProcess, keys: int, count: int, seconds: float) -> None:
     fill(server, keys)
     await settle(server)
     (await measure(server, [], seconds)).add_to(table, f"{name}, no watchers")
@@ -143,7 +143,7 @@ class Unlimited(Pyconsul):
         return [[*command, "-hcl=limits { http_max_conns_per_client = 0 }"] for command in super().commands(count)]
 
 
-async def many(table: Table, title: str, server: Server, prefixes: list[str], seconds: float) -> None:
+async def many(table: Table, title: str, server: PeerProcess, prefixes: list[str], seconds: float) -> None:
     fill(server, 10)
     before = server.rss_bytes()
     async with watching(server, Stream, prefixes) as watchers:
@@ -152,7 +152,7 @@ async def many(table: Table, title: str, server: Server, prefixes: list[str], se
         add_growth_and_stalls(table, title, server, before)
 
 
-async def stalled(table: Table, server: Server, readers: int) -> None:
+async def stalled(table: Table, server: PeerProcess, readers: int) -> None:
     async with watching(server, Stream, [PREFIX] * readers) as watchers:
         for watcher in watchers:
             watcher.transport.pause_reading()
@@ -162,7 +162,7 @@ async def stalled(table: Table, server: Server, readers: int) -> None:
         add_growth_and_stalls(table, f"{STALLED_MB} MB written, {readers} streams unread", server, before)
 
 
-def add_growth_and_stalls(table: Table, row: str, server: Server, rss_before: int) -> None:
+def add_growth_and_stalls(table: Table, row: str, server: PeerProcess, rss_before: int) -> None:
     stalls = [blocked_ms(line) for line in server.log.read_text().splitlines() if BLOCKED in line]
     table.add(row, "more memory", (server.rss_bytes(peak=True) - rss_before) / 1e6, "MB")
     table.add(row, "longest step over 50 ms", max(stalls, default=0), "ms")

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from compat.bench import load
-from compat.bench.peers import Consul, Peer, Pyconsul, Server
+from compat.bench.peers import Consul, Peer, PeerProcess, Pyconsul
 from compat.bench.results import Results
 from compat.bench.rows import Values
 
@@ -28,7 +28,7 @@ def measure(peer: Peer, consul: str) -> Values:
             consul, "agent", "-node=host", f"-data-dir={peer.folder / 'host'}", f"-bind={address}",
             f"-client={address}", f"-retry-join={peer.address(0)}", "-log-level=warn", Consul.QUIET,
         ]  # fmt: skip
-        agent = Server(address, peer.http_port, command, peer.folder / "host.log")
+        agent = PeerProcess(address, peer.http_port, command, peer.folder / "host.log")
         agent.start()
         try:
             peer.wait_for_write(agent)

@@ -22,7 +22,7 @@ from typing import Any
 from playwright.sync_api import sync_playwright
 
 from compat.bench import load
-from compat.bench.peers import Server
+from compat.bench.peers import PeerProcess
 from compat.bench.results import Results
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.testing.processes import HTTP_PORT, PYCONSUL, AddressBlock, blocked_ms, request, wait_for
@@ -105,12 +105,14 @@ def key_change(number: int) -> Write:
 
 
 @contextmanager
-def filled_server(program: Sequence[str], count: int, write: Callable[[int], Write]) -> Iterator[Server]:
+def filled_server(program: Sequence[str], count: int, write: Callable[[int], Write]) -> Iterator[PeerProcess]:
     block = AddressBlock()
     address = block.address(1)
     with tempfile.TemporaryDirectory() as folder:
         command = [*program, "agent", "-server", "-bootstrap", "-ui", f"-data-dir={folder}/data", "-node=server"]
-        server = Server(address, HTTP_PORT, [*command, f"-bind={address}", f"-client={address}"], Path(folder, "log"))
+        server = PeerProcess(
+            address, HTTP_PORT, [*command, f"-bind={address}", f"-client={address}"], Path(folder, "log")
+        )
         server.start()
         try:
             wait_for("a leader", lambda: request(address, "GET", "/v1/status/leader").json())
@@ -124,7 +126,7 @@ def filled_server(program: Sequence[str], count: int, write: Callable[[int], Wri
 class Measurement:
     """Measures the pages in turn, at one server."""
 
-    def __init__(self, server: Server, change: Callable[[int], Write], seconds: float) -> None:
+    def __init__(self, server: PeerProcess, change: Callable[[int], Write], seconds: float) -> None:
         self._server, self._change, self._seconds = server, change, seconds
         self._changes = itertools.count()
 

@@ -108,7 +108,7 @@ class Pair:
 
     @property
     def where(self) -> str:
-        return f"{self.pool.local_address}:{self.pool.local_port}"
+        return self.pool.join_address
 
     def status(self, name: str) -> str:
         member = self.pool.member(name)
@@ -147,7 +147,7 @@ async def pair(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[
 
 
 @both_ways
-async def test_serf_joins_our_pool_and_messages_pass_both_ways(pair: Pair) -> None:
+async def test_serf_joins_our_pool_and_messages_pass_both_ways(caplog: pytest.LogCaptureFixture, pair: Pair) -> None:
     pool, agent = pair.pool, pair.agent
     await agent.run("join", pair.where)
     await eventually(pair.both_alive, "both list both as alive")
@@ -177,7 +177,7 @@ async def test_serf_joins_our_pool_and_messages_pass_both_ways(pair: Pair) -> No
     result = await pool.query("_serf_ping", b"", QueryOptions(want_acks=True, timeout=1.0))
     assert set(result.acks) == {"real", "ours"}
     assert "ms" in await agent.run("rtt", "ours")
-    assert pool.counters()["bad_packets"] == 0
+    assert "bad packet" not in caplog.text and "Decrypt packet failed" not in caplog.text
 
     if pool.encrypted:
         new = bytes(16)

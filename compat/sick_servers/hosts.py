@@ -14,7 +14,7 @@ from typing import Any
 
 from pyconsul.testing.processes import AgentProcess, wait_for
 from tests.support.netns import in_namespace
-from tests.support.wan import Site
+from tests.support.wan import LocalNetwork
 
 RPC_PORT = 8300
 DISK_BYTES = 128 << 20
@@ -39,7 +39,7 @@ class Host(AgentProcess):
     """An agent in a network namespace of its own. Its files are in ``memory``; its log is kept in ``logs``."""
 
     def __init__(
-        self, stack: ExitStack, site: Site, name: str, program: Sequence[str], logs: Path, memory: Path
+        self, stack: ExitStack, site: LocalNetwork, name: str, program: Sequence[str], logs: Path, memory: Path
     ) -> None:
         self.namespace, address = site.new_host()
         # The scheduler shares the processors among sessions: so a busy agent does not slow down the others.

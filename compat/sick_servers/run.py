@@ -20,7 +20,7 @@ from compat.sick_servers.faults import FAULTS
 from compat.sick_servers.hosts import Host, NotInjected, leader_of, run, transfer_leadership
 from compat.sick_servers.probes import Probes
 from pyconsul.testing.processes import wait_for
-from tests.support.wan import Site
+from tests.support.wan import LocalNetwork
 
 ROOT = Path(__file__).parents[2]
 FAULT_S = 25.0
@@ -62,7 +62,7 @@ def measure(plan: Plan) -> Result:
 
 def _run(stack: ExitStack, plan: Plan, memory: Path) -> Result:
     name, role = plan.row.split("/")
-    fault, site = FAULTS[name], Site(stack)
+    fault, site = FAULTS[name], LocalNetwork(stack)
 
     def host(node: str, kind: str) -> Host:
         return Host(stack, site, node, plan.programs[kind], Path(plan.logs), memory)

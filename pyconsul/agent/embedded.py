@@ -93,9 +93,9 @@ class Server:
         """The error with which the server has stopped by itself, such as that of a failed disk. Otherwise None."""
         return None if self._agent is None else self._agent.failure
 
-    def wait(self, timeout_seconds: float | None = None) -> bool:
+    def wait(self, timeout_s: float | None = None) -> bool:
         """Blocks until the server has stopped, for whatever reason. Returns False if the timeout comes first."""
-        return bool(futures.wait([self._stopped], timeout_seconds).done)
+        return bool(futures.wait([self._stopped], timeout_s).done)
 
     async def wait_stopped(self) -> None:
         """``wait`` for asyncio, on any event loop."""

@@ -41,8 +41,8 @@ CLOCK = SystemClock()
 DEADLINE_S = 60.0
 POLL_EVERY_S = 0.02
 POLL_EVERY_S_MAX = 0.1
-PAUSE_PER_CPU_SECOND = 4
-COSTLY_POLL_EVERY_SECONDS_MAX = 0.5
+_PAUSE_PER_CPU_SECOND = 4
+_COSTLY_POLL_EVERY_S_MAX = 0.5
 """A costly probe, such as a command, is repeated less often: it competes for the CPU with what it waits for."""
 RESERVATION_PORT = 8299
 HTTP_PORT = 8500
@@ -78,7 +78,7 @@ def wait_for(what: str, probe: Callable[[], T | None], deadline_s: float = DEADL
         if waited_s >= deadline_s:
             raise WaitedTooLong(f"{what}: not within {deadline_s:.0f} s; last seen: {last!r}")
         usual = min(max(POLL_EVERY_S, waited_s / 10), POLL_EVERY_S_MAX)
-        by_cost = min(PAUSE_PER_CPU_SECOND * (_cpu_seconds() - cpu_before), COSTLY_POLL_EVERY_SECONDS_MAX)
+        by_cost = min(_PAUSE_PER_CPU_SECOND * (_cpu_seconds() - cpu_before), _COSTLY_POLL_EVERY_S_MAX)
         threading.Event().wait(max(usual, by_cost))
 
 

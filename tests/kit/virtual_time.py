@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import selectors
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor
 from typing import Any
 from unittest import mock
@@ -123,3 +123,11 @@ async def until(condition: Callable[[], object], what: str = "the condition", se
     while not condition():
         assert loop.time() < deadline, f"waited {seconds} s for {what}"
         await asyncio.sleep(POLL_SECONDS)
+
+
+async def poll(ask: Callable[[], Awaitable[Any]], holds: Callable[[Any], object], seconds: float = 60.0) -> Any:
+    """Like ``until``, for a request. Returns the first result that ``holds`` accepts."""
+    async with asyncio.timeout(seconds):
+        while not holds(result := await ask()):
+            await asyncio.sleep(POLL_SECONDS)
+    return result

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from pyconsul.logs.loop_watchdog import MESSAGE
 from pyconsul.testing.processes import CLOCK, HTTP_PORT, AgentProcess, Cluster
+from tests.kit.processes import raft_stats
 
 LISTED = 80_000
 """Keys below list/, whose list has 20 MB."""
@@ -144,11 +145,6 @@ class Cost:
     elections: int = 0
     answered_bytes: int = 0
     where: str = ""
-
-
-def raft_stats(agent: AgentProcess) -> dict[str, str]:
-    stats: dict[str, str] = agent.request("GET", "/v1/agent/self").json()["Stats"]["raft"]
-    return stats
 
 
 _UNITS = {"ms": 1.0, "s": 1000.0, "µs": 0.001, "ns": 0.0}

@@ -10,6 +10,7 @@ import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -58,6 +59,7 @@ class Pools:
         options = {"tags": {"role": "node", "n": str(number)}, "timings": FAST, "bind_port": 0, **options}
         config = GossipConfig(name=name, bind_address=f"127.0.0.{number}", **options)
         pool = GossipPool(config, SystemClock(), seeded_random(number), on_event, logging.getLogger("test"))
+        pool._log.bad = Mock(wraps=pool._log.bad)
         self.all.append(pool)
         await pool.start()
         return pool
@@ -75,7 +77,16 @@ async def pools() -> AsyncIterator[Pools]:
 
 
 def where(pool: GossipPool) -> str:
-    return f"{pool.local_address}:{pool.local_port}"
+    return pool.join_address
+
+
+def port_of(pool: GossipPool) -> int:
+    return int(where(pool).rpartition(":")[2])
+
+
+def rejected(pool: GossipPool, words: str) -> int:
+    """How many invalid messages it has reported with these words, before the log's rate limit."""
+    return sum(words in call.args[0] for call in pool._log.bad.call_args_list)
 
 
 async def eventually(condition: Callable[[], bool], what: str, seconds: float = 15.0) -> None:
@@ -126,7 +137,7 @@ async def test_three_members_exchange_tags_and_events(pools: Pools, encrypted: b
     assert await one.force_leave("n2", prune=False)
     assert view(one)["n2"] == "left"
     assert not await one.force_leave("stranger", prune=False)
-    assert one.counters()["bad_packets"] == 0
+    assert rejected(one, " packet") == 0
 
 
 async def test_members_respond_to_serf_queries(pools: Pools) -> None:
@@ -187,7 +198,7 @@ async def test_another_key_is_refused_and_not_shown(pools: Pools, caplog: pytest
         f"Failed to join {where(plain)}: Encryption is configured but remote state is not encrypted"
     ]
     assert view(one) == {"n1": "alive"}
-    assert one.counters()["bad_streams"] == 2
+    assert rejected(one, "failed to receive") == 2
     assert format_key(KEY) not in caplog.text and KEY.hex() not in caplog.text
 
 
@@ -250,7 +261,7 @@ async def test_another_datacenter_is_refused(pools: Pools) -> None:
     assert "n3" not in view(one)
 
 
-async def test_invalid_packets_are_counted_and_logged_at_a_bounded_rate(
+async def test_invalid_packets_are_rejected_and_logged_at_a_bounded_rate(
     pools: Pools, caplog: pytest.LogCaptureFixture
 ) -> None:
     one = await pools.start(1)
@@ -258,11 +269,11 @@ async def test_invalid_packets_are_counted_and_logged_at_a_bounded_rate(
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         for _ in range(300):
             size = random.randrange(1400) + 1
-            sender.sendto(bytes((99,)) + os.urandom(size), ("127.0.0.1", one.local_port))
+            sender.sendto(bytes((99,)) + os.urandom(size), ("127.0.0.1", port_of(one)))
             await asyncio.sleep(0)  # the receiver's turn: the socket's buffer is not large everywhere
-    await eventually(lambda: one.counters()["bad_packets"] == 300, "all counted")
+    await eventually(lambda: rejected(one, " packet") == 300, "all counted")
     for data in (os.urandom(100), b"\x06\x83", b"\x63", b"\x0a\xff\xff\xff\xff", b""):
-        reader, writer = await asyncio.open_connection("127.0.0.1", one.local_port)
+        reader, writer = await asyncio.open_connection("127.0.0.1", port_of(one))
         writer.write(data)
         writer.write_eof()
         with contextlib.suppress(ConnectionError):
@@ -270,7 +281,7 @@ async def test_invalid_packets_are_counted_and_logged_at_a_bounded_rate(
         writer.close()
         with contextlib.suppress(ConnectionError):
             await writer.wait_closed()
-    await eventually(lambda: one.counters()["bad_streams"] == 4, "all but the empty one are counted")
+    await eventually(lambda: rejected(one, "failed to receive") == 4, "all but the empty one are counted")
     assert sum("memberlist" in record.name for record in caplog.records) <= 2
     two = await pools.start(2)
     assert await two.join([where(one)]) == (1, [])
@@ -278,7 +289,7 @@ async def test_invalid_packets_are_counted_and_logged_at_a_bounded_rate(
 
 async def test_a_stream_that_never_ends_is_closed(pools: Pools) -> None:
     one = await pools.start(1, timings=Timings(stream_timeout=0.2))
-    reader, writer = await asyncio.open_connection("127.0.0.1", one.local_port)
+    reader, writer = await asyncio.open_connection("127.0.0.1", port_of(one))
     writer.write(b"\x06\x83\xa4Join")
     assert await asyncio.wait_for(reader.read(), 60.0) == b""
     writer.close()
@@ -291,7 +302,7 @@ async def test_a_restarted_member_rejoins_by_itself(pools: Pools, tmp_path: Path
     two = await pools.start(2, snapshot_path=path)
     await two.join([where(one)])
     two.fire_event("before", b"")
-    port = two.local_port
+    port = port_of(two)
     await two.stop()
     await eventually(lambda: view(one).get("n2") == "failed", "noticed")
     again = await pools.start(2, snapshot_path=path, bind_port=port)
@@ -313,7 +324,7 @@ async def test_members_that_restart_together_all_find_each_other(pools: Pools, t
     await first[0].join([where(other) for other in first[1:]])
     everybody = {f"n{number}": "alive" for number in paths}
     await eventually(lambda: all(view(each) == everybody for each in first), "all together")
-    ports = [each.local_port for each in first]
+    ports = [port_of(each) for each in first]
     for each in first:
         await each.stop()
     again = [await pools.start(number, snapshot_path=paths[number], bind_port=ports[number - 1]) for number in paths]
@@ -323,8 +334,8 @@ async def test_members_that_restart_together_all_find_each_other(pools: Pools, t
 
 async def test_a_port_in_use_is_an_error_with_the_address(pools: Pools) -> None:
     one = await pools.start(1)
-    with pytest.raises(ConfigError, match=rf"listen udp 127\.0\.0\.1:{one.local_port}: bind: address already in use"):
-        await pools.start(1, name="other", bind_port=one.local_port)
+    with pytest.raises(ConfigError, match=rf"listen udp 127\.0\.0\.1:{port_of(one)}: bind: address already in use"):
+        await pools.start(1, name="other", bind_port=port_of(one))
     with pytest.raises(ConfigError, match=r"192\.0\.2\.1"):
         await GossipPool(
             GossipConfig(name="x", bind_address="192.0.2.1"),

@@ -27,7 +27,6 @@ UNUSED_BY_RUNNING_AGENTS = FOR_TERMINALS | {
 }
 ONLY_FOR_SERVERS = {"jwt", "pyconsul.docker.rules", "pyconsul.docker.scan", "pyconsul.server.archives"}
 UNUSED_BY_DAEMONS = FOR_TERMINALS | {
-    "pyconsul.client.holders",
     "pyconsul.gossip.cipher",
     "pyconsul_cli.backups.drill",
     "re2",

@@ -24,6 +24,7 @@ from pyconsul.server.leadership import acl_duties, history_retention
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.secondary import primary
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.retry import RetryPolicy
 from pyconsul.telemetry import formats
 from pyconsul_cli.main import main
 
@@ -61,7 +62,8 @@ replace(SystemClock, "monotonic", staticmethod(lambda: time.monotonic() + max(0.
 replace(SystemClock, "wall", staticmethod(lambda: time.time() + shift[0]))
 replace(identity_providers, "time", SystemClock)
 replace(primary_tokens, "TIMEOUT_SECONDS", 60.0)  # on a busy machine, the down policy would answer
-replace(leaf_certificates, "RETRY_SECONDS", 2.0)  # the least time between two renewals
+replace(leaf_certificates, "RENEWAL_INTERVAL_SECONDS_MIN", 2.0)
+replace(leaf_certificates, "RETRY", RetryPolicy(2.0))
 replace(RpcClient, "_dial", dial_near_the_end_of_32_bits)
 for each in (RaftLoop, GossipPool):
     keep_machine_time(each)

@@ -113,7 +113,3 @@ class WideNetwork:
             while on_the_way and on_the_way[0][0] <= CLOCK.monotonic():
                 os.write(*on_the_way.popleft()[1:])
                 self.carried += 1
-
-
-Site = LocalNetwork
-"""The name by which compat/sick_servers imports it."""

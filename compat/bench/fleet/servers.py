@@ -16,7 +16,7 @@ import msgspec
 
 from compat.bench import load
 from compat.bench.fleet.plan import RPC_PORT, Plan, node_name
-from compat.bench.peers import Consul, Guarded, Pyconsul, Server
+from compat.bench.peers import Consul, Guarded, PeerProcess, Pyconsul
 
 COUNT = 3
 ESTABLISHED = "01"
@@ -108,7 +108,7 @@ class Servers(Pyconsul):
         return len(self._connections_seen - established)
 
 
-def ask(server: Server, method: str, path: str, body: object = None) -> Any:
+def ask(server: PeerProcess, method: str, path: str, body: object = None) -> Any:
     status, answer = server.request(method, path, None if body is None else json.dumps(body).encode(), timeout=60.0)
     if status != 200:
         raise RuntimeError(f"{method} {path}: {status} {answer!r}")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from pathlib import Path
 
 import pytest
@@ -28,7 +27,7 @@ def test_certificates_are_reported_from_30_days_before_they_expire(
 ) -> None:
     files = files_with(tmp_path, 40)
     expected = [] if left is None else [(files[0], left)]
-    assert expiring_soon(files, time.time() + passed * DAY_SECONDS + 60) == expected
+    assert expiring_soon(files, SystemClock.wall() + passed * DAY_SECONDS + 60) == expected
 
 
 def test_certificates_in_any_form_are_looked_at(tmp_path: Path) -> None:
@@ -37,7 +36,7 @@ def test_certificates_in_any_form_are_looked_at(tmp_path: Path) -> None:
     damaged = pem.replace("MII", "NII", 1)
     for text in (pem.encode("utf-16"), pem.replace("\n", "\\n").encode(), (damaged + pem).encode()):
         Path(file).write_bytes(text)
-        assert expiring_soon([file], time.time()) == [(file, 19)]
+        assert expiring_soon([file], SystemClock.wall()) == [(file, 19)]
 
 
 async def test_the_expiry_warning_names_the_file_and_the_days_left(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import datetime
 import logging
-import time
 from pathlib import Path
 
 import pytest
@@ -25,6 +24,7 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.server.certificates import certify, new_csr, new_key, new_root
+from pyconsul.system.clock import SystemClock
 from pyconsul_cli import certificates
 
 NOTHING, READS, ALL = "nothing", "reads", "all"
@@ -129,7 +129,7 @@ def test_a_key_that_all_can_read_is_warned_of(folder: Path) -> None:
 @pytest.mark.parametrize("rules", IN_TURN[1:])
 async def test_agents_with_certificates_of_the_own_authority_are_no_servers(folder: Path, rules: str) -> None:
     """Everybody may get one of these (``auto_encrypt``), so they must not count for more, whatever is set."""
-    now = time.time()
+    now = SystemClock.wall()
     root = new_root("cluster.consul", new_key("ec", 256), now, 3600)
     key, request = new_csr()
     made = certify(root, request, "spiffe://cluster.consul/agent/client/dc/dc1/id/docker1", now, 600)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -16,6 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from pyconsul.config.auto_config import failed_assertion
 from pyconsul.server.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import AclSet
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.pem import use_pem
 from pyconsul.testing.config import agent_config
 from pyconsul_cli.certificates import create_ca, create_certificate
@@ -236,14 +236,16 @@ async def test_an_auth_method_may_mix_key_types(issuer: Issuer) -> None:
 async def test_a_key_may_come_as_a_certificate_with_words_above_it(issuer: Issuer) -> None:
     key = new_key("ec", 256)
     config = {
-        "JWTValidationPubKeys": ["Schlüssel\n" + new_root("ci", key, time.time(), 3600).certificate.replace("\n", " ")],
+        "JWTValidationPubKeys": [
+            "Schlüssel\n" + new_root("ci", key, SystemClock.wall(), 3600).certificate.replace("\n", " ")
+        ],
         "JWTSupportedAlgs": ["ES256"],
         "BoundAudiences": ["consul"],
         "ClaimMappings": {"team": "team"},
     }
     agent = await trusting(issuer, Config=config)
     await rule(agent)
-    claims = {"aud": "consul", "iat": int(time.time()), "team": "red"}
+    claims = {"aud": "consul", "iat": int(SystemClock.wall()), "team": "red"}
     assert (await login(agent, jwt.encode(claims, key, algorithm="ES256")))["ServiceIdentities"]
 
 
@@ -395,7 +397,7 @@ async def test_every_algorithm_of_a_key_counts_unless_some_are_named(
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     agent = await trusting(issuer, Config={"JWTValidationPubKeys": public.decode(), "JWTSupportedAlgs": algorithms})
     await rule(agent, BindName="web")
-    claims = {"iat": int(time.time())}
+    claims = {"iat": int(SystemClock.wall())}
     await login(agent, jwt.encode(claims, key, algorithm="ES256"), status)
     await login(agent, jwt.encode(claims, "a shared secret of sufficient length", algorithm="HS256"), 403)
 

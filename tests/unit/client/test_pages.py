@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+from msgspec.structs import replace
 
 import pyconsul
 from pyconsul.api.keys import kv, kv_pages
@@ -64,6 +65,6 @@ def test_paging_tolerates_writes_between_pages(client: pyconsul.Client) -> None:
 def test_pages_that_would_never_end_are_errors(client: pyconsul.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ValueError, match="at least 1, not 0"):
         list(client.kv.iter_keys(page_size=0))
-    monkeypatch.setattr(kv_pages, "next_head", lambda last: b"X-Consul-Next-After: a\r\n")
+    monkeypatch.setattr(kv_pages, "replace", lambda info, next_after: replace(info, next_after=b"a"))
     with pytest.raises(AnswerError, match="the page after b'a' ends with b'a'"):
         list(client.kv.iter_keys(page_size=1))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from pyconsul.api.warning_head import CHARACTERS_MAX
 
 from pyconsul.gossip.core import NO_MEMBERS
 from pyconsul.gossip.foreign import SENTINEL
@@ -12,6 +11,7 @@ from pyconsul.gossip.messages import STATE_ALIVE, STATE_DEAD, Alive, NodeState, 
 from pyconsul.gossip.mixing import LEADS_MAX, REMEDY, TRIES
 from pyconsul.gossip.pool.config import lan_merge_check
 from pyconsul.gossip.serf_messages import LeaveIntent, SerfState, encode_tags
+from pyconsul.net.http.response_info import WARNING_CHARACTERS_MAX
 from pyconsul.version import BUILD_TAG
 from tests.unit.gossip.harness import Bench, address_of
 
@@ -113,4 +113,4 @@ def test_the_warning_fits_into_a_header_with_its_remedy() -> None:
     bench.hear(claim(others[0]))
     bench.core.stream_reply(bench.now, bench.streams[0].id, PushPull(False, (*bench.state().nodes, *others)))
     warning = bench.core.mixing.warning
-    assert warning.endswith(f" and 190 more. {REMEDY}") and len(warning) <= CHARACTERS_MAX
+    assert warning.endswith(f" and 190 more. {REMEDY}") and len(warning) <= WARNING_CHARACTERS_MAX

@@ -9,6 +9,7 @@ from pyconsul.errors import ApplyError, CallerError
 from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_synced, next_command
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
+from pyconsul.server.rpc_methods import error_of, failure_of
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.testing.local_backend import LocalBackend
 from tests.unit.local.harness import NODE, Replicated, local, service, state, ttl
@@ -129,7 +130,7 @@ async def test_a_change_that_the_catalog_refuses_blocks_no_other(monkeypatch: py
     async def write(command: Command[bool]) -> bool:
         """As for a token without ``node:write``, which may deregister only checks whose service is there."""
         if isinstance(command, Deregister) and command.check_id and command.check_id not in replicated.statuses():
-            raise CallerError(f"Unknown check ID '{command.check_id}'", 500)
+            raise error_of(failure_of(CallerError(f"Unknown check ID '{command.check_id}'", 500)))
         if isinstance(command, Register) and command.service is not None and command.service.id == "bad":
             raise ApplyError("refused")
         replicated.apply(command)

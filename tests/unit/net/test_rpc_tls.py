@@ -28,6 +28,7 @@ from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
+from tests.kit.virtual_time import until
 from tests.support.cycles import freed_without_collector
 
 SERVER_NAME = "server.dc1.consul"
@@ -244,8 +245,7 @@ async def test_new_rules_also_hold_for_old_connections(port: Port, certificates:
     listener.only_tls, listener.server_name = True, SERVER_NAME
     listener.apply_rules()
     assert await old.invoke(WRITE_LOG, b"2", None) == b"2"
-    while before in listener.accepted:
-        await asyncio.sleep(0.001)
+    await until(lambda: before not in listener.accepted)
     assert await pool.client(port.address).invoke(WRITE_LOG, b"3", None) == b"3"
     assert pool.client(port.address) is not old
     pool.close()

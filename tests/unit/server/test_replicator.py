@@ -8,7 +8,7 @@ import logging
 import pytest
 
 from pyconsul.errors import RpcError
-from pyconsul.server.secondary.replicator import BURST, ROUND_SECONDS, Replicator
+from pyconsul.server.secondary.replicator import BURST, RETRY, ROUND_SECONDS, Replicator
 
 ENOUGH = 12
 
@@ -62,6 +62,6 @@ async def test_failures_wait_longer_each_time_and_then_everything_is_compared(mo
     rounds = Rounds(monkeypatch, *range(3, 11))
     made = await rounds.run()
     waits = [later - before for before, later in zip(rounds.began[2:], rounds.began[3:], strict=False)]
-    assert waits == [2, 4, 8, 16, 32, 64, 64, 64, 0]
+    assert waits == pytest.approx([2, 4, 8, 16, 32, 64, 64, 64, 0], rel=RETRY.jitter)
     assert rounds.after == [0, 1, 2, *[0] * 8, 1]
     assert made.progress.healthy and made.progress.error == "the line is dead"

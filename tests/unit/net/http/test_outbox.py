@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 from pyconsul.net.http.outbox import BATCH_MAX, Outbox
 
@@ -22,7 +21,7 @@ class Written:
 
 
 async def test_answers_are_written_at_the_end_of_the_turn() -> None:
-    outbox = Outbox(asyncio.get_running_loop(), time.monotonic, print)
+    outbox = Outbox(asyncio.get_running_loop(), lambda: 0.0, print)
     first, second = Written(), Written()
     outbox.add(first)
     outbox.add(second)
@@ -35,7 +34,7 @@ async def test_answers_are_written_at_the_end_of_the_turn() -> None:
 
 
 async def test_many_answers_do_not_wait_for_the_last() -> None:
-    outbox = Outbox(asyncio.get_running_loop(), time.monotonic, print)
+    outbox = Outbox(asyncio.get_running_loop(), lambda: 0.0, print)
     writers = [Written() for _ in range(BATCH_MAX + 1)]
     for writer in writers:
         outbox.add(writer)

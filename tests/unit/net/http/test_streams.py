@@ -134,8 +134,7 @@ async def asking(routes: Iterable[Route]) -> AsyncIterator[ClientRpc]:
 
     try:
         yield rpc
-        while in_progress(service):
-            await asyncio.sleep(0.001)
+        await until(lambda: not in_progress(service))
     finally:
         rpc.pool.close()
         await listener.stop()
@@ -341,12 +340,10 @@ async def test_cancelled_forwarded_reads_leave_no_reference_cycles() -> None:
         try:
             for _ in range(3):
                 exchange = rpc.http("n", b"GET", b"/v1/kv/a?index=100", {}, b"", 0, lambda answer, body: None)
-                while left() < before + 2:
-                    await asyncio.sleep(0.001)
+                await until(lambda: left() >= before + 2)
                 exchange.cancel()
                 del exchange
-                while left() > before:
-                    await asyncio.sleep(0.001)
+                await until(lambda: left() <= before)
         finally:
             gc.enable()
 
@@ -356,8 +353,7 @@ async def test_a_client_that_ends_in_the_middle_leaves_nothing_behind(client: Cl
     writer.write(b"GET /down HTTP/1.1\r\nHost: x\r\n\r\n")
     await reader.readuntil(b"\r\n\r\n")
     writer.transport.abort()
-    while server.connections:
-        await asyncio.sleep(0.001)
+    await until(lambda: not server.connections)
     assert not server.reading and not server.stuck
 
 

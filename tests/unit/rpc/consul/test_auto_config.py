@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -20,6 +19,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.rpc.consul.auto_encrypt import CONFIGURE, AutoEncrypt, InsecureHandlers
 from pyconsul.rpc.wire.calls import RpcCall
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
@@ -50,7 +50,7 @@ def config_of(*, certificate: str = "a.pem", **changed: Any) -> RuntimeConfig:
 
 def introduction(node: str, **claims: Any) -> str:
     """The token that a host was given."""
-    now = int(time.time())
+    now = int(SystemClock.wall())
     usual = {"iss": "ci", "sub": node, "iat": now, "exp": now + 600}
     signed: str = jwt.encode({**usual, **claims}, KEY, algorithm="ES256")
     return signed

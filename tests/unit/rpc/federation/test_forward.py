@@ -21,6 +21,7 @@ from pyconsul.rpc.consul.endpoints import ENDPOINTS
 from pyconsul.rpc.consul.methods import METHODS
 from pyconsul.rpc.wire.argument import Argument
 from tests.kit.memory import MANAGEMENT, index_of
+from tests.kit.virtual_time import until
 from tests.support.permissions_table import ACCESSOR, IDS, SITE, TABLE
 from tests.unit.rpc.federation.servers import FederatedAgent, body_for, comparable, forwarding_to, server_of_dc2
 
@@ -108,8 +109,7 @@ async def test_a_blocking_query_returns_when_an_older_state_is_restored_there(pa
         await near.fetch("PUT", "/v1/kv/a", b"new")
         index, before = remote.store.applied_index, len(remote.store.watches)
         blocked = asyncio.ensure_future(near.fetch("GET", f"/v1/{path}&index={index}"))
-        while len(remote.store.watches) == before:
-            await asyncio.sleep(0.001)
+        await until(lambda before=before: len(remote.store.watches) > before)
         remote.backend.consensus.machine.restore(older)
         assert 0 < index_of(await blocked) < index
 

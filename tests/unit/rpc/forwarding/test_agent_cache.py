@@ -26,7 +26,7 @@ from pyconsul.server.backend import ReadMeta, ReadMode, result_of
 from pyconsul.system.clock import seeded_random
 from pyconsul.system.retry import RetryPolicy
 from tests.kit.memory import MANAGEMENT, Reply, in_progress
-from tests.kit.virtual_time import until
+from tests.kit.virtual_time import poll, until
 from tests.support.settable_health import SettableHealth
 from tests.unit.rpc.forwarding.client_and_server import Pair, connected
 
@@ -50,10 +50,7 @@ async def pair() -> AsyncIterator[Pair]:
 
 
 async def eventually(pair: Pair, target: str, holds: Callable[[Reply], object], **more: str) -> Reply:
-    async with asyncio.timeout(60):
-        while not holds(got := await pair.ask(target, **more)):
-            await asyncio.sleep(0.001)
-    return got
+    return await poll(lambda: pair.ask(target, **more), holds)
 
 
 def has(node: str) -> Callable[[Reply], bool]:

@@ -23,6 +23,7 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.telemetry.metrics import Metrics
 from tests.kit.memory import MANAGEMENT, Reply
+from tests.kit.virtual_time import poll
 from tests.unit.rpc.forwarding.client_and_server import Pair, connected
 
 WRITES_DB = 'service "db" { policy = "write" }'
@@ -62,9 +63,7 @@ async def is_allowed(pair: Pair, source: str = "web", **more: str) -> bool:
 
 
 async def until(ask: Callable[[], Awaitable[Any]], wanted: object) -> None:
-    async with asyncio.timeout(60):
-        while await ask() != wanted:
-            await asyncio.sleep(0.001)
+    await poll(ask, lambda result: result == wanted)
 
 
 async def new_token(pair: Pair, name: str, rules: str) -> str:
