@@ -81,4 +81,6 @@ def test_there_is_an_answer_to_each_method_that_an_agent_calls() -> None:
     """``real_consul/test_agent_methods.py`` compares this list with the program's source."""
     called = (HERE / "consul_calls/methods.txt").read_text().split()
     known = {*METHODS.by_method, SIGN, CONFIGURE}
-    assert [method for method in called if method not in known and handler_for(method, Argument({})) is None] == []
+    assert [
+        method for method in called if method not in known and handler_for(method, Argument({}), None) is None
+    ] == []

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from compat.bench.peers import Peer, PeerMaker, peer_makers
 from compat.bench.results import Results, Table
-from compat.bench.rows import GROUPS, ROWS, Settings, Values, folder_of
+from compat.bench.rows import GROUPS, ROWS, Row, Settings, Values, folder_of
 
 SERVERS_MAX = 3
 _SCALE = {"µs": 1e6, "ms": 1e3, "MB": 1e-6}
@@ -32,7 +32,13 @@ def measure(
             peers = {name: make(folder_of(root, group, name, round_)) for name, make in makers.items()}
             for name, values in _in_turn(group, peers, settings):
                 for row in (each for each in ROWS if each.name in values):
-                    table.add(row.title, name, values[row.name] * _SCALE.get(row.unit, 1.0), row.unit)
+                    table.add(full_title(row), name, values[row.name] * _SCALE.get(row.unit, 1.0), row.unit)
+
+
+def full_title(row: Row) -> str:
+    """A title that begins with an ellipsis continues the last one without."""
+    last = [each.title for each in ROWS[: ROWS.index(row) + 1] if not each.title.startswith("…")][-1]
+    return row.title.replace("…", f"{last};")
 
 
 def _in_turn(group: str, peers: dict[str, Peer], settings: Settings) -> Iterator[tuple[str, Values]]:

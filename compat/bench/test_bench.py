@@ -10,7 +10,9 @@ from pathlib import Path
 import pytest
 
 from compat.bench.__main__ import BENCHMARKS, main
+from compat.bench.requests import full_title
 from compat.bench.results import Results
+from compat.bench.rows import ROWS
 from tests.support.browser_settings import CHROMIUM
 from tests.support.paths import ROOT
 
@@ -47,6 +49,10 @@ def test_results_show_medians_and_are_completed_by_an_earlier_run():
         "",
         "Medians of up to 3 measurements.",
     ]
+
+
+def test_no_two_measurements_share_a_row():
+    assert len(set(map(full_title, ROWS))) == len(ROWS)
 
 
 @pytest.mark.slow

@@ -245,7 +245,9 @@ async def endpoints() -> AsyncIterator[NotingEndpoints]:
 
 async def test_each_field_of_each_method_is_read_or_listed(consul_source: Path, endpoints: NotingEndpoints) -> None:
     go = GoSource(consul_source)
-    served = {name for name in go.methods if name in {*METHODS.by_method, SIGN} or handler_for(name, Argument({}))}
+    served = {
+        name for name in go.methods if name in {*METHODS.by_method, SIGN} or handler_for(name, Argument({}), None)
+    }
     assert METHODS.by_method.keys() - served == {"Operator.TransferLeader"}, "only our own servers call it"
     unread = []
     for method in sorted(served):

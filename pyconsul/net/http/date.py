@@ -12,12 +12,12 @@ class DateLine:
 
     def __init__(self, clock: Clock) -> None:
         self._wall = clock.wall
-        self._second = -1
+        self._second = -1.0
         self._line = b""
 
     def line(self) -> bytes:
-        second = int(self._wall())
-        if second != self._second:
-            self._second = second
+        now = self._wall()
+        if not 0.0 <= now - self._second < 1.0:
+            self._second = second = now // 1
             self._line = b"Date: %b\r\n" % time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime(second)).encode()
         return self._line

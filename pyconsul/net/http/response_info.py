@@ -20,6 +20,11 @@ BLOCKING_QUERY, STREAMING = b"blocking-query", b"streaming"
 WARNINGS_MAX = 20
 WARNING_CHARACTERS_MAX = 500
 
+_LEADER = b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n"
+_BACKEND = b"X-Consul-Query-Backend: %b\r\n"
+_USUAL_READ = _LEADER % (b"true", 0) + _BACKEND % BLOCKING_QUERY
+"""Nearly all reads are served by the leader, or right after contact with it."""
+
 
 class ResponseInfo(msgspec.Struct, frozen=True, gc=False):
     """A field that has its default gives no header."""
@@ -44,7 +49,15 @@ class ResponseInfo(msgspec.Struct, frozen=True, gc=False):
     def render(self) -> bytes:
         """The header lines."""
         head = b"" if self.index is None else b"X-Consul-Index: %d\r\n" % self.index
-        head += _render_read(self.known_leader, self.last_contact_ms, self.backend, self.consistency)
+        if self.known_leader and not self.last_contact_ms and self.backend == BLOCKING_QUERY:
+            head += _USUAL_READ
+        else:
+            if self.known_leader is not None:
+                head += _LEADER % (b"true" if self.known_leader else b"false", self.last_contact_ms)
+            if self.backend:
+                head += _BACKEND % self.backend
+        if self.consistency:
+            head += b"X-Consul-Effective-Consistency: %b\r\n" % self.consistency.encode()
         if self.cache_hit is not None:
             head += b"X-Cache: HIT\r\nAge: %d\r\n" % self.age_seconds if self.cache_hit else b"X-Cache: MISS\r\n"
         if self.filtered_by_acls:
@@ -61,20 +74,6 @@ class ResponseInfo(msgspec.Struct, frozen=True, gc=False):
 
 
 NO_INFO = ResponseInfo()
-
-
-@lru_cache(maxsize=256)
-def _render_read(known_leader: bool | None, last_contact_ms: int, backend: bytes, consistency: str) -> bytes:
-    """The lines that most reads have in common."""
-    head = b""
-    if known_leader is not None:
-        known = b"true" if known_leader else b"false"
-        head += b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n" % (known, last_contact_ms)
-    if backend:
-        head += b"X-Consul-Query-Backend: %b\r\n" % backend
-    if consistency:
-        head += b"X-Consul-Effective-Consistency: %b\r\n" % consistency.encode()
-    return head
 
 
 def render_agent_settings(default_policy: str, *, translates_addresses: bool) -> bytes:

@@ -168,14 +168,15 @@ def _bomb() -> bytes:
 CLAIMS = [
     _nested_lists(20_000),
     b"\x04" + b"\xdc\x04\x00" * 20_000,
-    _bomb(),
+    _bomb,  # made in the test, because that takes a second
     b"\x04\xdd\xff\xff\xff\xff",
     b"\x04\xdf\xff\xff\xff\xff",
 ]
 
 
 @pytest.mark.parametrize("data", CLAIMS, ids=["lists", "short-lists", "bomb", "list", "map"])
-def test_announced_sizes_are_not_trusted(data: bytes) -> None:
+def test_announced_sizes_are_not_trusted(data) -> None:
+    data = data() if callable(data) else data
     tracemalloc.start()
     try:
         with pytest.raises(DecodeError):
