@@ -1,7 +1,7 @@
 """The exception tree, by who is wrong. Imports nothing of ours.
 
-The class of an error is its kind. Code never looks at the text, except in peer_errors.py and
-client/http/error_texts.py, for what arrives as text alone.
+The class of an error is its kind. For errors that arrive as text alone, there are peer_errors.py and
+client/http/error_texts.py.
 
 PyconsulError
 ├── CallerError            the caller is wrong; carries an HTTP status

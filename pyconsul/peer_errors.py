@@ -1,4 +1,4 @@
-"""Finds the kind of an error that another agent has sent as text: the only place where an agent matches such texts.
+"""Finds the kind of an error that another agent has sent as text.
 
 Consul's RPC and forwarded HTTP responses have no error codes. The texts here are those of Consul and of released
 versions, and so part of the protocols. They are written out: a test fails if one of our errors stops matching.

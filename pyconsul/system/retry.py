@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random as _random
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -10,6 +11,8 @@ if TYPE_CHECKING:
 
 JITTER_SOURCE = _random.Random()
 """For callers that have no generator of their own. A simulation seeds it."""
+if hasattr(os, "register_at_fork"):  # the workers of a preforking server would all retry together
+    os.register_at_fork(after_in_child=JITTER_SOURCE.seed)
 
 _DOUBLINGS_MAX = 64
 

@@ -1,4 +1,4 @@
-"""Recognises errors by their text: the only place where the client library and the commands do that.
+"""The error texts that the client library and the commands recognise.
 
 The HTTP API has no error codes, and the agent may be Consul or any release of pyconsul.
 """

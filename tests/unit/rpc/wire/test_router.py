@@ -345,7 +345,7 @@ async def test_after_an_error_the_next_server_gets_the_calls(wan_router: WanRout
         assert await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False) is True
 
 
-async def test_a_permission_error_causes_no_failover(wan_router: WanRouter, port: Port) -> None:
+async def test_a_denied_token_causes_no_failover(wan_router: WanRouter, port: Port) -> None:
     async with first_server(wan_router, port, "Permission denied"):
         for _ in range(2):
             with pytest.raises(CallerError, match="Permission denied"):
