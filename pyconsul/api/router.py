@@ -26,7 +26,7 @@ class Router:
 
     def find(self, path: bytes) -> tuple[Route, bytes] | None:
         """The route and its argument."""
-        if self._kv is not None and path.startswith(b"/v1/kv/"):
+        if self._kv is not None and path[:7] == b"/v1/kv/":  # faster than startswith
             return self._kv, path[7:]
         route = self._exact.get(path)
         if route is not None:

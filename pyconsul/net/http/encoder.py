@@ -16,6 +16,7 @@ GZIP_BODY_MIN = 1400
 CODED = b"Content-Encoding:"
 ARCHIVE = b"Content-Type: application/x-gzip"
 GZIPPED = b"Content-Encoding: gzip\r\n"
+_SHORT_LENGTHS = tuple(b"Content-Length: %d\r\n\r\n" % size for size in range(GZIP_BODY_MIN))
 
 
 class ResponseEncoder:
@@ -37,7 +38,7 @@ class ResponseEncoder:
         ):
             # The hot path: no special case applies.
             info = b"" if response.info is NO_INFO else response.info.render()
-            length = b"Content-Length: %d\r\n\r\n" % len(body)
+            length = _SHORT_LENGTHS[len(body)]
             return b"".join((style.starts[status], response.head, info, self._date.line(), length, body))
         body = _rendered_body(request, response)
         headers = response.render_head()
