@@ -111,7 +111,8 @@ def test_the_cost_of_a_watched_change_is_shown(bench):
 @pytest.mark.skipif(not Path(CHROMIUM).exists(), reason="Chromium is not installed")
 def test_the_cost_of_the_web_ui_is_shown(bench):
     pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
-    assert list(bench("web-ui", "--nodes=5", "--seconds=0.2")) == ["no tab", "overview", "services", "nodes", "service"]
+    rows = bench("web-ui", "--nodes=5", "--seconds=0.2")
+    assert list(rows) == ["no tab", "overview", "services", "nodes", "service web"]
 
 
 @pytest.mark.slow

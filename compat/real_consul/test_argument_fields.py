@@ -27,15 +27,13 @@ from pyconsul.rpc.consul.dispatch import RpcDispatcher
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, EndpointRequest, RpcEndpoints
 from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.methods import METHODS
-from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import RpcCall, pack
 from pyconsul.rpc.wire.grpc_status import GrpcStatusError
-from pyconsul.system.clock import SystemClock, seeded_random
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.metrics import Metrics
-from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend, tokens_of
+from tests.kit.memory import MemoryAgent
 from tests.kit.processes import MANAGEMENT
 
 pytestmark = pytest.mark.slow
@@ -236,8 +234,7 @@ async def fields_read(go: GoSource, endpoints: NotingEndpoints, method: str) -> 
 async def endpoints() -> AsyncIterator[NotingEndpoints]:
     backend = LocalBackend()
     resolver = await tokens_of(backend, MANAGEMENT)
-    http = ForwardedHttp(backend, agent_config(), SystemClock(), seeded_random(1), Metrics(), resolver=resolver)
-    made = NotingEndpoints(http, "dc1")
+    made = NotingEndpoints(MemoryAgent(backend=backend, resolver=resolver).publisher, "dc1")
     made.asked = []
     yield made
     backend.consensus.close()

@@ -6,12 +6,13 @@ import random
 import tarfile
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 
 import pytest
 
-from pyconsul.formats import FORMAT
+from pyconsul.formats import FORMAT, format_of
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
 from tests.process.client_programs import Programs
 from tests.process.forwarded_requests import Everything
@@ -51,6 +52,11 @@ class Noted:
         return answer
 
 
+def knows_as_upgraded(agent: AgentProcess, name: str) -> bool:
+    members = agent.request("GET", "/v1/agent/members").json()
+    return any(each["Name"] == name and format_of(each["Tags"]) == FORMAT for each in members)
+
+
 class Upgrade:
     """Three servers and a client agent that all run ``program`` at first."""
 
@@ -68,6 +74,8 @@ class Upgrade:
         agent.command = [*PYCONSUL, "agent"]
         agent.restart()
         self.wait_until_healthy()
+        for other in self.agents:
+            wait_for(f"{other.name} knows the new version", partial(knows_as_upgraded, other, agent.name))
 
     def wait_until_healthy(self) -> None:
         self.cluster.wait_until_whole()

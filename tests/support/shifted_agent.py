@@ -15,11 +15,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from pyconsul.agent import telemetry
+from pyconsul.api.acl import identity_providers
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local import leaf_certificates, services
 from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding import primary_tokens
-from pyconsul.server import ca, identity_providers
+from pyconsul.server import ca
 from pyconsul.server.leadership import acl_duties, history_retention
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.secondary import primary
