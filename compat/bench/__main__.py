@@ -7,6 +7,7 @@ import os
 import resource
 import shlex
 import sys
+from contextlib import redirect_stdout
 from importlib import import_module
 from pathlib import Path
 
@@ -71,7 +72,8 @@ def main(argv: list[str]) -> int:
         arguments.out.mkdir(parents=True, exist_ok=True)
     results = Results(f"{PROGRAM} {shlex.join(argv)}", machine())
     try:
-        arguments.run(arguments, results)
+        with redirect_stdout(sys.stderr):  # the test kit prints the logs of its agents
+            arguments.run(arguments, results)
     finally:  # a long run that fails or is interrupted keeps what it has measured
         if results.tables:
             _report(results, arguments)

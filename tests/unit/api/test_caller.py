@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from pyconsul.errors import NoLeaderError
+from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent, index_of, reply_of
 
@@ -65,3 +67,18 @@ async def test_errors_of_the_leader_have_consuls_rpc_prefix_at_a_client_agent(me
     agent = MemoryAgent()
     local, forwarded = await agent.fetch(method, target, body), await agent.forward(method, target, body)
     assert forwarded.body == b"rpc error making call: " + local.body
+
+
+async def test_a_blank_server_catches_up_before_it_fetches_a_token(monkeypatch):
+    """Only its state tells whether the primary datacenter owns the tokens."""
+    agent, steps = await MemoryAgent().with_acls(), []
+    monkeypatch.setattr(type(agent.api), "is_primary_unknown", True)
+    monkeypatch.setattr(agent.api.consensus, "read_then", lambda mode, done: steps.append(done))
+    agent.api.resolver.prefetch = lambda secret: lambda done: done(f"fetched {secret}")
+    results, error = [], NoLeaderError()
+    for _ in range(2):
+        agent.caller.prepare_token_resolution("t", ReadMode.DEFAULT)(results.append)
+    assert results == []
+    steps[0](ReadMeta(True, 0, False))
+    steps[1](error)
+    assert results == ["fetched t", error]
