@@ -1,4 +1,4 @@
-"""Measures pyconsul beside etcd in turn, ABAB. ``--peer`` adds Consul or an earlier version.
+"""Measures pyconsul beside etcd in turn, ABAB. ``--peer`` adds Consul or another build.
 
 Needs ``wrk`` and ``dnsperf``, and ``etcd`` for the comparison with it.
 """

@@ -29,7 +29,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import NoLeaderError, RpcError
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, StreamedResponse
-from pyconsul.net.http.response_info import NO_INFO, STREAMING, ResponseInfo
+from pyconsul.net.http.response_info import STREAMING, ResponseInfo
 from pyconsul.system.failures import call_each, reported_as
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
@@ -79,7 +79,7 @@ class CachedResult:
 
     __slots__ = ("_derived", "body", "head", "index", "info")
 
-    def __init__(self, body: bytes, head: bytes, info: ResponseInfo = NO_INFO) -> None:
+    def __init__(self, body: bytes, head: bytes, info: ResponseInfo) -> None:
         self.body, self.head, self.info, self.index = body, head, info, info.index or 0
         self._derived: dict[Hashable, asyncio.Future[Any]] = {}
 

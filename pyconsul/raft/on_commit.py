@@ -20,9 +20,7 @@ def advance_commit(raft: RaftState) -> None:
 
 
 def committed(raft: RaftState) -> None:
-    """Called when the commit index grew. A leader that was removed steps down when its removal is committed (section
-    4.2.2).
-    """
+    """Follows each advance of the commit index. A leader steps down once its removal is committed (section 4.2.2)."""
     if not raft.is_voter and raft.configurations.index <= raft.log.commit:
         raft.leaving = True
     if raft.transfer is not None:

@@ -8,6 +8,7 @@ import logging
 import os
 import socket
 from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -26,6 +27,7 @@ from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import Timings
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.version import BUILD_TAG
+from tests.kit.virtual_time import until
 
 FAST = Timings(
     probe_interval=0.2,
@@ -80,6 +82,9 @@ def where(pool: GossipPool) -> str:
     return pool.join_address
 
 
+eventually = partial(until, seconds=15.0)
+
+
 def port_of(pool: GossipPool) -> int:
     return int(where(pool).rpartition(":")[2])
 
@@ -87,14 +92,6 @@ def port_of(pool: GossipPool) -> int:
 def rejected(pool: GossipPool, words: str) -> int:
     """How many invalid messages it has reported with these words, before the log's rate limit."""
     return sum(words in call.args[0] for call in pool._log.bad.call_args_list)
-
-
-async def eventually(condition: Callable[[], bool], what: str, seconds: float = 15.0) -> None:
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + seconds
-    while not condition():
-        assert loop.time() < deadline, f"not within {seconds} s: {what}"
-        await asyncio.sleep(0.02)
 
 
 def view(pool: GossipPool) -> dict[str, str]:
