@@ -24,12 +24,10 @@ from pyconsul.local.definitions import (
     cut_output,
 )
 from pyconsul.local.timers import TimerHeap
-from pyconsul.model.catalog import CRITICAL, PASSING, Check, Service
+from pyconsul.model.catalog import CRITICAL, NODE_MAINTENANCE, PASSING, SERVICE_MAINTENANCE, Check, Service
 from pyconsul.state.watch import Handle, Wake, Watches
 from pyconsul.system.clock import Random
 
-NODE_MAINTENANCE = "_node_maintenance"
-SERVICE_MAINTENANCE = "_service_maintenance:"
 SIDECAR_SUFFIX = "-sidecar-proxy"
 """Makes the ID and the default name of a sidecar from those of its service."""
 

@@ -13,7 +13,7 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.formats import FORMAT
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.state_stream import decode_rows
-from pyconsul.state.store import HISTORY, Store
+from pyconsul.state.store import CHECK_CHANGES, HISTORY, SERVICE_LOSSES, Store
 from pyconsul.state.table import Part
 
 KEY_WRITES = frozenset({c.KVSet, c.KVCas, c.KVLock, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree})
@@ -72,8 +72,8 @@ def _restored_rows(piece: c.RestorePiece) -> list[Any]:
 
 @cache
 def _restorable_parts() -> dict[int, Part]:
-    """The history of keys begins anew at a restore."""
-    return {kind: part for kind, part in Store().parts.items() if kind != HISTORY}
+    """The histories of keys and of statuses begin anew at a restore."""
+    return {kind: part for kind, part in Store().parts.items() if kind not in (HISTORY, CHECK_CHANGES, SERVICE_LOSSES)}
 
 
 def _check_untyped(values: Sequence[Any]) -> None:

@@ -174,9 +174,11 @@ class Consensus:
         _Write(self, command, data, done).route()
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
-        """The encoded command, with an audit header if the key history is on."""
+        """The encoded command, with an audit header if the key history or the status history needs one."""
         if not (command.signed and self.raft.machine.store.history.on):
-            return commands.encode(command)
+            if not (command.writes_catalog and self.raft.machine.store.status_history.on):
+                return commands.encode(command)
+            by = b""  # only the key history records authors
         begun = self._audit_headers.get(by)
         if begun is None:
             if not self._audit_headers:

@@ -17,6 +17,7 @@ from pyconsul.model.session import Session
 from pyconsul.state.catalog import SERVICES, Catalog, connect_name, is_same
 from pyconsul.state.metadata import service_meta_error
 from pyconsul.state.sessions import SessionTable, checks_of
+from pyconsul.state.status_history import StatusHistory
 
 MISSING_NODE = "Missing node registration"
 MISSING_SERVICE = "Missing service registration"
@@ -28,9 +29,10 @@ class Registration:
     ``index`` is always the index of the log entry.
     """
 
-    def __init__(self, catalog: Catalog, sessions: SessionTable) -> None:
+    def __init__(self, catalog: Catalog, sessions: SessionTable, status_history: StatusHistory) -> None:
         self._catalog = catalog
         self._sessions = sessions
+        self._status_history = status_history
 
     _is_same = staticmethod(is_same)
 
@@ -160,6 +162,8 @@ class Registration:
         create_index = index if old is None else old.create_index
         if old is not None:
             catalog.note_instance(old, index)
+            self._status_history.note_instance(old)
+        self._status_history.note_instance(service)
         catalog.service_table.put(msgspec.structs.replace(service, create_index=create_index, modify_index=index))
         catalog.instance_changed(service, index)
         if old is not None and old.service != service.service:
@@ -177,6 +181,7 @@ class Registration:
         service = catalog.service(node, service_id)
         if service is None:
             return False
+        self._status_history.note_instance(service)
         if service_id:
             for check in catalog.check_table.find("instance", (node.lower(), service_id.lower())):
                 self.delete_check(index, node, check.check_id)
@@ -212,6 +217,7 @@ class Registration:
         if old is not None and self._is_same(old, check):
             return
         create_index = index if old is None else old.create_index
+        self._status_history.note_check(old, check)
         catalog.check_table.put(msgspec.structs.replace(check, create_index=create_index, modify_index=index))
         catalog.check_changed(check, index)
         if old is not None:
@@ -226,6 +232,7 @@ class Registration:
         check = catalog.check(node, check_id)
         if check is None:
             return False
+        self._status_history.note_check(check, None)
         catalog.check_table.delete((node.lower(), check_id.lower()))
         catalog.check_changed(check, index)
         self._bump_services_of_check(index, check)

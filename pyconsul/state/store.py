@@ -30,6 +30,7 @@ from pyconsul.state.locks import Locks
 from pyconsul.state.prepared_queries import PreparedQueries
 from pyconsul.state.registration import Registration
 from pyconsul.state.sessions import SessionTable
+from pyconsul.state.status_history import StatusHistory
 from pyconsul.state.table import IndexTable, Part
 from pyconsul.state.timeline import RECOVERED, Timeline
 from pyconsul.state.watch import Watches
@@ -40,7 +41,7 @@ KEYS, TOMBSTONES, SESSIONS, NODES, SERVICES, CHECKS, COORDINATES, INDEX_TABLE, A
 CA, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIGN, PREPARED_QUERIES = (
     16, 17, 18, 19, 20, 21, 22, 23, 24
 )  # fmt: skip
-HISTORY, TIMELINE = 32, 33
+HISTORY, TIMELINE, CHECK_CHANGES, SERVICE_LOSSES = 32, 33, 34, 35
 """The parts of the state, by their row kinds in snapshots. Never reuse a number; 0 and 1 are reserved."""
 
 SHIFT = "shift of the log"
@@ -87,7 +88,8 @@ class Store:
         )
         self.catalog = Catalog(self.journal, self.watches, self.index_table)
         self.locks = Locks(self.kv, self.sessions)
-        self.registration = Registration(self.catalog, self.sessions)
+        self.status_history = StatusHistory(self.catalog)
+        self.registration = Registration(self.catalog, self.sessions, self.status_history)
         self.autopilot = AutopilotTable(self.watches)
         self.ca = CATable(self.watches)
         self.config_entries = ConfigEntries(self.journal, self.watches, self.index_table)
@@ -124,6 +126,8 @@ class Store:
             KEYS: self.kv,
             HISTORY: self.history,
             TIMELINE: self.timeline,
+            CHECK_CHANGES: self.status_history.checks,
+            SERVICE_LOSSES: self.status_history.losses,
         }
         """What snapshots hold, in their order."""
 
@@ -138,8 +142,11 @@ class Store:
         self.history.stores_gaps = number >= FORMAT_4
         self.history.rewind_ms_max = QUICK_MS if number >= FORMAT_5 else FOREVER
         self.acl.pins_repeated_links = number < FORMAT_5
+        self.status_history.on = number >= FORMAT_5
         is_first = number == FORMAT_1
-        self.registration = (FirstReleaseRegistration if is_first else Registration)(self.catalog, self.sessions)
+        self.registration = (FirstReleaseRegistration if is_first else Registration)(
+            self.catalog, self.sessions, self.status_history
+        )
         self._txn = (FirstReleaseRunner if is_first else txn.Runner)(
             self.kv, self.locks, self.catalog, self.registration
         )

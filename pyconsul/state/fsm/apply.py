@@ -65,6 +65,8 @@ class StateMachine:
             result = error
         except DecodeError as error:
             raise from_newer_version(index) from error
+        if store.status_history.has_notes:
+            store.status_history.record(parse_header(data)[0])
         history = store.history
         if history.notes:
             if not self._header or not data.startswith(self._header):  # usually the same as the last

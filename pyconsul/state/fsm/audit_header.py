@@ -3,8 +3,8 @@
     0xC1 · milliseconds since 1970 (8 bytes) · length (2 bytes) · model.history.Author in msgpack · command
 
 Numbers are big-endian. No msgpack value begins with 0xC1, so entries without a header begin with their command. The
-time is the leader's. Headers are written only while the history is on, and ``HistoryKeep`` turns it on only when all
-servers support them.
+time is the leader's. Headers are written while the history is on, and ``HistoryKeep`` turns it on only when all
+servers support them. From format 5 on, writes to the catalog always have one, for the status history.
 """
 
 from __future__ import annotations

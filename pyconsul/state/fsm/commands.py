@@ -53,6 +53,9 @@ class Command(msgspec.Struct, Generic[R], array_like=True, frozen=True, gc=False
     signed: ClassVar[bool] = False
     """Whether its entries carry an audit header, for the key history (state/fsm/audit_header.py)."""
 
+    writes_catalog: ClassVar[bool] = False
+    """Whether it may change instances or checks, so that the status history needs the time in its audit header."""
+
     refusable: ClassVar[bool] = False
     """Whether the leader must call ``refusal`` first, once it knows all lock-delays."""
 
@@ -184,7 +187,7 @@ class Register(Command[bool], frozen=True, tag=32):
     service: Service | None = None
     checks: list[Check] = []
     skip_node_update: bool = False
-    tells_release = signed = True
+    tells_release = signed = writes_catalog = True
 
     def apply(self, index: int, store: Store) -> bool:
         register = store.registration.register
@@ -198,7 +201,7 @@ class Deregister(Command[bool], frozen=True, tag=33):
     node: str
     service_id: str = ""
     check_id: str = ""
-    signed = True
+    signed = writes_catalog = True
 
     def apply(self, index: int, store: Store) -> bool:
         store.registration.deregister(index, self.node, self.service_id, self.check_id)
@@ -210,6 +213,10 @@ class Txn(Command[TxnResult], frozen=True, tag=48):
 
     ops: list[TxnOp]
     refusable = tells_release = signed = True
+
+    @property
+    def writes_catalog(self) -> bool:  # type: ignore[override]
+        return set(map(type, self.ops)) != {KVOp}
 
     def apply(self, index: int, store: Store) -> TxnResult:
         return store.txn(index, self.ops)

@@ -35,6 +35,8 @@ TABLES = {
     parts.PREPARED_QUERIES: "prepared-queries",
     parts.HISTORY: "history-settings",
     parts.TIMELINE: "timeline",
+    parts.CHECK_CHANGES: "check-changes",
+    parts.SERVICE_LOSSES: "service-losses",
 }
 """The names by which operators know the parts of the state."""
 

@@ -55,7 +55,7 @@ PARTS: Mapping[int, int] = {
         FORMAT_2,
     ),
     store.HISTORY: FORMAT_3,
-    store.TIMELINE: FORMAT_5,
+    **dict.fromkeys((store.TIMELINE, store.CHECK_CHANGES, store.SERVICE_LOSSES), FORMAT_5),
 }  # fmt: skip
 """Rows of snapshots, by their number."""
 

@@ -122,6 +122,7 @@ async def datacenters() -> AsyncIterator[Datacenters]:
 
 def test_every_part_of_the_store_is_covered() -> None:
     no_records = {parts.INDEX_TABLE, parts.TOMBSTONES, parts.FOREIGN, parts.HISTORY, parts.TIMELINE}
+    no_records |= {parts.CHECK_CHANGES, parts.SERVICE_LOSSES}
     assert RECORDS.keys() == {part for part, _, _ in VIEWS} == Store().parts.keys() - no_records
 
 

@@ -62,7 +62,8 @@ def test_a_missing_row_changes_the_hash_of_its_table_alone() -> None:
                 store.parts[kind].load(rows[:-1])
                 assert [name for name, found in hashes(store).items() if found != whole[name]] == [TABLES[kind]]
                 seen.add(kind)
-    assert {TABLES[kind] for kind in seen} >= set(TABLES.values()) - {"history-settings", "foreign-records", "timeline"}
+    not_in_walks = {"history-settings", "foreign-records", "timeline", "check-changes", "service-losses"}
+    assert {TABLES[kind] for kind in seen} >= set(TABLES.values()) - not_in_walks
 
 
 def test_entries_that_are_applied_between_the_steps_do_not_count() -> None:
