@@ -17,6 +17,7 @@ from pathlib import Path
 
 from compat.cli.agents import Stage
 from compat.cli.recordings import RECORDED_VERSION, TIMESTAMP, UUID, Recording
+from pyconsul.agent.banner import PROGRAM
 from pyconsul.version import CONSUL_API_VERSION
 from tests.kit.processes import HTTP_PORT, PYCONSUL, WaitedTooLong, request, wait_for
 from tests.kit.processes_forking import popen
@@ -146,7 +147,7 @@ def difference(recording: Recording, code: int, stdout: str, stderr: str) -> str
     named = any("node" in word for word in recording.argv) or "node_name" in recording.setup
     banners, logs = [], []
     for text in (recording.stdout.replace(RECORDED_VERSION, CONSUL_API_VERSION), stdout):
-        banner, follows, log = text.partition(LOG_FOLLOWS)
+        banner, follows, log = text.replace(f"{PROGRAM}\n", "").partition(LOG_FOLLOWS)
         banner = NOT_SERVED_PORTS.sub("HTTPS: -1, gRPC: -1, gRPC-TLS: -1", UUID.sub("UUID", banner))
         banners.append((banner if named else BANNER_HOST.sub("HOST", banner)) if follows else "")
         logs.append(compared(log if follows else text))

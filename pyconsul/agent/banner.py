@@ -6,11 +6,13 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import SERVED
 from pyconsul.config.sections import Ports, TlsProtocolConfig
 from pyconsul.config.setting import keys_of
-from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
+from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION, VERSION
 
 _COLON_COLUMN = 22
 _CLIENT_PORTS = (("http", "HTTP"), ("https", "HTTPS"), ("grpc", "gRPC"), ("grpc_tls", "gRPC-TLS"), ("dns", "DNS"))
 STARTING = "==> Starting Consul agent..."
+PROGRAM = f"{'Program':>{_COLON_COLUMN}}: 'pyconsul {VERSION}'"
+"""The one line that Consul's banner lacks. It comes last, so that the others keep their places."""
 LOG_FOLLOWS = "==> Log data will now stream in as it occurs:"
 
 
@@ -43,7 +45,7 @@ def banner(config: RuntimeConfig, node_id: str) -> str:
         ("Internal RPC TLS", _tls(tls.internal_rpc, internal)),
     ]
     lines = [f"{label:>{_COLON_COLUMN}}: {value}" for label, value in rows]
-    return "\n".join((STARTING, *lines, "", LOG_FOLLOWS, "", ""))
+    return "\n".join((STARTING, *lines, PROGRAM, "", LOG_FOLLOWS, "", ""))
 
 
 def _open_ports(ports: Ports) -> str:

@@ -47,6 +47,7 @@ from pyconsul.system.failures import report
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
 from pyconsul.system.work_thread import use_shared_threads
+from pyconsul.version import VERSION
 
 if TYPE_CHECKING:
     from pyconsul.agent.client_agent import ClientAgent
@@ -183,6 +184,7 @@ class _Process:
 
     async def run(self) -> int:
         logger = self._logger
+        logger.info("Starting pyconsul", extra=pairs(version=VERSION, python=sys.version.split()[0]))
         self._warn(self._config)
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)

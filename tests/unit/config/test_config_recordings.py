@@ -26,6 +26,7 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import ConfigError
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.storage.text_file import TextFile
+from pyconsul.version import VERSION
 from pyconsul_cli.certificates import create_ca
 from tests.support.paths import ROOT
 
@@ -198,6 +199,7 @@ def test_the_startup_banner_is_that_of_consul(case: dict[str, Any], loaded: Load
     shown = case["stdout"].partition(f"{LOG_FOLLOWS}\n\n")[0] + f"{LOG_FOLLOWS}\n\n"
     node_id = shown.partition("Node ID: '")[2].partition("'")[0]
     config = loaded(case)
+    shown = shown.replace(f"\n{LOG_FOLLOWS}", f"               Program: 'pyconsul {VERSION}'\n\n{LOG_FOLLOWS}")
     assert banner(config, node_id) == re.sub(r"gRPC: .*, DNS", "gRPC: -1, gRPC-TLS: -1, DNS", shown)
     if case["argv"].count("-node-id=11111111-2222-3333-4444-AAAAAAAAAAAA"):
         assert config.node_id == node_id
