@@ -39,6 +39,11 @@ def expiring_soon(files: Iterable[str], now_seconds: float) -> list[tuple[str, i
     return found
 
 
+async def leaf_expiry(file: str) -> float | None:
+    """The Unix time at which the first certificate of a chain expires; None if there is none."""
+    return next(iter(await asyncio.to_thread(_expiry_times, file)), None) if file else None
+
+
 def _expiry_times(file: str) -> list[float]:
     """The expiry times of a file's certificates. Empty for a key, or for an unreadable file, which a reload reports."""
     from cryptography import x509  # slow to import

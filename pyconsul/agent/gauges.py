@@ -1,4 +1,4 @@
-"""Sets all gauges: of the process, of gossip and, on a server, of Raft and the state. Counts gossip events."""
+"""Sets all gauges: of the process, of gossip and, on a server, of Raft and the state."""
 
 from __future__ import annotations
 
@@ -8,21 +8,23 @@ import resource
 import sys
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
+from time import thread_time
 from typing import TYPE_CHECKING
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.times import parse_time
 from pyconsul.errors import DecodeError
-from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
+from pyconsul.model.config_fields import KINDS
 from pyconsul.model.verification import DIFFERS, UNVERIFIED
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
@@ -34,14 +36,10 @@ if TYPE_CHECKING:
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 KIBIBYTE = 1024
-
-_COUNTED = {
-    "member-join": names.MEMBER_JOIN,
-    "member-failed": names.MEMBER_FAILED,
-    "member-leave": names.MEMBER_LEFT,
-    "user": names.SERF_EVENTS,
-}
-"""Events of the LAN pool and their metrics."""
+SATURATION_SECONDS_MIN = 1.0
+"""Over a shorter time, as at the start, any server looks saturated."""
+GC_PAUSES_MAX = 256
+"""The most pauses that are sampled in an interval."""
 
 
 class ProcessGauges:
@@ -52,6 +50,8 @@ class ProcessGauges:
         self._started = started
         self._paused_ns = 0
         self._began_ns = 0
+        self._pauses_ns: deque[int] = deque(maxlen=GC_PAUSES_MAX)
+        """Collections run in any thread, and only the event loop may add to a sample."""
 
     def __enter__(self) -> None:
         gc.callbacks.append(self._on_gc)
@@ -65,12 +65,13 @@ class ProcessGauges:
             self._began_ns = now_ns
         else:
             self._paused_ns += now_ns - self._began_ns
+            self._pauses_ns.append(now_ns - self._began_ns)
 
     def set(self, stalls: StallCounter | None) -> None:
         """Values that the platform does not provide are left out. ``stalls``: how often the event loop was blocked."""
         metrics = self._metrics
         usage = resource.getrusage(resource.RUSAGE_SELF)
-        metrics.set(names.VERSION, 1, CONSUL_API_VERSION)
+        metrics.set(names.VERSION, 1, CONSUL_API_VERSION, "")
         metrics.set(names.SYS_BYTES, usage.ru_maxrss * KIBIBYTE)
         metrics.set(names.PROCESS_START, self._started)
         metrics.set(names.PROCESS_CPU, usage.ru_utime + usage.ru_stime)
@@ -79,37 +80,36 @@ class ProcessGauges:
         metrics.set(names.THREADS, threading.active_count())
         metrics.set(names.GC_RUNS, sum(generation["collections"] for generation in gc.get_stats()))
         metrics.set(names.GC_PAUSE, self._paused_ns)
+        while self._pauses_ns:
+            metrics.sample(names.GC_PAUSES).add(self._pauses_ns.popleft())
         if stalls is not None:
             metrics.set(names.LOOP_BLOCKS, stalls.count)
             metrics.set(names.LOOP_BLOCKED_MAX, round(stalls.longest_seconds * 1000))
         try:
-            resident = int(Path("/proc/self/statm").read_text().split()[1]) * PAGE_BYTES
+            virtual, resident = (int(pages) * PAGE_BYTES for pages in Path("/proc/self/statm").read_text().split()[:2])
             files = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - a Path for each of thousands is slow
         except OSError:
             return  # no /proc, or no descriptor is left
         metrics.set(names.ALLOC_BYTES, resident)
         metrics.set(names.PROCESS_RESIDENT, resident)
+        metrics.set(names.PROCESS_VIRTUAL, virtual)
         metrics.set(names.PROCESS_FILES, files)
 
 
-def count_event(metrics: Metrics, event: GossipEvent) -> None:
-    """Counts an event of the LAN pool."""
-    if event.kind in _COUNTED:
-        metrics.count(_COUNTED[event.kind]).total += max(1, len(event.members))
-    if event.flaps:
-        metrics.count(names.MEMBER_FLAP).total += 1
-
-
-def gossip_gauges(metrics: Metrics, lan: GossipPool, datacenter: str) -> None:
+def gossip_gauges(metrics: Metrics, lan: GossipPool, wan: GossipPool | None, datacenter: str) -> None:
     alive = [member for member in lan.members() if member.status == ALIVE]
     servers = sum(1 for member in alive if member.tags.get("role") == SERVER_ROLE)
     _count(metrics, datacenter, {names.MEMBERS_SERVERS: servers, names.MEMBERS_CLIENTS: len(alive) - servers})
-    stats = lan.stats()
-    metrics.set(names.HEALTH_SCORE, int(stats["health_score"]))
+    for pool in filter(None, (lan, wan)):
+        _pool_gauges(metrics, pool.stats(), pool.config.pool)
+
+
+def _pool_gauges(metrics: Metrics, stats: Mapping[str, str], network: str) -> None:
+    metrics.set(names.HEALTH_SCORE, int(stats["health_score"]), network)
     for metric, queue in (
         (names.QUEUE_EVENT, "event_queue"), (names.QUEUE_INTENT, "intent_queue"), (names.QUEUE_QUERY, "query_queue"),
     ):  # fmt: skip
-        metrics.sample(metric).add(int(stats[queue]))
+        metrics.sample(metric, network).add(int(stats[queue]))
 
 
 def _count(metrics: Metrics, datacenter: str, counts: Mapping[tuple[Metric, Metric], int]) -> None:
@@ -136,6 +136,7 @@ class ServerGauges:
         self._now = now
         self._written: deque[tuple[int, float]] = deque([(0, now())])
         """Samples of the last index with their times: later entries are younger."""
+        self._times = self._read_times()
 
     def set(self) -> None:
         metrics, server = self._metrics, self._server
@@ -143,9 +144,11 @@ class ServerGauges:
         metrics.set(names.RAFT_APPLIED, core.applied_index)
         metrics.set(names.RAFT_LAST, core.last_index)
         metrics.set(names.RAFT_PEERS, len(core.configuration.servers))
-        metrics.set(names.RAFT_COMMIT_LOGS, raft.times.committed_together)
-        metrics.set(names.RAFT_DISPATCH_LOGS, raft.times.written_together)
-        metrics.set(names.RAFT_OLDEST_LOG, self._oldest_seconds(core.first_index, core.last_index) * 1000)
+        metrics.set(names.RESTORE_DURATION, raft.times.restore_seconds * 1000)
+        metrics.set(names.SESSIONS_ACTIVE, server.duties.sessions_with_ttl)
+        if (autopilot := server.autopilot_summary()) is not None:
+            metrics.set(names.AUTOPILOT_HEALTHY, int(autopilot.healthy))
+            metrics.set(names.AUTOPILOT_TOLERANCE, autopilot.failure_tolerance)
         metrics.set(names.IS_LEADER, int(raft.is_leader))
         health = server.health.report()
         metrics.set(names.HEALTH_READS, int(health.reads is not None))
@@ -160,9 +163,27 @@ class ServerGauges:
             names.STATE_KEYS: len(store.kv),
         }
         _count(metrics, server.config.datacenter, counts)
+        kinds = Counter(entry.kind for entry in store.config_entries.table.unsorted_values())
+        for kind, metric in product(KINDS, names.STATE_CONFIG_ENTRIES):
+            metrics.set(metric, kinds[kind], server.config.datacenter, kind)
         self._set_verification_gauges()
+        self._sample_saturation()
+        oldest_seconds = self._oldest_seconds(core.first_index, core.last_index)  # a follower keeps track, too
         if raft.is_leader:
+            metrics.set(names.RAFT_OLDEST_LOG, oldest_seconds * 1000)
             self._set_leader_gauges()
+
+    def _read_times(self) -> tuple[float, float, float]:
+        """The seconds that have passed, that the event loop has run, and that entries were being applied."""
+        return self._now(), thread_time(), self._metrics.sample(names.RAFT_FSM_APPLY).totals[1] / 1000
+
+    def _sample_saturation(self) -> None:
+        times = self._read_times()
+        passed, running, applying = (now - before for now, before in zip(times, self._times, strict=True))
+        if passed >= SATURATION_SECONDS_MIN:
+            self._times = times
+            self._metrics.sample(names.MAIN_SATURATION).add(min(1.0, running / passed))
+            self._metrics.sample(names.FSM_SATURATION).add(min(1.0, applying / passed))
 
     def _set_verification_gauges(self) -> None:
         """Those of the result are missing until there is one: 0 would claim that all servers agree."""
@@ -178,7 +199,10 @@ class ServerGauges:
 
     def _set_leader_gauges(self) -> None:
         metrics, server = self._metrics, self._server
-        metrics.set(names.SESSIONS_ACTIVE, server.duties.sessions_with_ttl)
+        metrics.set(names.RAFT_COMMIT_LOGS, server.raft.times.committed_together)
+        metrics.set(names.RAFT_DISPATCH_LOGS, server.raft.times.written_together)
+        if (ca := server.raft.machine.store.ca.current) is not None and ca.roots:
+            metrics.set(names.ROOT_EXPIRY, ca.roots[0].not_after - time.time())
         if (saved_seconds := last_snapshot(server.raft.machine.store.catalog.instances(SNAPSHOT_SERVICE))) is not None:
             metrics.set(names.SNAPSHOT_AGE, max(0.0, time.time() - saved_seconds))
         if server.duties.secondary is not None:
@@ -186,10 +210,6 @@ class ServerGauges:
                 status, index = names.REPLICATED[name]
                 metrics.set(status, int(progress.healthy))
                 metrics.set(index, progress.index)
-        autopilot = server.duties.autopilot_state()
-        if autopilot is not None:
-            metrics.set(names.AUTOPILOT_HEALTHY, int(autopilot.healthy))
-            metrics.set(names.AUTOPILOT_TOLERANCE, autopilot.failure_tolerance)
 
     def _oldest_seconds(self, first_index: int, last_index: int) -> float:
         written, now = self._written, self._now()

@@ -13,12 +13,12 @@ from typing import ClassVar
 
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.cached_lookups import cached_lookup
-from pyconsul.agent.certificate_expiry import warn_of_expiry
+from pyconsul.agent.certificate_expiry import leaf_expiry, warn_of_expiry
 from pyconsul.agent.coordinates import send_coordinates
 from pyconsul.agent.data_owner import warn_of_other_owner
 from pyconsul.agent.definitions import register_configured
 from pyconsul.agent.dns import AgentDns
-from pyconsul.agent.gauges import count_event, gossip_gauges
+from pyconsul.agent.gauges import gossip_gauges
 from pyconsul.agent.http import AgentHttp
 from pyconsul.agent.inherited_settings import setting_tags
 from pyconsul.agent.joining import joins
@@ -56,7 +56,7 @@ from pyconsul.system.lazy_import import import_in_thread, preload_soon
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import NamedWork, Tasks
 from pyconsul.system.time_slices import TimeSlices
-from pyconsul.telemetry.names import SYNC_FAILING
+from pyconsul.telemetry.names import SYNC_FAILING, TLS_EXPIRY
 
 EXIT_DELAY_SECONDS = 0.1
 PART_STOP_SECONDS_MAX = 10.0
@@ -138,6 +138,8 @@ class MemberAgent(AgentOperations):
         self._started: list[Callable[[], Awaitable[None]]] = []
         self._left = False
         self._was_ready = False
+        self._certificate_expiry: float | None = None
+        """Of the certificate that was loaded for RPC: a newer file has no effect until a reload."""
         self._make_core()
 
     # What servers and clients do differently
@@ -249,6 +251,7 @@ class MemberAgent(AgentOperations):
 
     async def _start_parts(self, config: RuntimeConfig) -> None:
         warn_of_other_owner(self._data_dir, self._logger)
+        self._certificate_expiry = await leaf_expiry(config.tls.internal_rpc.cert_file)
         await self._start_core()
         await self._start_gossip()
         await self.local.tls.configure(config)
@@ -285,7 +288,7 @@ class MemberAgent(AgentOperations):
         tags = tags | setting_tags(self.config)
         self.lan = GossipPool(
             gossip_config(self.config, tags, self.node_id, self._data_dir, self._logger, wan=False),
-            self._clock, self._random, self._lan_event, self._part_logger,
+            self._clock, self._random, self._lan_event, self._part_logger, self.metrics,
         )  # fmt: skip
         self.local.sync.cluster_size = lambda: len(self.lan.members())
         self.local.sync.rivals = self.lan.rivals
@@ -367,12 +370,14 @@ class MemberAgent(AgentOperations):
         self._logger.info("Reloading configuration...")
         config = await asyncio.to_thread(read_configuration)  # slow with many services
         await register_configured(self.local, config)
+        expiry = await leaf_expiry(config.tls.internal_rpc.cert_file)
         try:
             await self.local.tls.configure(config)
             self.http.configure_tls(config)
             self._configure_tls(config)
         except ConfigError as error:
             raise ConfigError(f"Failed reloading tls configuration: {error}") from error
+        self._certificate_expiry = expiry
         before, self.config = self.config, config
         self.http.configure(config)
         self.tokens.configure(agent_tokens(config))
@@ -424,11 +429,12 @@ class MemberAgent(AgentOperations):
             raise self.failure
 
     def _set_gauges(self) -> None:
-        gossip_gauges(self.metrics, self.lan, self.datacenter)
+        gossip_gauges(self.metrics, self.lan, self.wan, self.datacenter)
+        if self._certificate_expiry is not None:
+            self.metrics.set(TLS_EXPIRY, self._certificate_expiry - self._clock.wall())
         self.metrics.set(SYNC_FAILING, self.local.sync.status.is_failing * 1)
 
     def _lan_event(self, event: GossipEvent) -> None:
-        count_event(self.metrics, event)
         if event.kind != "user":
             self._members_event(event)
         elif event.name == NEW_LEADER:

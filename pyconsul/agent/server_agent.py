@@ -57,7 +57,7 @@ from pyconsul.state.own_data import keeps_own_data
 from pyconsul.state.store import Store
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.telemetry.names import RPC_FORWARDED
+from pyconsul.telemetry.names import QUERIES_BLOCKING, RPC_FORWARDED
 
 DEV_COORDINATE_SECONDS = 0.1
 LAN_ONLY_TAGS = ("wan_join_port", "ft_fs")
@@ -207,8 +207,9 @@ class ServerAgent(MemberAgent):
             wan_tags = {key: value for key, value in tags.items() if key not in LAN_ONLY_TAGS}
             settings = gossip_config(config, wan_tags, self.node_id, self._data_dir, self._logger, wan=True)
             self._wan = Wan(
-                settings, config.datacenter, self.wan_router, self._clock, self._random, self._tasks, self._part_logger
-            )
+                settings, config.datacenter, self.wan_router, self._clock, self._random, self._tasks, self._part_logger,
+                self.metrics,
+            )  # fmt: skip
             self.wan = self._wan.pool
             await self.wan.start()
             self._started.append(self.wan.stop)
@@ -272,6 +273,7 @@ class ServerAgent(MemberAgent):
             server.bootstrap.expect,
             lan.join_address,
             [(one, other) for _, one, other in lan.name_conflicts()],
+            server.raft.peers.silent_voters,
         )
 
     async def _why_not_serving(self, node: str) -> str:
@@ -318,6 +320,7 @@ class ServerAgent(MemberAgent):
     def _set_gauges(self) -> None:
         super()._set_gauges()
         self._gauges.set()
+        self.metrics.set(QUERIES_BLOCKING, self._app.api.blocked)
 
     def _members_event(self, event: GossipEvent) -> None:
         server = self._server

@@ -16,6 +16,7 @@ from pyconsul.server.membership import server_of
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
+from pyconsul.telemetry.metrics import Metrics
 
 FLOOD_JOIN_SECONDS = 60.0
 
@@ -25,9 +26,9 @@ class Wan:
 
     def __init__(
         self, config: GossipConfig, datacenter: str, wan_router: WanRouter, clock: Clock, random: Random, tasks: Tasks,
-        logger: logging.Logger,
+        logger: logging.Logger, metrics: Metrics | None = None,
     ) -> None:  # fmt: skip
-        self.pool = GossipPool(config, clock, random, self._changed, logger)
+        self.pool = GossipPool(config, clock, random, self._changed, logger, metrics)
         self._datacenter = datacenter
         self._wan_router = wan_router
         self._tasks = tasks

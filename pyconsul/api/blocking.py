@@ -57,6 +57,7 @@ class BlockedRequest(Deferred):
         self._finished = False
         self._watch = query.watch(self._woken)
         self._due = call.api.timeouts.start(seconds, self._expired)
+        call.api.blocked += 1
 
     def cancel(self) -> None:
         self._stop_waiting()
@@ -118,6 +119,7 @@ class BlockedRequest(Deferred):
         return self._query.respond()
 
     def _stop_waiting(self) -> None:
+        self._call.api.blocked -= not self._finished
         self._finished = True
         self._watch.cancel()
         self._call.api.timeouts.cancel(self._due, self._expired)

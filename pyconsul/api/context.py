@@ -79,6 +79,8 @@ class Api:
         self.clock = clock
         self.random = random
         self.metrics = metrics or Metrics()
+        self.blocked = 0
+        """The number of blocking queries that are waiting."""
         self.woken = self.metrics.count(BLOCKING_WOKEN)
         self.evaluated = self.metrics.count(BLOCKING_EVALUATED)
         self.cache: Cache[CachedBody] = Cache(CACHE_BYTES_MAX)

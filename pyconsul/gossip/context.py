@@ -13,6 +13,7 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.gossip.member import Member
+from pyconsul.gossip.metrics import GossipMetrics
 from pyconsul.system.clock import Random
 
 T = TypeVar("T")
@@ -133,7 +134,8 @@ class Timer:
 class GossipContext:
     """``now`` is monotonic seconds and never goes back."""
 
-    def __init__(self, random: Random) -> None:
+    def __init__(self, random: Random, metrics: GossipMetrics | None = None) -> None:
+        self.metrics = metrics or GossipMetrics()
         self.now = 0.0
         self.random = random
         self._effects: list[Effect] = []

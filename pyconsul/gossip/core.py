@@ -35,6 +35,7 @@ from pyconsul.gossip.messages import (
     Suspect,
     UserMessage,
 )
+from pyconsul.gossip.metrics import GossipMetrics
 from pyconsul.gossip.mixing import Mixing
 from pyconsul.gossip.packet import decode_packet
 from pyconsul.gossip.probe import Prober
@@ -56,6 +57,7 @@ class _OwnPushPull(msgspec.Struct, frozen=True):
     join: bool
     ignore_old_events: bool = False
     guarded: bool = False
+    began: float = 0.0
 
 
 class GossipCore:
@@ -72,8 +74,9 @@ class GossipCore:
         random: Random,
         snapshot_lines: Iterable[str] | None = None,
         rejoin_after_leave: bool = False,
+        metrics: GossipMetrics | None = None,
     ) -> None:
-        self.context = GossipContext(random)
+        self.context = GossipContext(random, metrics)
         lines = list(snapshot_lines or ())
         restored = replay(lines, rejoin_after_leave)
         self.restored_nodes = {name: address for name, address in restored.nodes.items() if name != swim.name}
@@ -123,6 +126,7 @@ class GossipCore:
     def receive(self, now: float, data: bytes, source: tuple[bytes, int]) -> None:
         """Handles a datagram. Raises DecodeError if any part is invalid; the valid parts are handled all the same."""
         self.context.enter(now)
+        self.context.metrics.udp_received.total += len(data)
         packet = decode_packet(data, self.swim.config.security)
         error = packet.errors[0] if packet.errors else None
         for message in packet.messages:
@@ -174,8 +178,15 @@ class GossipCore:
 
     def _open_push_pull(self, push_pull: _OwnPushPull) -> OpenStream:
         stream = self._stream(push_pull.peer, self.swim.state(push_pull.join, to_stranger=push_pull.guarded))
-        self._push_pulls[stream.id] = push_pull
+        self._push_pulls[stream.id] = msgspec.structs.replace(push_pull, began=self.context.now)
         return stream
+
+    def _end_push_pull(self, stream: int) -> _OwnPushPull | None:
+        """Returns None if the stream has no push/pull in progress."""
+        pending = self._push_pulls.pop(stream, None)
+        if pending is not None:
+            self.context.metrics.push_pulls.add((self.context.now - pending.began) * 1000)
+        return pending
 
     def _read_members(self, peer: Endpoint) -> None:
         stream = self._stream(peer, NO_MEMBERS)
@@ -188,6 +199,7 @@ class GossipCore:
     def stream_connected(self, now: float, stream: int) -> None:
         """The peer's host has accepted the connection. It does so for a paused process, too."""
         self.context.enter(now)
+        self.context.metrics.tcp_connects.total += stream in self._push_pulls
         self.serf.name_conflicts.stream_changed(stream, is_open=True)
 
     def stream_reply(self, now: float, stream: int, message: StreamMessage) -> OpenStream | None:
@@ -200,7 +212,7 @@ class GossipCore:
             self._reading = None
             self.mixing.read_done(message.nodes if isinstance(message, PushPull) else ())
             return None
-        pending = self._push_pulls.pop(stream, None)
+        pending = self._end_push_pull(stream)
         if pending is None:
             self.prober.stream_reply(stream, message)
             if isinstance(message, Ack):
@@ -218,7 +230,7 @@ class GossipCore:
 
     def stream_failed(self, now: float, stream: int) -> None:
         self.context.enter(now)
-        self._push_pulls.pop(stream, None)
+        self._end_push_pull(stream)
         self.serf.name_conflicts.stream_changed(stream, is_open=False)
         if stream == self._reading:
             self._reading = None

@@ -104,6 +104,7 @@ class Prober:
         context.after(self._timings.probe_timeout, lambda: self._probe_indirectly(probe))
         context.after(interval, lambda: self._finish(probe))
         self._probe = probe
+        context.metrics.degraded_probes.total += interval > self._timings.probe_interval
         if target.suspect:
             # The suspect message is piggybacked, so that a live target refutes it at once.
             accusation = Suspect(target.incarnation, target.name, swim.me).encode()
@@ -136,7 +137,7 @@ class Prober:
     def _finish(self, probe: _Probe) -> None:
         if self._probe is not probe:
             return
-        self._probe = None
+        self._end(probe)
         swim, target = self._swim, probe.target
         if probe.tcp_ok:
             self._context.warn(
@@ -152,10 +153,14 @@ class Prober:
         self._context.info(LOGGER, f"memberlist: Suspect {target.name} has failed, no acks received")
         swim.suspect(Suspect(target.incarnation, target.name, swim.me))
 
+    def _end(self, probe: _Probe) -> None:
+        self._probe = None
+        self._context.metrics.probes.add((self._context.now - probe.start) * 1000)
+
     def ack(self, ack: Ack) -> None:
         probe = self._probe
         if probe is not None and ack.seq == probe.seq:
-            self._probe = None
+            self._end(probe)
             self._swim.awareness.apply(-1)
             if probe.direct:
                 self._swim.delegate.ping_complete(probe.target, self._context.now - probe.start, ack.payload)

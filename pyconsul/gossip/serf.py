@@ -38,7 +38,7 @@ from pyconsul.gossip.serf_messages import (
     encode_tags,
     read_state,
 )
-from pyconsul.gossip.serf_queues import SerfQueues
+from pyconsul.gossip.serf_queues import USER, SerfQueues
 from pyconsul.gossip.snapshot import Recorder, Restored
 from pyconsul.gossip.swim import Swim
 from pyconsul.gossip.user_events import SeenEvents
@@ -140,6 +140,7 @@ class Serf(SerfBase):
         """Raises DecodeError."""
         if len(payload) > MESSAGE_SIZE_MAX:
             raise OverBudgetError(f"Serf message of {len(payload)} bytes")
+        self.context.metrics.serf_received.add(len(payload))
         message = decode_serf(payload)
         if isinstance(message, LeaveIntent):
             self._rebroadcast(self.queues.intents, self._leave_intent(message), payload)
@@ -239,6 +240,10 @@ class Serf(SerfBase):
         return changed
 
     def _emit(self, kind: str, member: Member, flaps: bool = False) -> None:
+        metrics = self.context.metrics
+        if kind in metrics.member_events:
+            metrics.member_events[kind].total += 1
+        metrics.flaps.total += flaps
         self.context.emit(GossipEvent(kind, (member,), flaps=flaps))
 
     # --- events from SWIM --------------------------------------------------------------------------------------
@@ -311,7 +316,10 @@ class Serf(SerfBase):
         return reason_to_refuse(nodes, self.config.merge_check)
 
     def broadcasts(self, overhead: int, limit: int) -> list[bytes]:
-        return self.queues.fetch(overhead, limit)
+        messages = self.queues.fetch(overhead, limit)
+        for message in messages:
+            self.context.metrics.serf_sent.add(len(message) - len(USER))
+        return messages
 
     # --- push/pull ---------------------------------------------------------------------------------------------
 

@@ -32,9 +32,13 @@ class Suspicion:
     def confirmations(self) -> int:
         return len(self._accusers) - 1
 
+    @property
+    def lacks_confirmations(self) -> bool:
+        return self.confirmations < self._expected
+
     def confirm(self, accuser: str) -> bool:
         """Returns True for a new confirmation: the deadline came nearer, and it should be rebroadcast."""
-        if self.confirmations >= self._expected or accuser in self._accusers:
+        if not self.lacks_confirmations or accuser in self._accusers:
             return False
         self._accusers.add(accuser)
         part = math.log(self.confirmations + 1) / math.log(self._expected + 1)

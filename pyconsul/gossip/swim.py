@@ -119,6 +119,7 @@ class Swim:
         self.order: list[SwimNode] = []
         self.incarnation = 0
         self.leaving = False
+        self.gossip_rounds = 0
         self.awareness = Awareness(config.timings.awareness_max_multiplier)
         self.queue = BroadcastQueue(
             config.timings.retransmit_mult,
@@ -214,6 +215,7 @@ class Swim:
 
     def _accept_alive(self, node: SwimNode, claim: Alive, port: int) -> None:
         self.queue.push(claim.encode(), node.name)
+        self.context.metrics.alive.total += 1
         was_gone = node.gone
         meta_changed = node.meta != claim.meta
         node.meta = claim.meta
@@ -284,6 +286,7 @@ class Swim:
             self._refute(node, claim.incarnation)
             return
         self.queue.push(claim.encode(), node.name)
+        self.context.metrics.suspect.total += 1
         node.update(claim.incarnation, STATE_SUSPECT, self.context.now)
         wanted, shortest, longest = bounds(self.timings, len(self.order))
         self._watch_suspicion(node, Suspicion(claim.sender, wanted, shortest, longest, self.context.now))
@@ -301,6 +304,7 @@ class Swim:
                 f"memberlist: Marking {node.name} as failed, suspect timeout reached "
                 f"({suspicion.confirmations} peer confirmations)",
             )
+            self.context.metrics.degraded_timeouts.total += suspicion.lacks_confirmations
             self.dead(Dead(node.incarnation, node.name, self.me))
 
         timer = self.context.after(max(0.0, suspicion.deadline - self.context.now), fire)
@@ -346,6 +350,7 @@ class Swim:
             self._refute(node, claim.incarnation)
             return
         self.queue.push(claim.encode(), node.name, token)
+        self.context.metrics.dead.total += 1
         node.update(claim.incarnation, STATE_LEFT if claim.node == claim.sender else STATE_DEAD, self.context.now)
         self.delegate.node_left(node)
 
@@ -385,6 +390,7 @@ class Swim:
         """One datagram with exactly these messages."""
         config = self.config
         data = encode_packet(messages, config.security, crc, config.compression)
+        self.context.metrics.udp_sent.total += len(data)
         self.context.emit(Datagram(address, port, data))
 
     def send_with_gossip(self, address: bytes, port: int, message: bytes) -> None:
@@ -412,6 +418,7 @@ class Swim:
 
     def gossip(self) -> None:
         """Sends queued broadcasts to a few random members, including recently dead ones, which may still refute."""
+        self.gossip_rounds += 1
         limit = self.context.now - self.timings.gossip_to_the_dead_time
 
         def wanted(node: SwimNode) -> bool:

@@ -72,6 +72,7 @@ class SeenEvents:
             self._minimum = max(self._minimum, oldest.ltime + 1)
         if self._recorder is not None:
             self._recorder.event(ltime)
+        self._context.metrics.user_events.total += 1
         self._context.emit(GossipEvent("user", name=valid_text(name), payload=payload, ltime=ltime))
         return True
 

@@ -72,6 +72,13 @@ class AutopilotServer(msgspec.Struct, array_like=True, frozen=True):
     release: str = ""
 
 
+class AutopilotSummary(msgspec.Struct, array_like=True, frozen=True):
+    """What every server reports of autopilot's state in its metrics. The default is that without a leader."""
+
+    healthy: bool = False
+    failure_tolerance: int = 0
+
+
 class PlainAutopilotState(msgspec.Struct, array_like=True, frozen=True):
     """``servers`` in the order of the Raft configuration. ``failure_tolerance``: how many voters may fail from now on
     without the cluster losing its majority. Servers before format 5 exchange only this much."""

@@ -68,7 +68,8 @@ ConnectedHandler = Callable[[FrameConnection, A, Reply], None]
 class RpcServer:
     """Dispatches the requests of accepted connections to the registered handlers."""
 
-    def __init__(self, requests: Count | None = None) -> None:
+    def __init__(self, requests: Count | None = None, errors: Count | None = None) -> None:
+        self._errors = errors or Count()
         self._requests = requests or Count()
         self._handlers: dict[str, tuple[Method[Any, Any], ConnectedHandler[Any]]] = {}
         self._for_servers: set[str] = set()
@@ -114,11 +115,13 @@ class RpcServer:
         if name in self._for_servers and not connection.from_server:
             reply(RpcFailure("not-a-server", f"rpc: permission denied: {name} is for servers only"), b"")
         elif name not in self._handlers and name not in self._legacy_handlers:
+            self._errors.total += 1
             reply(RpcFailure(UNKNOWN, f"rpc: can't find method {name}"), b"")
         else:
             try:
                 self._handle(connection, name, data, reply)
             except DecodeError as error:
+                self._errors.total += 1
                 reply(RpcFailure(UNREADABLE, f"rpc: {error}"), b"")
             except Exception as error:
                 report(f"the RPC method {name}", error)

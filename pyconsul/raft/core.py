@@ -97,6 +97,11 @@ class Raft(RaftState):
         """Ticks since this leader last had contact with a quorum."""
         return self.ticks - self.majority_of(lambda peer: peer.last_contact, self.ticks)
 
+    def overdue_ticks(self, server_id: str) -> int:
+        """For how long a follower has been silent to this leader, beyond the interval between two heartbeats."""
+        peer = self.peers.get(server_id)
+        return 0 if peer is None else max(0, self.ticks - peer.last_contact - self.config.heartbeat_ticks)
+
     def paused_for(self, ticks: int) -> None:
         """The process was paused and missed this many ticks.
 

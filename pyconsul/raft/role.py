@@ -16,3 +16,5 @@ class RaftRole(StrEnum):
 
 LEADER = RaftRole.LEADER
 """An alias for hot paths: looking up an enum member costs ten times as much."""
+
+CAMPAIGNING = (RaftRole.PRECANDIDATE, RaftRole.CANDIDATE)

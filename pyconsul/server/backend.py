@@ -245,8 +245,11 @@ class OperatorApi(Protocol):
     All methods raise NoLeaderError after the hold timeout, RpcError, or CallerError (500) if the request is impossible.
     """
 
-    async def autopilot_state(self) -> AutopilotState | None:
-        """The health of all servers. None if a new leader has not checked them yet."""
+    async def autopilot_state(self, stale: bool = False) -> AutopilotState | None:
+        """The health of all servers. None if a new leader has not checked them yet.
+
+        With ``stale``, a server that reaches no leader returns its own view, in which no server is healthy.
+        """
 
     async def remove_peer(self, id_: str | None, address: str) -> None:
         """Removes a server from the Raft configuration, by ID, or by address if the ID is None.

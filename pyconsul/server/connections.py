@@ -17,7 +17,7 @@ from pyconsul.server.config import ServerConfig
 from pyconsul.system.clock import Clock
 from pyconsul.system.oserrors import errno_text
 from pyconsul.telemetry.metrics import Metrics
-from pyconsul.telemetry.names import RPC_REQUEST
+from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
 
 
 class Connections:
@@ -35,7 +35,7 @@ class Connections:
         self.dialer = Dialer()
         self.dialer.bind(config.bind_address, logger.getChild("rpc"))
         self.pool = rpc_methods.RpcPool(self.dialer)
-        self.rpc = RpcServer(metrics.count(RPC_REQUEST))
+        self.rpc = RpcServer(metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR))
         self._config = config
         self._transport: RaftTransport | None = None
 

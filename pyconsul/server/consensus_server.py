@@ -14,7 +14,9 @@ from contextlib import AsyncExitStack
 
 import msgspec
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError, StorageError
+from pyconsul.model.autopilot import AutopilotState, AutopilotSummary
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import RaftRole
 from pyconsul.server import leaving
@@ -26,6 +28,7 @@ from pyconsul.server.connections import Connections
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.health import ServerHealth
+from pyconsul.server.leadership.autopilot_runner import server_samples
 from pyconsul.server.leadership.duties import LeaderDuties
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.timeline_duties import finish_recovery
@@ -109,7 +112,9 @@ class ConsensusServer:
         Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``).
         """
         config, clock, pool, logger = self.config, self._clock, self.connections.pool, self._logger
-        storage, machine, core, applier = await open_stored(config, clock, self._random, self._raft_logger)
+        storage, machine, core, applier, restore_seconds = await open_stored(
+            config, clock, self._random, self._raft_logger
+        )
         self._storage = storage
         self._writer = DiskWriter(
             storage, asyncio.get_running_loop(), core.stored, lambda error: self.raft.fail(error),
@@ -123,6 +128,7 @@ class ConsensusServer:
             core, machine, self._writer, transport, self.snapshots, clock, self._raft_logger, config.tick_seconds,
             applier, self._failed, metrics=self.metrics,
         )  # fmt: skip
+        raft.times.restore_seconds = restore_seconds
         self._expiry = Expiry(
             clock, logger, lambda: raft.machine.store, lambda command, done: self.consensus.submit_here(command, done),
             config.session_ttl_min_seconds,
@@ -154,8 +160,9 @@ class ConsensusServer:
         self.verifier = await self._open_verifier(logger.getChild("verification"))
         self.operators = Operators(
             consensus, raft, clock, self.duties.autopilot_state, config.data_dir, self.duties.replication_status,
-            self.verifier, peers.successor,
+            self.verifier, peers.successor, self._leaderless_state,
         )  # fmt: skip
+        peers.autopilot_state = self.duties.last_autopilot_state
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
         raft.on_tick = self.health.tick
@@ -324,6 +331,16 @@ class ConsensusServer:
             self._raft_logger.error(what, extra=pairs(error=describe(error)))
         finally:
             self._on_fatal(error)
+
+    def autopilot_summary(self) -> AutopilotSummary | None:
+        """The health of the cluster, as far as this server knows it."""
+        return self._peer_health.summary()
+
+    def _leaderless_state(self) -> AutopilotState:
+        problem = self.health.reads
+        since_ns = problem.since_ns if problem is not None else int(self._clock.wall() * SECOND)
+        samples = server_samples(self.raft, self.membership, self.consensus.format_gate.format_of)
+        return AutopilotState(False, 0, [msgspec.structs.replace(each, stable_since_ns=since_ns) for each in samples])
 
     def _describe_peer(self, server_id: str) -> tuple[str, str] | None:
         """The node name of a server and its Raft protocol version, if gossip knows them."""

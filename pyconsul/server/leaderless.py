@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.messages import Configuration
@@ -20,6 +20,9 @@ FORMER_ID = (
 JOIN = "Run this on each of them"
 LOCAL = "Only servers on the same machine reach {}: for others, start this one with another -bind."
 LOOPBACK = ("127.", "::1", "[::1]")
+SILENT = (
+    f"Start the servers that have stopped. If all are running, check that they reach each other at port {SERVER_PORT}."
+)
 UNREACHED = f"If that lasts, they do not reach each other at port {SERVER_PORT}: their logs tell why."
 
 
@@ -29,6 +32,7 @@ def explain(
     expect: int,
     join_address: str,
     name_conflicts: Iterable[tuple[str, str]] = (),
+    silent: Collection[str] = (),
 ) -> Leaderless:
     """Explains why a server knows no leader.
 
@@ -36,9 +40,10 @@ def explain(
     - ``expect``: how many the first election waits for; 0 if it waits for none.
     - ``join_address``: what others need to join it.
     - ``name_conflicts``: pairs of addresses whose agents have the same node name.
+    - ``silent``: the IDs of the voters that do not respond to its requests for votes.
     """
     if configuration.servers:
-        return _without_quorum(configuration, servers)
+        return _without_quorum(configuration, servers, silent)
     for one, other in name_conflicts:
         return Leaderless(
             f"The agents at {one} and {other} have the same node name, so one of them is left out.",
@@ -59,13 +64,21 @@ def explain(
     )
 
 
-def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo]) -> Leaderless:
+def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo], silent: Collection[str]) -> Leaderless:
     living = {server.id for server in servers if server.status == ALIVE}
     voters = [server for server in configuration.servers if server.voter]
     missing = [_short(server.address) for server in voters if server.id not in living]
     alive, needed = len(voters) - len(missing), majority(len(voters))
     cause = f"{alive} of {_servers(len(voters))} {'is' if alive == 1 else 'are'} alive"
     if alive >= needed:
+        # Gossip takes up to half a minute to declare a server failed.
+        unheard = [_short(server.address) for server in voters if server.id in silent or server.id not in living]
+        if (heard := len(voters) - len(unheard)) < needed:
+            return Leaderless(
+                f"{heard} of {_servers(len(voters))} {'takes' if heard == 1 else 'take'} part in the election, "
+                f"{needed} are needed. There is no response from {', '.join(unheard)}.",
+                SILENT,
+            )
         return Leaderless(
             f"{cause}, and none of them leads yet.",
             UNREACHED,

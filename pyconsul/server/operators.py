@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import cast
 
-from pyconsul.errors import CallerError, LeadershipLostError, NotLeaderError, RetryError
+from pyconsul.errors import CallerError, LeadershipLostError, NoLeaderError, NotLeaderError, RetryError, RpcError
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
 from pyconsul.model.format_status import OLDER_LEADER, OLDER_SERVERS, FormatStatus
@@ -38,6 +38,7 @@ POLL_SECONDS = 0.01
 class Operators:
     """Implements OperatorApi (server/backend.py). ``state()`` returns autopilot's state, None unless this server is the
     leader. ``replication()`` returns the status of ACL replication. ``successor()``: see server/peer_health.py.
+    ``leaderless_state()`` returns what this server knows of the others without a leader.
     """
 
     def __init__(
@@ -50,11 +51,13 @@ class Operators:
         replication: Callable[[], ReplicationStatus | None],
         verifier: Verifier,
         successor: Callable[[], str | None],
+        leaderless_state: Callable[[], AutopilotState],
     ) -> None:
         self._consensus = consensus
         self._raft = raft
         self._clock = clock
         self._state = state
+        self._leaderless_state = leaderless_state
         self._replication = replication
         self._verifier = verifier
         self._successor = successor
@@ -64,7 +67,17 @@ class Operators:
 
     # OperatorApi
 
-    async def autopilot_state(self) -> AutopilotState | None:
+    async def autopilot_state(self, stale: bool = False) -> AutopilotState | None:
+        if stale and not self._raft.core.leader_id:
+            return self._leaderless_state()
+        try:
+            return await self._leaders_state()
+        except (NoLeaderError, RpcError):
+            if not stale:
+                raise
+            return self._leaderless_state()
+
+    async def _leaders_state(self) -> AutopilotState | None:
         async def here() -> AutopilotState | None:
             return self._state()
 

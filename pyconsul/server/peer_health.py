@@ -1,4 +1,7 @@
-"""What the leader knows of the health of all servers: its own, and the reports that it fetches from the others."""
+"""What the leader knows of the health of all servers: its own, and the reports that it fetches from the others.
+
+Each request for a report carries autopilot's summary, so that followers know it without a message of their own.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,7 @@ from collections.abc import Callable
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
+from pyconsul.model.autopilot import AutopilotState, AutopilotSummary
 from pyconsul.model.server_health import BEHIND, DISK_FULL, NO_LEADER, STARVED, HealthReport, Problem
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Configuration, Server
@@ -15,7 +19,7 @@ from pyconsul.raft.progress import Progress
 from pyconsul.server.backend import HealthApi
 from pyconsul.server.health import REASONS
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import HAS_DISK_SPACE, SERVER_HEALTH, RpcPool
+from pyconsul.server.rpc_methods import EXCHANGE_HEALTH, HAS_DISK_SPACE, RpcPool
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
@@ -25,6 +29,9 @@ POLL_SECONDS = 1.0
 NEWCOMER_SECONDS = 0.125
 CALL_SECONDS_MAX, STARVED_CALL_SECONDS_MAX = 1.0, 5.0
 """The second: while this server is starved, and so is itself the slow one."""
+
+SUMMARY_SECONDS_MAX = 15.0
+"""A follower forgets a summary that no leader has repeated for this long."""
 
 LATE = "this server takes more than a second to report its health"
 
@@ -43,9 +50,27 @@ class PeerHealth:
         self._clock = clock
         self._logger = logger
         self._reports: dict[str, HealthReport] = {}
+        self.autopilot_state: Callable[[], AutopilotState | None] = lambda: None
+        self._summary: AutopilotSummary | None = None
+        self._summary_until = 0.0
 
     def register(self, server: RpcServer) -> None:
         server.register(HAS_DISK_SPACE, self._on_has_disk_space)
+        server.register(EXCHANGE_HEALTH, self._on_exchange)
+
+    def _on_exchange(self, summary: AutopilotSummary, reply: Reply) -> None:
+        self._summary, self._summary_until = summary, self._clock.monotonic() + SUMMARY_SECONDS_MAX
+        send_reply(reply, self._own.report())
+
+    def summary(self) -> AutopilotSummary | None:
+        """The health of the cluster, at any server. None under a leader that does not send it."""
+        if self._raft.is_leader or not self._raft.core.leader_id:
+            return self._own_summary()
+        return self._summary if self._clock.monotonic() < self._summary_until else None
+
+    def _own_summary(self) -> AutopilotSummary:
+        state = self.autopilot_state()
+        return AutopilotSummary() if state is None else AutopilotSummary(state.healthy, state.failure_tolerance)
 
     def _on_has_disk_space(self, argument: None, reply: Reply) -> None:
         send_reply(reply, not self._raft.disk_full)
@@ -119,8 +144,8 @@ class PeerHealth:
         own = self._own.report().storage
         seconds_max = STARVED_CALL_SECONDS_MAX if own is not None and own.kind == STARVED else CALL_SECONDS_MAX
         try:
-            if self._format_of(server.id) >= SERVER_HEALTH.since:
-                self._reports[server.id] = await client.invoke(SERVER_HEALTH, None, seconds_max)
+            if self._format_of(server.id) >= EXCHANGE_HEALTH.since:
+                self._reports[server.id] = await client.invoke(EXCHANGE_HEALTH, self._own_summary(), seconds_max)
             elif await client.invoke(HAS_DISK_SPACE, None, seconds_max):
                 self._reports.pop(server.id, None)
             else:

@@ -21,7 +21,7 @@ from pyconsul.errors import (
 )
 from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5
 from pyconsul.model.acl import Token
-from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
+from pyconsul.model.autopilot import AutopilotState, AutopilotSummary, PlainAutopilotState
 from pyconsul.model.ca import Certificate
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.server_health import HealthReport
@@ -77,7 +77,10 @@ HAS_DISK_SPACE = Method[None, bool]("status.has-room", FORMAT_1)
 """Result: whether the server has free disk space."""
 
 SERVER_HEALTH = Method[None, HealthReport]("status.health", FORMAT_5)
-"""Client agents may call it, too."""
+"""Client agents call it."""
+
+EXCHANGE_HEALTH = Method[AutopilotSummary, HealthReport]("status.exchange-health", FORMAT_5)
+"""The leader tells a follower the health of the cluster, and learns that of the follower."""
 
 INIT_CA = Method[None, None]("authority.begin", FORMAT_2)
 """The reply comes when there is a root."""

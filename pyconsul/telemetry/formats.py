@@ -8,11 +8,13 @@ from typing import Any
 
 from pyconsul.codec.quote import escaped
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Interval, Labels, Metrics, Summary
-from pyconsul.telemetry.names import ALL, COUNTER, GAUGE, SAMPLE, Metric
+from pyconsul.telemetry.names import ALL, COUNTER, GAUGE, NETWORK, SAMPLE, Metric
 from pyconsul.telemetry.naming import Naming
 
 QUANTILES = (0.5, 0.9, 0.99)
 PROMETHEUS_KINDS = {GAUGE: "gauge", COUNTER: "counter", SAMPLE: "summary"}
+_NEVER_EXPIRING = ((), (NETWORK,))
+"""The labels of series that Prometheus sees however long they are idle."""
 _UNSAFE = str.maketrans(". -=/", "_____")
 _ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 
@@ -76,30 +78,36 @@ def as_dump(interval: Interval, naming: Naming) -> Iterator[str]:
 
 
 def as_prometheus(metrics: Metrics) -> str:
-    """Totals since the start, gauges, and quantiles of the last minute."""
+    """Totals since the start, gauges, and quantiles of the last minute.
+
+    A gauge without a value is left out: NaN would spoil every sum over the agents.
+    """
     naming, idle_max = metrics.naming, metrics.retention_seconds / INTERVAL_SECONDS
     gauges = {**_gauges_of(metrics.last), **metrics.gauges}
     series: dict[Metric, list[str]] = {metric: [] for metric in ALL if naming.allows(metric)}
 
     def line(metric: Metric, labels: Labels, value: float, ending: str = "", quantile: float | None = None) -> None:
-        pairs = [f'{name}="{text.translate(_ESCAPED)}"' for name, text in zip(metric.labels, labels, strict=True)]
+        pairs = [f'{name}="{text.translate(_ESCAPED)}"' for name, text in zip(metric.labels, labels, strict=False)]
         if quantile is not None:
             pairs.append(f'quantile="{quantile}"')
         inside = f"{{{','.join(pairs)}}}" if pairs else ""
         visible = "NaN" if value != value else f"{value:.17g}"
         series[metric].append(f"{_prometheus_name(naming, metric)}{ending}{inside} {visible}\n")
 
+    def is_shown(metric: Metric, idle: int) -> bool:
+        return metric in series and (metric.labels in _NEVER_EXPIRING or idle <= idle_max)
+
     for metric in series:
-        if metric.kind == GAUGE and not metric.labels:
-            gauges.setdefault((metric, ()), float("nan"))
+        if metric.kind == COUNTER and metric.labels not in _NEVER_EXPIRING:
+            line(metric, (), 0)  # as in Consul, so that a sum has a value before the first event
     for (metric, labels), value in gauges.items():
         if metric in series:
             line(metric, labels, value)
     for (metric, labels), count in metrics.counts.items():
-        if metric in series and (not labels or count.idle <= idle_max):
+        if is_shown(metric, count.idle):
             line(metric, labels, count.total)
     for (metric, labels), sample in metrics.samples.items():
-        if metric in series and (not labels or sample.idle <= idle_max):
+        if is_shown(metric, sample.idle):
             for level, value in zip(QUANTILES, sample.quantiles(QUANTILES), strict=True):
                 line(metric, labels, value, quantile=level)
             number, total = sample.totals
@@ -128,20 +136,24 @@ def _with_header(naming: Naming, metric: Metric, lines: list[str]) -> str:
 
 
 def as_statsd(interval: Interval, naming: Naming) -> Iterator[str]:
-    """Lines for statsd and statsite. They have no labels, so label values are appended to the name."""
+    """Lines for statsd and statsite. They have no labels, so label values are appended to the name.
 
-    def name(metric: Metric, labels: Labels) -> str:
-        return _flat_name(naming.name_with_host(metric), labels)
+    A metric that has gained a label is also sent under the name that it had up to 0.3.0.
+    """
+
+    def names(metric: Metric, labels: Labels) -> Iterator[str]:
+        if naming.allows(metric) and not metric.of_process:
+            yield _flat_name(naming.name_with_host(metric), labels)
+            if metric.has_new_label and (metric.labels, labels) != ((NETWORK,), ("wan",)):
+                yield _flat_name(naming.name_with_host(metric), labels[:-1])
 
     for metric, labels, value in interval.gauges:
-        if naming.allows(metric) and not metric.of_process:
-            yield f"{name(metric, labels)}:{value:.6f}|g"
+        yield from (f"{name}:{value:.6f}|g" for name in names(metric, labels))
     for metric, labels, number in interval.counts:
-        if naming.allows(metric):
-            yield f"{name(metric, labels)}:{number:.6f}|c"
+        yield from (f"{name}:{number:.6f}|c" for name in names(metric, labels))
     for metric, labels, summary in interval.samples:
-        if naming.allows(metric):
-            yield from (f"{name(metric, labels)}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
+        for name in names(metric, labels):
+            yield from (f"{name}:{value:.6f}|ms{rate}" for value, rate in _sampled_values(summary))
 
 
 def _flat_name(name: str, labels: Iterable[str]) -> str:

@@ -218,7 +218,7 @@ class LocalOperators:
         self._since_ns = int(SystemClock().wall() * SECOND)
         self._verification: Verification | None = None
 
-    async def autopilot_state(self) -> AutopilotState | None:
+    async def autopilot_state(self, stale: bool = False) -> AutopilotState | None:
         node = self._consensus.store.catalog.node(self._node_name)
         server = AutopilotServer(
             self._node_id, self._node_name, self._address, "alive", CONSUL_API_VERSION, True, True, False, 0, 1,

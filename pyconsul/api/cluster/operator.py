@@ -135,7 +135,7 @@ async def set_autopilot_configuration(call: Call) -> Response:
 
 async def autopilot_health(call: Call) -> Response:
     """The health of all servers. The status is 429 instead of 200 if any of them is unhealthy."""
-    state = await call.api.backend.operators.autopilot_state()
+    state = await call.api.backend.operators.autopilot_state(call.options.mode is ReadMode.STALE)
     if state is None:
         return json_response({"Healthy": False, "FailureTolerance": 0, "Servers": None}, 429)
     health = {
@@ -147,7 +147,7 @@ async def autopilot_health(call: Call) -> Response:
 
 
 async def autopilot_state(call: Call) -> Response:
-    state = await call.api.backend.operators.autopilot_state()
+    state = await call.api.backend.operators.autopilot_state(call.options.mode is ReadMode.STALE)
     if state is None:
         raise CallerError(NO_STATE, 500)
     leader = [server.id for server in state.servers if server.leader]

@@ -166,11 +166,15 @@ class CoreDriver:
     def _tick(self) -> None:
         self._timer = None
         if self.running:
+            core, began = self.core, self._clock.monotonic()
+            rounds = core.swim.gossip_rounds
             try:
-                self.core.tick(self._clock.monotonic())
+                core.tick(began)
             except Exception as error:  # the core's other timers go on, and a periodic one is due again
                 report("a gossip timer", error)
             self.flush()
+            if core.swim.gossip_rounds != rounds:  # the core's time stands still during a call
+                core.context.metrics.rounds.add((self._clock.monotonic() - began) * 1000)
 
     def _schedule(self) -> None:
         if not self.running:

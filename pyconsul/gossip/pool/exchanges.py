@@ -49,6 +49,7 @@ class Exchanges:
         self._flush = flush
         self._time_slices = TimeSlices(clock)
         self._held = 0
+        self._metrics = core.context.metrics
 
     async def request(self, first: OpenStream) -> None:
         """Sends the message and passes the reply to the core, which may have another to send. Raises PeerError."""
@@ -67,6 +68,7 @@ class Exchanges:
         """``stream_id``: 0 unless the core has asked for the stream. Raises PeerError."""
 
         async def read(reader: asyncio.StreamReader) -> StreamMessage:
+            self._metrics.tcp_sent.total += len(data)
             if stream_id:
                 self._core.stream_connected(self._clock.monotonic(), stream_id)
             return await stream.read(reader)
@@ -87,6 +89,7 @@ class Exchanges:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serves a stream that a peer has opened."""
         core = self._core
+        self._metrics.tcp_accepts.total += 1
         peer = peer_of(writer.transport) or "?"
 
         def failed(reason: object) -> None:
@@ -107,7 +110,9 @@ class Exchanges:
                         silent = not isinstance(error, StreamError) or error.silent
                         reply = None if silent else Err(str(error)).encode()
                     if reply is not None:
-                        writer.write(await stream.encode(reply))
+                        data = await stream.encode(reply)
+                        self._metrics.tcp_sent.total += len(data)
+                        writer.write(data)
                         await writer.drain()
             except (EOFError, OSError, TimeoutError, PeerError) as error:
                 if stream.started:

@@ -17,6 +17,7 @@ from pyconsul.gossip.coordinate import VivaldiCoordinate
 from pyconsul.gossip.core import GossipCore
 from pyconsul.gossip.keyring import format_key
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT, Member, endpoint_text
+from pyconsul.gossip.metrics import GossipMetrics
 from pyconsul.gossip.packet import Security
 from pyconsul.gossip.pool.config import GossipConfig, address_filter
 from pyconsul.gossip.pool.driver import NOT_RUNNING, CoreDriver
@@ -35,6 +36,7 @@ from pyconsul.gossip.swim import SwimConfig
 from pyconsul.net.stream import StreamServer
 from pyconsul.net.udp import UdpEndpoint
 from pyconsul.system.clock import Clock, Random
+from pyconsul.telemetry.metrics import Metrics
 
 NAME_CONFLICT = (
     "The agents at {1} and {2} have the same node name, {0}, so the services of one are not in the catalog. "
@@ -57,7 +59,9 @@ class GossipPool:
         random: Random,
         on_event: Callable[[GossipEvent], None],
         log: logging.Logger,
+        metrics: Metrics | None = None,
     ) -> None:
+        self._metrics = GossipMetrics(metrics, config.pool)
         self.config = config
         self._clock = clock
         self._random = random
@@ -96,7 +100,7 @@ class GossipPool:
             if file.moved_aside is not None:
                 text = f"serf: The snapshot is damaged, and was moved to {file.moved_aside}: no member is remembered"
                 self._log.write("serf", logging.ERROR, text)
-            self._records = RecordWriter(file, BATCH_SECONDS, self._snapshot_failed)
+            self._records = RecordWriter(file, BATCH_SECONDS, self._snapshot_failed, self._metrics)
         try:
             udp, tcp = bind_both(config.bind_address, config.bind_port)
         except ConfigError:
@@ -143,7 +147,7 @@ class GossipPool:
             merge_check=config.merge_check,
             reconnect_timeout_of=config.reconnect_timeout_of,
         )
-        return GossipCore(swim, serf, self._random, lines, config.rejoin_after_leave)
+        return GossipCore(swim, serf, self._random, lines, config.rejoin_after_leave, self._metrics)
 
     async def stop(self) -> None:
         """Stops without leaving, so that others see a failure. May be called at any time, also repeatedly."""

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 
 from pyconsul.errors import StorageError
 from pyconsul.gossip.context import AppendToSnapshot
+from pyconsul.gossip.metrics import GossipMetrics
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.system.failures import report
 from pyconsul.system.limits import limit_reached
+from pyconsul.telemetry.metrics import Sample
 
 RECORDS_MAX = 10_000  # a disk that hangs must not fill the memory; the oldest lines matter least
 
@@ -22,7 +25,14 @@ class RecordWriter:
     restart.
     """
 
-    def __init__(self, file: MemberSnapshotFile, interval: float, failed: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        file: MemberSnapshotFile,
+        interval: float,
+        failed: Callable[[str], None],
+        metrics: GossipMetrics | None = None,
+    ) -> None:
+        self._metrics = metrics or GossipMetrics()
         self._file = file
         self._interval = interval
         self._failed = failed
@@ -51,21 +61,29 @@ class RecordWriter:
             records, self._records = self._records, []
             if records:
                 try:
-                    await asyncio.to_thread(self._write_now, records)
+                    for sample, seconds, count in await asyncio.to_thread(self._write_now, records):
+                        sample.add(seconds * 1000 / count, count)
                 except StorageError as error:
                     self._failed(str(error))
                 except Exception as error:
                     report("writing the gossip snapshot", error)
 
-    def _write_now(self, records: list[AppendToSnapshot]) -> None:
+    def _write_now(self, records: list[AppendToSnapshot]) -> list[tuple[Sample, float, int]]:
+        """Returns the seconds and the number of events of each write: only the event loop may add to its sample."""
         lines: list[str] = []
+        timings = []
         for record in records:
             if record.rewrite:
+                began = time.perf_counter()
                 self._file.rewrite(record.lines)
+                timings.append((self._metrics.compactions, time.perf_counter() - began, 1))
             else:
                 lines.extend(record.lines)
         if lines:
+            began = time.perf_counter()
             self._file.append(lines, sync=any(record.sync for record in records))
+            timings.append((self._metrics.appends, time.perf_counter() - began, len(lines)))
+        return timings
 
     async def flush(self) -> None:
         """Returns when everything added so far is written."""

@@ -23,6 +23,7 @@ from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, as_bytes, encode_reply, pack
 from pyconsul.rpc.wire.router import WanRouter, timeout_for
 from pyconsul.system.time_slices import TimeSlices
+from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
 
 Reply = bytes | bytearray
 OnReply = Callable[[Reply], None]
@@ -43,8 +44,11 @@ class RpcDispatcher:
     def __init__(self, endpoints: RpcEndpoints, large: LargeReplies | None = None) -> None:
         self._endpoints = endpoints
         self._large = large or LargeReplies()
+        metrics = endpoints.api.metrics
+        self._requests, self._errors = metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR)
 
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
+        self._requests.total += 1
         try:
             argument = argument_of(call.argument)
             if call.method in _TOKEN_METHODS and (primary := self._endpoints.api.primary_of_tokens):
@@ -68,6 +72,7 @@ class RpcDispatcher:
                 time_slices, request, as_bytes(argument.token), argument.data("Datacenter"), None, format_for(binding)
             )
         except (CallerError, DecodeError, RecursionError) as error:
+            self._errors.total += isinstance(error, DecodeError | RecursionError)
             done(encode_reply(call, EMPTY_RESULT, str(error)))
             return None
 

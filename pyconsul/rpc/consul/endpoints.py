@@ -11,6 +11,7 @@ import msgspec
 
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.caller import Caller
+from pyconsul.api.endpoint import Read
 from pyconsul.api.publisher import Publisher
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
@@ -33,6 +34,7 @@ from pyconsul.rpc.consul.large_replies import Pause
 from pyconsul.rpc.wire.calls import as_bytes
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.system.time_slices import BATCH_ROWS, TimeSlices
+from pyconsul.telemetry.names import RPC_QUERY
 
 ENDPOINTS = {
     f"{method.decode()} {route.template}": endpoint
@@ -75,6 +77,7 @@ class RpcEndpoints:
         self.api = publisher.api
         self._datacenter = datacenter.encode()
         self.publisher = publisher
+        self._queries = self.api.metrics.count(RPC_QUERY)
 
     def is_local(self, datacenter: bytes) -> bool:
         return datacenter in (b"", self._datacenter)
@@ -92,7 +95,9 @@ class RpcEndpoints:
 
         Raises DecodeError if the body cannot be encoded as JSON.
         """
-        return ENDPOINTS[request.endpoint].invoke(
+        endpoint = ENDPOINTS[request.endpoint]
+        self._queries.total += isinstance(endpoint, Read)
+        return endpoint.invoke(
             Caller(self.api, time_slices, request.node),
             request.argument,
             request.options,

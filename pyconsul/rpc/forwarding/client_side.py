@@ -74,8 +74,8 @@ class ClientRpc:
         metrics: Metrics | None = None,
         pool: rpc_methods.RpcPool | None = None,
     ) -> None:
-        metrics = metrics or Metrics()
-        self.sent, self.failed = metrics.count(CLIENT_RPC), metrics.count(CLIENT_RPC_FAILED)
+        self.metrics = metrics or Metrics()
+        self.sent = self.metrics.count(CLIENT_RPC)
         self.servers = servers
         self.dialer = Dialer()
         self.pool = pool or rpc_methods.RpcPool(self.dialer, OLDER)
@@ -243,7 +243,12 @@ class _RetriedRequest:
     def fail(self, error: PyconsulError) -> None:
         if not self.finished:
             self.stop()
+            self.count_failure()
             self.end(error)
+
+    def count_failure(self) -> None:
+        if self._server is not None:
+            self.rpc.metrics.count(CLIENT_RPC_FAILED, self._server.name).total += 1
 
     def stop(self) -> None:
         self.finished = True
@@ -285,7 +290,6 @@ class _RetriedRequest:
 
     def _server_failed(self) -> None:
         self.withdraw()
-        self.rpc.failed.total += 1
         self.rpc.servers.failed(self.address)
 
     def _retry_later(self) -> None:
@@ -431,6 +435,8 @@ class HttpExchange(_RetriedRequest):
             return
         if lacks_endpoint(answer.status, answer.body) and self._retry_unknown_route():
             return
+        if answer.status >= 500 or answer.status == 403:  # in Consul, these are errors of the RPC
+            self.count_failure()
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
         if body is not None and is_endless:

@@ -22,7 +22,7 @@ from pyconsul.system.clock import Clock
 from pyconsul.system.failures import call_each, error_for_caller, reported_as
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
-from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.metrics import Metrics, SampledTimer
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 
 CACHE_ENTRIES_MAX = 4096
@@ -123,6 +123,7 @@ class RemoteResolver:
     ) -> None:
         self._hits, self._misses = metrics.count(ACL_CACHE_HIT), metrics.count(ACL_CACHE_MISS)
         self._times = metrics.sample(ACL_RESOLVE)
+        self._hit_times = SampledTimer(self._times, clock.monotonic)
         self._resolve_remotely = ask
         self._clock = clock
         self._ttl_seconds = ttl_seconds
@@ -151,6 +152,8 @@ class RemoteResolver:
         entry, now = self._cache.get(secret), self._clock.monotonic()
         if entry is not None and now < entry.until:
             self._hits.total += 1
+            if self._hit_times.due():
+                self._hit_times.add(now)
             return None
         self._misses.total += 1
         if entry is not None and (self._down_policy == "async-cache" or now < entry.grace_until):

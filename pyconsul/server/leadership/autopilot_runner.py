@@ -10,7 +10,6 @@ from pyconsul.errors import CallerError, RetryError
 from pyconsul.model.autopilot import AutopilotServer, AutopilotState
 from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddVoter, RemoveServer
-from pyconsul.server.config import HEARTBEAT_TICKS
 from pyconsul.server.leadership.autopilot import NONE, Autopilot, AutopilotPolicy, policy_of, status_name
 from pyconsul.server.membership import Membership, by_id
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -37,7 +36,6 @@ class AutopilotRunner:
         raft: RaftLoop,
         clock: Clock,
         logger: logging.Logger,
-        tick_seconds: float,
         membership: Callable[[], Membership | None],
         format_of: Callable[[str], int],
         problems: Callable[[], dict[str, list[Problem]]],
@@ -45,7 +43,6 @@ class AutopilotRunner:
         self._raft = raft
         self._clock = clock
         self._logger = logger
-        self._tick_seconds = tick_seconds
         self._membership = membership
         self._format_of = format_of
         self._problems = problems
@@ -73,7 +70,8 @@ class AutopilotRunner:
         policy = self.policy()
         before = self.state
         wall_ns = int(self._clock.wall() * SECOND)
-        state = self._autopilot.update(int(now * SECOND), wall_ns, self._samples(), policy, self._problems())
+        samples = server_samples(self._raft, membership, self._format_of)
+        state = self._autopilot.update(int(now * SECOND), wall_ns, samples, policy, self._problems())
         self._log_health_changes(before, state)
         self._promote(int(now * SECOND), policy)
         replaced = self._has_replacement(state)
@@ -83,41 +81,6 @@ class AutopilotRunner:
                 await self._remove(membership, server)
         waiting = any(not server.voter and not server.read_replica for server in state.servers)
         return NEWCOMER_UPDATE_SECONDS if waiting else UPDATE_SECONDS
-
-    def _samples(self) -> list[AutopilotServer]:
-        core = self._raft.core
-        catalog = self._raft.machine.store.catalog
-        membership = self._membership()
-        known = by_id(membership.servers() if membership is not None else (), core.configuration)
-        progress = core.progress()
-        samples = []
-        for server in core.configuration.servers:
-            info = known.get(server.id)
-            peer = progress.get(server.id)
-            leads = server.id == core.id
-            index = core.last_index if leads else peer.match if peer is not None else 0
-            # Even a follower that replies at once has one heartbeat interval between two contacts.
-            ticks = 0 if leads or peer is None else max(0, core.ticks - peer.last_contact - HEARTBEAT_TICKS)
-            node = catalog.node(info.name) if info is not None else None
-            samples.append(
-                AutopilotServer(
-                    id=server.id,
-                    name=info.name if info is not None else "(unknown)",
-                    address=server.address,
-                    node_status=status_name(info.status) if info is not None else NONE,
-                    version=info.build if info is not None else "",
-                    leader=leads,
-                    voter=server.voter,
-                    read_replica=info is not None and info.read_replica,
-                    last_contact_ns=int(ticks * self._tick_seconds * SECOND),
-                    last_term=core.log.term(index) or 0,
-                    last_index=index,
-                    meta=node.meta if node is not None else None,
-                    format=self._format_of(server.id),
-                    release=info.release if info is not None else "",
-                )
-            )
-        return samples
 
     def _log_health_changes(self, before: AutopilotState | None, state: AutopilotState) -> None:
         old = {server.id: (server.healthy, _reason(before, server)) for server in before.servers} if before else {}
@@ -170,6 +133,42 @@ class AutopilotRunner:
         # Reconciliation removes it from Raft and the catalog, as after any leave.
         self._logger.info("attempting removal of failed server", extra=pairs(id=server.id, name=server.name))
         await membership.force_leave(server.name)
+
+
+def server_samples(
+    raft: RaftLoop, membership: Membership | None, format_of: Callable[[str], int]
+) -> list[AutopilotServer]:
+    """What this server knows of each Raft peer. Only a leader knows the contact and the log of the others."""
+    core = raft.core
+    catalog = raft.machine.store.catalog
+    known = by_id(membership.servers() if membership is not None else (), core.configuration)
+    progress = core.progress()
+    samples = []
+    for server in core.configuration.servers:
+        info = known.get(server.id)
+        peer = progress.get(server.id)
+        is_own = server.id == core.id
+        index = core.last_index if is_own else peer.match if peer is not None else 0
+        node = catalog.node(info.name) if info is not None else None
+        samples.append(
+            AutopilotServer(
+                id=server.id,
+                name=info.name if info is not None else "(unknown)",
+                address=server.address,
+                node_status=status_name(info.status) if info is not None else NONE,
+                version=info.build if info is not None else "",
+                leader=is_own and raft.is_leader,
+                voter=server.voter,
+                read_replica=info is not None and info.read_replica,
+                last_contact_ns=int(core.overdue_ticks(server.id) * raft.tick_seconds * SECOND),
+                last_term=core.log.term(index) or 0,
+                last_index=index,
+                meta=node.meta if node is not None else None,
+                format=format_of(server.id),
+                release=info.release if info is not None else "",
+            )
+        )
+    return samples
 
 
 def _reason(state: AutopilotState, server: AutopilotServer) -> str:

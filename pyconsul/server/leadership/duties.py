@@ -86,9 +86,13 @@ class LeaderDuties:
         """The number of running session TTL timers."""
         return len(self._expiry.timers)
 
+    def last_autopilot_state(self) -> AutopilotState | None:
+        """The result of autopilot's last check; None if this server is not the leader."""
+        return self._loop.autopilot.state if self._loop is not None else None
+
     def autopilot_state(self) -> AutopilotState | None:
-        """Autopilot's state; None if this server is not the leader."""
-        state = self._loop.autopilot.state if self._loop is not None else None
+        """Like ``last_autopilot_state``, with the current format of the stored data."""
+        state = self.last_autopilot_state()
         return state and msgspec.structs.replace(state, stored=self._formats.status())
 
     def replication_status(self) -> ReplicationStatus | None:

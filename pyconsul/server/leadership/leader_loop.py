@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pyconsul.errors import InvariantError, PyconsulError, RetryError
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.autopilot import DEFAULTS
+from pyconsul.model.catalog import CRITICAL
 from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddNonVoter, AddVoter, RemoveServer
 from pyconsul.server.config import ServerConfig
@@ -28,7 +29,7 @@ from pyconsul.server.leadership.reconcile import (
 from pyconsul.server.membership import Membership
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
-from pyconsul.state.fsm.commands import AutopilotConfigSet, Command
+from pyconsul.state.fsm.commands import AutopilotConfigSet, Command, Deregister, Register
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
@@ -70,7 +71,7 @@ class LeaderLoop:
         server there, by its ID. ``problems``: those of the sick servers.
         ``since``: when this server became the leader, unless it is now."""
         self.autopilot = AutopilotRunner(
-            raft, clock, logger.getChild("autopilot"), config.tick_seconds, membership, format_of, problems
+            raft, clock, logger.getChild("autopilot"), membership, format_of, problems
         )  # fmt: skip
         self._config = config
         self._raft = raft
@@ -199,8 +200,7 @@ class LeaderLoop:
                 core.propose_configuration(RemoveServer(action.id))
                 self._raft.wake()
             else:
-                if member:
-                    self._logger.info("member changed, updating catalog", extra=pairs(member=member))
+                self._log_catalog_change(action, member)
                 await self._write(action)
         except RetryError as error:
             # One configuration change at a time, and a leader may be deposed at any moment: the next round of
@@ -212,3 +212,13 @@ class LeaderLoop:
             raise
         except PyconsulError as error:  # rejected: a retry would fail the same way
             self._logger.error("failed to reconcile member", extra=pairs(member=member, error=error))
+
+    def _log_catalog_change(self, action: Register | Deregister | AutopilotConfigSet, member: str) -> None:
+        """Logs in Consul's words, which operators search for. ``member`` is empty if gossip no longer knows it."""
+        if isinstance(action, Deregister):
+            reason = "left" if member else "reaped"
+            self._logger.info("deregistering member", extra=pairs(member=action.node, reason=reason))
+        elif isinstance(action, Register):
+            has_failed = any(check.status == CRITICAL for check in action.checks)
+            text = "member failed, marking health critical" if has_failed else "member joined, marking health alive"
+            self._logger.info(text, extra=pairs(member=member))

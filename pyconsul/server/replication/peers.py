@@ -10,7 +10,7 @@ from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage
 from pyconsul.raft.quorum import majority
-from pyconsul.raft.role import LEADER
+from pyconsul.raft.role import CAMPAIGNING, LEADER
 
 log = logging.getLogger("agent.server.raft")
 
@@ -31,6 +31,8 @@ class Peers:
 
     def __init__(self, core: Raft, transport: RaftTransport) -> None:
         self.known_addresses: dict[str, str] = {}
+        self.silent_voters: list[str] = []
+        """While this server campaigns: the IDs of the voters that do not respond to it."""
         self._core = core
         self._transport = transport
         self._configured: dict[str, str] = {}
@@ -67,6 +69,11 @@ class Peers:
             self._close_others()
         if self._lossy_until:
             self._leave_lossy_links()
+        core = self._core
+        if core.role not in CAMPAIGNING:
+            self.silent_voters.clear()
+        elif core.election_elapsed > core.config.heartbeat_ticks:  # until then, the previous round's result holds
+            self.silent_voters = [voter for voter in core.voters if voter not in core.votes]
 
     def _after(self, election_timeouts: int) -> int:
         return self._core.ticks + election_timeouts * self._core.config.election_ticks

@@ -379,11 +379,11 @@ class RaftLoop:
             # A busy loop is a little late each time, a paused process a lot at once. The lease counts all of it: the
             # followers' clocks have gone on. (A follower waits longer instead: it has not been receiving.)
             core.paused_for(ticks - 1)
+        role = core.role
         core.tick()
+        self.times.ticked(core, role, self.tick_seconds)
         if core.has_lease():
             self.last_contact = now  # once deposed, it reports the age of its data from here
-        if self.is_leader and len(core.voters) > 1:
-            self.times.contact(core.silent_ticks() * self.tick_seconds)
         self.reads.expire(now)
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
             self._fail_pending(LeadershipLostError(FULL_DISK_UNKNOWN))

@@ -9,7 +9,8 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pyconsul.raft.role import LEADER, RaftRole
+from pyconsul.raft.core import Raft
+from pyconsul.raft.role import CAMPAIGNING, LEADER, RaftRole
 from pyconsul.state.fsm import commands as c
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics, Sample
@@ -40,6 +41,9 @@ MEASURED: Mapping[type[c.Command[Any]], tuple[names.Metric, str, names.Metric | 
 }
 """For each command: the metric of its time in the state machine, its ``op`` label, and that of its total latency."""
 
+CONTACT_TICKS = 10
+"""The contact with followers is sampled as often as in Consul. A sample then retains the values of each of them."""
+
 
 class RaftMetrics:
     """``now``: monotonic seconds."""
@@ -47,9 +51,14 @@ class RaftMetrics:
     def __init__(self, metrics: Metrics, now: Callable[[], float]) -> None:
         self.committed_together = self.written_together = 0
         self.now = now
+        self.restore_seconds = 0.0
+        """How long the last restore of a snapshot took."""
+        self.snapshot_writes = metrics.sample(names.SNAPSHOT_PERSIST)
+        self.snapshot_installs = metrics.sample(names.SNAPSHOT_INSTALL)
+        self._contact_tick = 0
         self._metrics = metrics
-        self._proposed: deque[tuple[int, float]] = deque()
-        """For each uncommitted batch of this leader: its last index, and when it was proposed."""
+        self._proposed: deque[tuple[int, int, float]] = deque()
+        """For each uncommitted batch of this leader: its last index, its size, and when it was proposed."""
         self._commit_ms = 0.0
         self._role = RaftRole.FOLLOWER
         self._entries = metrics.count(names.RAFT_APPLY)
@@ -64,7 +73,7 @@ class RaftMetrics:
     def proposed(self, last_index: int, count: int) -> None:
         """The leader added entries to its log."""
         self._entries.total += count
-        self._proposed.append((last_index, self.now()))
+        self._proposed.append((last_index, count, self.now()))
 
     def committed(self, index: int, count: int) -> None:
         """A quorum has all entries up to ``index``; ``count`` of them are newly committed."""
@@ -73,8 +82,9 @@ class RaftMetrics:
         if proposed and proposed[0][0] <= index:
             now = self.now()
             while proposed and proposed[0][0] <= index:
-                self._commit_ms = (now - proposed.popleft()[1]) * 1000
-                self._commit.add(self._commit_ms)
+                _, size, began = proposed.popleft()
+                self._commit_ms = (now - began) * 1000
+                self._commit.add(self._commit_ms, size)
 
     def saved(self, began: float, count: int) -> None:
         """Entries are on this server's disk."""
@@ -88,7 +98,7 @@ class RaftMetrics:
         if not count:
             return
         took_ms = (self.now() - began) * 1000
-        self._apply.add(took_ms)
+        self._apply.add(took_ms / count, count)
         for kind, times in kinds.items():
             in_state, total_latency = self._samples.get(kind) or self._samples_of(kind)
             if in_state is not None:
@@ -108,9 +118,18 @@ class RaftMetrics:
         self._samples[kind] = samples
         return samples
 
-    def contact(self, seconds: float) -> None:
-        """The leader's last contact with a quorum was ``seconds`` ago."""
-        self._contact.add(seconds * 1000)
+    def ticked(self, core: Raft, before: RaftRole, tick_seconds: float) -> None:
+        """The core has handled a tick, which it began in the role ``before``."""
+        if before is not LEADER:
+            if before in CAMPAIGNING and core.election_elapsed == 0:  # the election timed out, and the next began
+                self._metrics.count(names.RAFT_CANDIDATE).total += 1
+        elif core.role is not LEADER:
+            self._metrics.count(names.RAFT_LEASE_TIMEOUT).total += 1
+        elif core.ticks >= self._contact_tick:
+            self._contact_tick = core.ticks + CONTACT_TICKS
+            for voter in core.voters:
+                if voter != core.id:
+                    self._contact.add(core.overdue_ticks(voter) * tick_seconds * 1000)
 
     def role_changed(self, role: RaftRole) -> None:
         before, self._role = self._role, role
@@ -122,7 +141,7 @@ class RaftMetrics:
             metrics.count(names.RAFT_LEADER).total += 1
         elif role is RaftRole.FOLLOWER:
             self._followed.total += 1
-        elif role is RaftRole.CANDIDATE:
+        if before is RaftRole.FOLLOWER:
             metrics.count(names.RAFT_CANDIDATE).total += 1
-        if before is RaftRole.FOLLOWER and role is not LEADER:
-            metrics.count(names.RAFT_TIMEOUT).total += 1
+            if role is RaftRole.PRECANDIDATE:  # the target of a leadership transfer skips the pre-vote
+                metrics.count(names.RAFT_TIMEOUT).total += 1

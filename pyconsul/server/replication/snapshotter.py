@@ -59,6 +59,7 @@ class Snapshotter:
         self._wanted = 0  # a snapshot is due when this index is applied
         self._dropped_to = 0  # ``EntryApplier.dropped_to`` at the last tick
         self._last_taken = 0.0
+        self._receiving_since = 0.0
         self._checked_index = 0  # the applied index at the last tick
         self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
         newest = storage.recovered.snapshot
@@ -120,6 +121,7 @@ class Snapshotter:
         raft = self.raft
         meta = raft.core.snapshot_meta(raft.core.applied_index)
         self._logger.info("starting snapshot up to", extra=pairs(index=meta.index))
+        started = self._clock.monotonic()
         chunks = raft.machine.snapshot()
         loop = asyncio.get_running_loop()
         writer = await loop.run_in_executor(self._executor, self._storage.snapshots.create, meta)
@@ -135,6 +137,7 @@ class Snapshotter:
             await loop.run_in_executor(self._executor, writer.abort)
             raise
         self._saved(meta)
+        raft.times.snapshot_writes.add((self._clock.monotonic() - started) * 1000)
         self._logger.info("snapshot complete up to", extra=pairs(index=meta.index))
 
     async def _throttle(self, begun: float) -> float:
@@ -225,6 +228,8 @@ class Snapshotter:
         if self.installing:  # by a repair, which uses the same file
             self._failed(chunk.meta)
             return
+        if chunk.offset == 0:
+            self._receiving_since = self._clock.monotonic()
         writer, snapshots = self.raft.writer, self._storage.snapshots
 
         def store() -> None:
@@ -258,11 +263,10 @@ class Snapshotter:
     async def _install(self, chunk: SnapshotChunk) -> None:
         raft = self.raft
         meta = chunk.meta
-        loop = asyncio.get_running_loop()
         try:
             self._logger.info("Installing remote snapshot", extra=pairs(index=meta.index))
             await raft.writer.finish(lambda: self._storage.snapshots.finish(meta))
-            machine = await loop.run_in_executor(self._executor, restore_newest, self._storage, self._logger)
+            machine = await self._restore()
         except DiskFullError:
             self.installing = False
             self._disk_full(meta)
@@ -276,6 +280,7 @@ class Snapshotter:
         self.last_index, self.last_term = meta.index, meta.term
         raft.core.snapshot_installed(meta)
         self._replace(machine)
+        raft.times.snapshot_installs.add((self._clock.monotonic() - self._receiving_since) * 1000)
         self._logger.info("Installed remote snapshot", extra=pairs(index=meta.index))
 
     # Repairing (server/verification/repair.py)
@@ -327,8 +332,7 @@ class Snapshotter:
         raft = self.raft
         await raft.writer.finish(partial(self._storage.snapshots.finish, meta))
         try:
-            loop = asyncio.get_running_loop()
-            machine = await loop.run_in_executor(self._executor, restore_newest, self._storage, self._logger)
+            machine = await self._restore()
             raft.core.applied(meta.index)
             self._replace(machine)
             self._saved(meta)
@@ -337,6 +341,12 @@ class Snapshotter:
             raise
 
     # Both
+
+    async def _restore(self) -> StateMachine:
+        loop, began = asyncio.get_running_loop(), self._clock.monotonic()
+        machine = await loop.run_in_executor(self._executor, restore_newest, self._storage, self._logger)
+        self.raft.times.restore_seconds = self._clock.monotonic() - began
+        return machine
 
     def _replace(self, machine: StateMachine) -> None:
         raft = self.raft

@@ -26,6 +26,7 @@ class StoredState(NamedTuple):
     machine: StateMachine
     core: Raft
     applier: EntryApplier
+    restore_seconds: float
 
 
 async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger) -> StoredState:
@@ -34,7 +35,9 @@ async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger
     path, progress = config.data_dir / "raft", log_progress(clock, logger)
     open_ = partial(RaftStorage.open, path, progress=progress)
     storage = await loop.run_in_executor(None, open_storage, open_, logger, config.node_id, config.raft_skip_entries)
+    began = clock.monotonic()
     machine = await loop.run_in_executor(None, restore_newest, storage, logger)
+    restore_seconds = clock.monotonic() - began if storage.recovered.snapshot is not None else 0.0
     raft_config = RaftConfig(
         id=config.node_id,
         election_ticks=ELECTION_TICKS,
@@ -48,4 +51,4 @@ async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger
     # A server that needs a skipped entry gets the snapshot instead.
     covered = (entry.index for entry in recovered.trailing if entry_id(entry) in skipped)
     core.compact(max(covered, default=0))
-    return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index))
+    return StoredState(storage, machine, core, EntryApplier(logger, skipped, core.last_index), restore_seconds)

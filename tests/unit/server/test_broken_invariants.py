@@ -36,7 +36,7 @@ async def test_a_broken_invariant_ends_reconciliation(raft: Mock) -> None:
 
 
 async def test_a_broken_invariant_ends_autopilot_in_a_promotion_and_in_a_removal(raft: Mock) -> None:
-    runner = AutopilotRunner(raft, SystemClock(), LOG, 0.1, Mock(), Mock(), dict)
+    runner = AutopilotRunner(raft, SystemClock(), LOG, Mock(), Mock(), dict)
     runner._autopilot = Mock(promotions=lambda *_: ["s2"])
     with pytest.raises(InvariantError):
         runner._promote(0, Mock())

@@ -15,7 +15,7 @@ import pytest
 
 from pyconsul.errors import ApplyError, OverloadedError
 from pyconsul.formats import FORMAT
-from pyconsul.gossip.member import ALIVE, FAILED
+from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.catalog import CRITICAL
 from pyconsul.raft.config import AddVoter
 from pyconsul.raft.messages import Configuration, Server
@@ -186,3 +186,23 @@ async def test_a_leader_that_has_restored_a_snapshot_removes_its_nodes_at_once()
 
     async with leading(machine, write, {}, since=SystemClock().monotonic() - GONE_GRACE_SECONDS):
         await asyncio.wait_for(removed.wait(), 10.0)
+
+
+async def test_the_log_says_whether_a_member_joined_failed_left_or_was_reaped(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "test")
+    machine, members = StateMachine(Store()), {}
+
+    async def write(command: Command[bool]) -> Any:
+        return machine.apply(machine.applied_index + 1, command)
+
+    async with leading(machine, write, members) as (loop, _):
+        for status in (ALIVE, FAILED, LEFT, ALIVE):
+            await loop._reconcile_members([msgspec.structs.replace(CLIENT, status=status)], members.get)
+        await loop.members_reaped([CLIENT])
+    assert [(record.message, *record.__dict__["pairs"].values()) for record in caplog.records] == [
+        ("member joined, marking health alive", "c1"),
+        ("member failed, marking health critical", "c1"),
+        ("deregistering member", "c1", "left"),
+        ("member joined, marking health alive", "c1"),
+        ("deregistering member", "c1", "reaped"),
+    ]

@@ -7,7 +7,7 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, UNREACHED, explain
+from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, SILENT, UNREACHED, explain
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 HERE = "10.0.0.97"
@@ -147,3 +147,12 @@ def test_a_name_that_two_servers_have_is_why_one_is_missing() -> None:
 def test_a_server_that_other_machines_cannot_join_says_so(address: str) -> None:
     told = explain(NEW, [server("a")], 3, address)
     assert (told.remedy, told.command) == (f"{LOCAL.format(address)} {JOIN}", f"pyconsul join {address}")
+
+
+def test_servers_that_do_not_respond_are_named_before_gossip_declares_them_failed() -> None:
+    servers = [server(name) for name in "abc"]
+    assert str(explain(cluster("abc"), servers, 0, HERE, silent=["id-b", "id-c"])) == (
+        "1 of 3 servers takes part in the election, 2 are needed. "
+        f"There is no response from 10.0.0.98, 10.0.0.99. {SILENT}"
+    )
+    assert "none of them leads yet" in str(explain(cluster("abc"), servers, 0, HERE, silent=["id-b"]))

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from pyconsul.telemetry.formats import as_dogstatsd, as_dump, as_objects, as_prometheus, as_statsd
 from pyconsul.telemetry.metrics import INTERVAL_SECONDS, Metrics
-from pyconsul.telemetry.names import API_HTTP, KVS_APPLY, PROCESS_CPU, RAFT_APPLY, RAFT_PEERS, STATE_NODES
+from pyconsul.telemetry.names import (
+    API_HTTP,
+    KVS_APPLY,
+    MEMBER_FAILED,
+    PROCESS_CPU,
+    RAFT_APPLY,
+    RAFT_PEERS,
+    STATE_NODES,
+)
 from pyconsul.telemetry.naming import Naming
 
 
@@ -64,7 +72,29 @@ def test_prometheus_knows_metrics_before_they_happen() -> None:
     lines = as_prometheus(Metrics(retention_seconds=20)).splitlines()
     assert "consul_txn_apply_count 0" in lines and 'consul_txn_apply{quantile="0.5"} NaN' in lines
     assert "consul_client_rpc_failed 0" in lines
-    assert "consul_autopilot_healthy NaN" in lines
+
+
+def test_prometheus_gets_no_gauge_that_this_agent_does_not_set() -> None:
+    assert "consul_server_isLeader" not in as_prometheus(some())
+
+
+def test_idle_counters_of_a_gossip_pool_stay_in_prometheus() -> None:
+    metrics = some()
+    metrics.count(MEMBER_FAILED, "lan")
+    for number in range(5):
+        metrics.end_interval(number * INTERVAL_SECONDS)
+    assert 'consul_serf_member_failed{network="lan"} 0' in as_prometheus(metrics).splitlines()
+
+
+def test_statsd_also_gets_the_released_name_of_a_metric_that_has_gained_a_label() -> None:
+    metrics = Metrics()
+    metrics.count(MEMBER_FAILED, "lan").total += 1
+    metrics.count(MEMBER_FAILED, "wan").total += 2
+    assert list(as_statsd(metrics.end_interval(10.0), Naming())) == [
+        "consul.serf.member.failed.lan:1.000000|c",
+        "consul.serf.member.failed:1.000000|c",
+        "consul.serf.member.failed.wan:2.000000|c",
+    ]
 
 
 def test_prometheus_has_the_gauges_of_the_last_interval() -> None:

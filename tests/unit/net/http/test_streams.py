@@ -389,4 +389,4 @@ async def test_reads_of_a_client_agent_that_wake_together_are_answered_as_fast_a
         await rpc.request("n", b"PUT", b"/v1/kv/x", b"1" * size)
         assert (await rpc.request("n", b"PUT", b"/v1/kv/y", b"2")).body == b"true"
         assert {(await read).body for read in reads} == {b"1" * size}
-        assert rpc.failed.total == 0
+        assert rpc.sent.total == readers + 5, "nothing was retried"

@@ -13,8 +13,7 @@ from pyconsul.formats import FORMAT
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.replication.sick_leader import SickLeader
-from pyconsul.server.rpc_methods import SERVER_HEALTH
-from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.rpc_methods import EXCHANGE_HEALTH
 from pyconsul.system.tasks import Tasks
 from tests.unit.server.replication.kit import LOGGER, Replica, ReplicaSet
 
@@ -46,10 +45,10 @@ class Disks:
         self.peers[server.id], server.on_full = peers, disk.set_full
         handlers = self._handlers[server.id] = {}
         peers.register(SimpleNamespace(register=handlers.__setitem__))
-        if server.id not in self._older:
-            handlers[SERVER_HEALTH] = lambda argument, reply: send_reply(reply, health.report())
+        if server.id in self._older:
+            del handlers[EXCHANGE_HEALTH]
 
-    async def _invoke(self, to: str, method: Any, argument: None, seconds: float) -> Any:
+    async def _invoke(self, to: str, method: Any, argument: Any, seconds: float) -> Any:
         server_id = self._cluster.servers[to].id
         self.asked.append(server_id)
         replies = []

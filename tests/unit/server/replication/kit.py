@@ -176,7 +176,7 @@ class Replica:
         with mock.patch.object(startup, "RaftStorage", in_memory):
             stored = self.run(startup.open_stored(config, clock, seeded_random(ord(self.id)), LOGGER))
         loop.is_starting = False
-        self.storage, machine, self.core, applier = stored
+        self.storage, machine, self.core, applier, _ = stored
         writer = _Writer(
             self.storage, loop, self.core.stored, lambda error: self.raft.fail(error), lambda full: self.on_full(full)
         )

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.raft.role import LEADER, RaftRole
-from pyconsul.server.replication.raft_metrics import RaftMetrics
+from pyconsul.server.config import ELECTION_TICKS
+from pyconsul.server.replication.raft_metrics import CONTACT_TICKS, RaftMetrics
 from pyconsul.state.fsm.commands import AclBootstrap, AclDelete, AclSet, FormatSet, KVSet, Register, TombstoneReap
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
@@ -39,7 +40,7 @@ def test_changes_of_access_control_are_measured() -> None:
     assert [metrics.sample(FSM_ACL, op).totals[0] for op in ("upsert", "delete", "bootstrap")] == [3, 2, 1]
 
 
-def test_the_commit_time_of_a_batch_is_measured_once_when_its_last_entry_is_committed() -> None:
+def test_the_commit_time_of_a_batch_counts_for_each_entry_when_its_last_entry_is_committed() -> None:
     leader = Measured(LEADER)
     for leader.now, last_index in ((1.0, 2), (1.25, 4), (1.5, 6), (1.75, 8)):
         leader.times.proposed(last_index, 2)
@@ -47,9 +48,9 @@ def test_the_commit_time_of_a_batch_is_measured_once_when_its_last_entry_is_comm
     leader.times.committed(1, 1)
     assert leader.samples() == {}
     leader.times.committed(2, 1)
-    assert leader.samples() == {(names.RAFT_COMMIT_TIME,): (1, 1000)}
+    assert leader.samples() == {(names.RAFT_COMMIT_TIME,): (2, 2 * 1000)}
     leader.times.committed(7, 5)
-    assert leader.samples() == {(names.RAFT_COMMIT_TIME,): (3, 1000 + 750 + 500)}
+    assert leader.samples() == {(names.RAFT_COMMIT_TIME,): (6, 2 * (1000 + 750 + 500))}
     assert (leader.metrics.count(names.RAFT_APPLY).total, leader.times.committed_together) == (8, 5)
 
 
@@ -82,7 +83,7 @@ def test_the_commands_of_a_batch_share_its_apply_time_and_only_the_leader_measur
         server.times.applied(0.5, kinds)  # which is empty now
     latencies = {(names.KVS_APPLY,): (8, 8 * 500), (names.CATALOG_REGISTER,): (4, 4 * 500)}
     assert server.samples() == {
-        (names.RAFT_FSM_APPLY,): (2, 1000),
+        (names.RAFT_FSM_APPLY,): (16, 1000),
         (names.FSM_KVS, "set"): (8, 500),
         (names.FSM_REGISTER,): (4, 250),
         (names.FSM_TOMBSTONE, "reap"): (2, 125),
@@ -94,8 +95,9 @@ def test_the_commands_of_a_batch_share_its_apply_time_and_only_the_leader_measur
     ("roles", "expected"),
     [
         ([RaftRole.FOLLOWER], [1, 0, 0, 0]),
-        ([LEADER], [1, 0, 1, 0]),
-        ([RaftRole.PRECANDIDATE], [1, 0, 0, 1]),
+        ([LEADER], [1, 1, 1, 0]),
+        ([RaftRole.CANDIDATE], [1, 1, 0, 0]),
+        ([RaftRole.PRECANDIDATE], [1, 1, 0, 1]),
         ([RaftRole.PRECANDIDATE, RaftRole.CANDIDATE, RaftRole.CANDIDATE, LEADER, RaftRole.FOLLOWER] * 2, [3, 2, 2, 2]),
     ],
 )
@@ -122,7 +124,7 @@ def test_a_leader_measures_its_own_sync_and_the_commit_of_a_batch_separately(clu
     interval = leader.metrics.interval(0.0)
     samples = {metric: (summary.count, summary.sum) for metric, _, summary in interval.samples}
     assert samples[names.RAFT_DISPATCH] == (1, 1000 * TICK)
-    assert samples[names.RAFT_COMMIT_TIME] == (1, 3000 * TICK)
+    assert samples[names.RAFT_COMMIT_TIME] == (3, 3 * 3000 * TICK)
     assert samples[names.KVS_APPLY] == (3, 3 * 3000 * TICK)
     assert interval.counts == [(names.RAFT_APPLY, (), 3)]
     assert (leader.raft.times.written_together, leader.raft.times.committed_together) == (3, 3)
@@ -137,15 +139,26 @@ def test_the_commit_time_of_a_batch_does_not_end_with_the_commit_of_the_entry_be
     assert leader.metrics.sample(names.RAFT_COMMIT_TIME).totals[0] == 1
 
 
-def test_a_leader_measures_the_time_since_its_last_contact_with_a_quorum_at_each_tick(cluster: ReplicaSet) -> None:
-    leader, follower = cluster.start("ab")
-    leader.write(b"k")
-    cluster.isolate(leader)
-    leader.metrics.end_interval(0.0)
-    cluster.tick(3)
-    contact = leader.metrics.sample(names.RAFT_LAST_CONTACT).summary()
-    assert (contact.count, contact.min, contact.max) == (3, 1000 * TICK, 3000 * TICK)
+def test_the_last_contact_is_zero_in_an_idle_cluster_and_grows_with_one_silent_follower(cluster: ReplicaSet) -> None:
+    leader, follower, _ = cluster.start("abc")
+    contact = leader.metrics.sample(names.RAFT_LAST_CONTACT)
+    cluster.tick(3 * CONTACT_TICKS)
+    assert contact.quantiles([1.0]) == [0]
+    cluster.isolate(follower)
+    cluster.tick(10 * CONTACT_TICKS)
+    median, high = contact.quantiles([0.5, 0.9])
+    assert median == 0 and high > 5 * CONTACT_TICKS * TICK * 1000
     assert follower.metrics.sample(names.RAFT_LAST_CONTACT).summary() is None
+
+
+def test_a_leader_that_loses_its_quorum_counts_a_lease_timeout_and_each_failed_election(cluster: ReplicaSet) -> None:
+    leader, _, _ = cluster.start("abc")
+    leader.metrics.end_interval(0.0)
+    cluster.isolate(leader)
+    cluster.tick(10 * ELECTION_TICKS)
+    counts = {metric: count for metric, _, count in leader.metrics.interval(0.0).counts}
+    assert (counts[names.RAFT_LEASE_TIMEOUT], counts[names.RAFT_TIMEOUT]) == (1, 1)
+    assert 4 <= counts[names.RAFT_CANDIDATE] <= 9
 
 
 def test_a_leader_that_is_the_only_voter_measures_no_contact(cluster: ReplicaSet) -> None:

@@ -1,0 +1,65 @@
+"""Where the metrics differ from those of Consul 1.16.1, and why. The reference page lists both tables.
+
+A key has names, separated by spaces; ``*`` stands for any text.
+"""
+
+from __future__ import annotations
+
+DIFFERENT = {
+    "raft.leader.lastContact": (
+        "The heartbeat interval is subtracted, because an idle leader here contacts its followers less often. So a "
+        "healthy cluster shows 0, and Consul's threshold of 200 ms applies. The resolution is 50 ms times "
+        "`raft_multiplier`."
+    ),
+    "raft.leader.oldestLogAge": "Log entries have no time, so the age is at most the time since the server's start.",
+    "raft.thread.main.saturation": (
+        "Raft shares its thread with all requests, so these count too. Time spent waiting for a processor does not."
+    ),
+    "raft.peers members.*": "More agents report them: every server the peers, and every agent the members.",
+    "autopilot.*": "A follower reports what the leader has found, and nothing under a leader older than 0.4.0.",
+    "runtime.alloc_bytes runtime.sys_bytes runtime.num_goroutines": (
+        "Python has neither Go's heap nor goroutines. They show resident memory and threads, and need other thresholds."
+    ),
+    "catalog.register catalog.deregister session.apply": (
+        "They are measured in the log, so they include the leader's own writes, for members and expired sessions."
+    ),
+    "session.renew": "It is measured at the server that received the request, not at the leader.",
+    "fsm.prepared-query": "One command creates and updates a query, so `op` is `set` for both.",
+    "fsm.acl acl.apply": "They cover all kinds of ACL records, for which Consul 1.16.1 has separate metrics.",
+    "rpc.query client.rpc": "A server answers DNS questions without an RPC, and so does not count them here.",
+    "agent.tls.cert.expiry": "It covers only `cert_file`: a certificate of `auto_encrypt` is renewed automatically.",
+    "mesh.active-root-ca.expiry": "It is missing until the Connect CA is first used, because there is no root before.",
+    "memberlist.*.sent memberlist.udp.received": (
+        "In the JSON, `Count` is the number of bytes, like `Sum`, and not that of the messages."
+    ),
+}
+
+ABSENT = {
+    "raft.boltdb.* raft.wal.* raft.logstore.*": (
+        "The log has its own storage engine. See `raft.leader.dispatchLog` and `raft.verification.*`."
+    ),
+    "go_* runtime.malloc_count runtime.free_count": "They describe Go's runtime.",
+    "*peering* *federation* xds.* leader.replication.namespaces.* *billable_service_instances": (
+        "Cluster peering, federation states, xDS, namespaces and licences do not exist here."
+    ),
+    "catalog.service.* catalog.connect.* health.service.* health.connect.* serf.events.*": (
+        "Their labels or names are chosen by clients, so their number has no bound. See `api.http` and `serf.events`."
+    ),
+    "client.api.* client.rpc.error.* rpc.server.call rpc.consistentRead config_entry.* *intention.apply "
+    "discovery_chain.get prepared-query.execute_remote acl.login acl.logout acl.*.upsert acl.*.delete "
+    "acl.token.clone": "Requests are measured once, by method and path, in `api.http`.",
+    "fsm.acl.* *fsm.ca *fsm.ca.* *fsm.intention fsm.config_entry.* fsm.system_metadata fsm.persist": (
+        "The log has other commands. See `fsm.acl`, `raft.fsm.apply` and `raft.snapshot.persist`."
+    ),
+    "raft.barrier raft.verify_leader raft.fsm.enqueue raft.net.* raft.replication.* raft.rpc.appendEntries* "
+    "raft.rpc.requestVote raft.rpc.processHeartbeat raft.candidate.* rpc.raft_handoff leader.barrier": (
+        "They measure steps of Consul's Raft library. Here, Raft sends one-way messages and handles them in batches. "
+        "See `raft.commitTime` and `raft.leader.lastContact`."
+    ),
+    "cache.* consul.cache.* leaf-certs.* grpc.* rpc.accept_conn dns.stale_queries leader.reconcile* "
+    "leader.reapTombstones "
+    "session_ttl.invalidate *state.connect_instances mesh.active-signing-ca.expiry memberlist.node.instances "
+    "memberlist.size.* memberlist.queue.broadcasts serf.coordinate.* serf.quer* process_virtual_memory_max_bytes": (
+        "Their subjects exist here, but are not measured."
+    ),
+}

@@ -1,0 +1,25 @@
+"""What the gossip core counts."""
+
+from __future__ import annotations
+
+from tests.unit.gossip.harness import Bench
+
+
+def test_only_claims_that_change_a_member_are_counted() -> None:
+    bench = Bench()
+    metrics = bench.core.context.metrics
+    for _ in range(2):
+        bench.meet(1, 2)
+    assert metrics.alive.total == metrics.member_events["member-join"].total == 3, "two others, and itself"
+    assert metrics.suspect.total == metrics.dead.total == metrics.degraded_probes.total == 0
+
+
+def test_silent_members_count_as_suspect_and_dead_and_degrade_the_probes() -> None:
+    bench = Bench()
+    metrics = bench.core.context.metrics
+    bench.meet(1, 2, 3)
+    bench.advance(120)
+    assert metrics.suspect.total == metrics.dead.total == metrics.member_events["member-failed"].total == 3
+    assert metrics.degraded_timeouts.total == 3, "nobody has confirmed a suspicion"
+    probes = metrics.probes.summary()
+    assert metrics.degraded_probes.total == probes.count - 1 and round(probes.min) == 1000

@@ -1,0 +1,18 @@
+"""The lists of differences from Consul agree with the declared metrics."""
+
+from __future__ import annotations
+
+import fnmatch
+
+from pyconsul.telemetry.differences import ABSENT, DIFFERENT
+from pyconsul.telemetry.names import ALL
+
+NAMES = [metric.name for metric in ALL]
+
+
+def test_each_metric_that_is_listed_as_different_exists() -> None:
+    assert [pattern for pattern in " ".join(DIFFERENT).split() if not fnmatch.filter(NAMES, pattern)] == []
+
+
+def test_no_metric_that_is_listed_as_absent_exists() -> None:
+    assert [pattern for pattern in " ".join(ABSENT).split() if fnmatch.filter(NAMES, pattern)] == []
