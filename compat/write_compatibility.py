@@ -70,6 +70,7 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 
 `/v1/status/ready`, `/v1/openapi.json`, `/v1/internal/ui/sessions`, `/v1/internal/ui/docker-damages`,
 `/v1/internal/ui/catalog-changes`, `/v1/stream`, the parameters `page-size` and `after` of `/v1/kv`,
+`/v1/internal/ui/health-summary`, `/v1/internal/ui/check-history`,
 `/v1/internal/ui/instance-search`, `/v1/internal/acl/readable-keys` and `/v1/internal/connect/decisions` are additions.
 
 ## Tested clients

@@ -75,6 +75,7 @@ LISTS = (
     "/v1/health/state/any",
     "/v1/health/state/passing",
     "/v1/internal/ui/catalog-changes",
+    "/v1/internal/ui/health-summary",
     "/v1/internal/ui/nodes",
     "/v1/internal/ui/services",
     "/v1/internal/ui/sessions",

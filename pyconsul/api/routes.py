@@ -15,6 +15,7 @@ from pyconsul.api.catalog import (
     registration,
     ui,
     ui_changes,
+    ui_health,
     ui_search,
     usage,
 )
@@ -39,6 +40,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
         *gateways.ROUTES,
         *ui.ROUTES,
         *ui_changes.ROUTES,
+        *ui_health.ROUTES,
         *ui_search.ROUTES,
         *topology.ROUTES,
     ),

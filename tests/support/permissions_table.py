@@ -40,7 +40,11 @@ class Asked(NamedTuple):
 
 
 SITE = [
-    ("PUT", "/v1/catalog/register", {"Node": "n1", "Address": "10.0.0.1"}),
+    (
+        "PUT",
+        "/v1/catalog/register",
+        {"Node": "n1", "Address": "10.0.0.1", "Check": {"Name": "disk", "Status": "warning"}},
+    ),
     (
         "PUT",
         "/v1/catalog/register",
@@ -111,6 +115,8 @@ TABLE: dict[str, Asked] = {
     "GET /v1/internal/ui/instance-search": Asked("/v1/internal/ui/instance-search", shows="n1"),
     "GET /v1/internal/ui/docker-damages": Asked("/v1/internal/ui/docker-damages?wait=1ms"),
     "GET /v1/internal/ui/catalog-changes": Asked("/v1/internal/ui/catalog-changes", shows="n1"),
+    "GET /v1/internal/ui/health-summary": Asked("/v1/internal/ui/health-summary", shows="n1"),
+    "GET /v1/internal/ui/check-history": Asked("/v1/internal/ui/check-history?node=n1", shows="n1"),
     "GET /v1/internal/ui/nodes": Asked("/v1/internal/ui/nodes", shows="n1"),
     "GET /v1/internal/ui/node/{node}": Asked("/v1/internal/ui/node/n1", shows="n1"),
     "GET /v1/internal/ui/services": Asked("/v1/internal/ui/services", shows="web"),
