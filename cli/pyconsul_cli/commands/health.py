@@ -1,4 +1,4 @@
-"""``pyconsul health``: the failing health checks of a datacenter."""
+"""``pyconsul health``: the affected services and the failing health checks of a datacenter."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections import Counter
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.commands.maint import NODE_CHECK, SERVICE_CHECK
+from pyconsul_cli.health_summary import read_summary, since, summary_lines
 from pyconsul_cli.hint_tools import command_line, start_of
 from pyconsul_cli.hints import hidden_results
 from pyconsul_cli.terminal import INDENT, one_line
@@ -25,6 +26,8 @@ CRITICAL, WARNING, MAINTENANCE = STATES = ("critical", "warning", "maintenance")
 HEADER = ("Status", "Service", "Node", "Check", "Output")
 OUTPUT_MAX = 160
 """Characters of a check's output in the table."""
+SCREEN_ROWS = 20
+"""A longer table pushes the first lines off a terminal."""
 
 
 def run(context: Context) -> int:
@@ -43,6 +46,11 @@ def run(context: Context) -> int:
     checks = [check for check in checks if check.get("Status") != "passing" and status in ("", _state(check))]
     checks.sort(key=lambda check: (STATES.index(_state(check)), *_names(check)))
     counts = Counter(map(_state, checks))
+    summary = read_summary(context, client)
+    _add_times(checks, summary.get("Checks", []))
+    effects = summary_lines(summary, status, is_partial=bool(hidden), is_whole=flags.boolean("detailed"))
+    if effects and not as_json:
+        context.lines([*effects, ""])
     if as_json:
         from pyconsul_cli.output import to_json
 
@@ -53,6 +61,8 @@ def run(context: Context) -> int:
     else:
         _print(context, checks)
         context.hint(", ".join(f"{count:,} {state}" for state, count in counts.items()))
+        if effects and len(checks) > SCREEN_ROWS:
+            context.hint(one_line(f"The worst effect: {effects[0]}"))
     if hidden:
         context.err(hidden)
     return FAILING if counts[CRITICAL] or counts[WARNING] else 0
@@ -76,6 +86,14 @@ def _read(client: Client, service: str, node: str) -> tuple[list[Check], str]:
         checks = response.json_objects()
         _require(bool(checks) or _has_nodes(client, "/v1/catalog/nodes"), "node", client, response)
     return checks, hidden_results(client, response)
+
+
+def _add_times(checks: list[Check], timed: list[Check]) -> None:
+    """Adds ``Since`` where it is known. The times were read later, so a check may have another status in them."""
+    times = {(each["Node"], each["CheckID"], each["Status"]): each["Since"] for each in timed}
+    for check in checks:
+        if time := times.get((check["Node"], check["CheckID"], check.get("Status"))):
+            check["Since"] = time
 
 
 def _has_nodes(client: Client, path: str) -> bool:
@@ -110,7 +128,8 @@ def _print(context: Context, checks: list[Check]) -> None:
     for check in checks:
         service, node, name = _names(check)
         if context.flags.boolean("detailed"):
-            lines.append(f"{_state(check)}: {name}, {f'of {service} ' if service else ''}on {node}")
+            place = f"of {service} on {node}" if service else f"on {node}"
+            lines.append(f"{_state(check)}: {name}, {place}{since(check.get('Since'))}")
             lines += [INDENT + line.expandtabs() for line in _output(check).splitlines()]
         else:
             output = " ".join(_output(check).split())
@@ -127,7 +146,7 @@ COMMANDS = {
         run,
         sets="CSN",
         flags=(
-            Flag("detailed", BOOL, "Show each check's whole output, line by line."),
+            Flag("detailed", BOOL, "Show each check's whole output, and since when it has its status."),
             FORMAT_FLAG,
             Flag("node", STRING, "Only the checks on this node.", value_name="name"),
             Flag("service", STRING, "Only the checks of this service, and of the nodes it runs on.", value_name="name"),
@@ -135,7 +154,9 @@ COMMANDS = {
                 "status", STRING, "Only the checks in this state: critical, warning or maintenance.", value_name="state"
             ),
         ),
-        about="Lists the failing health checks of the datacenter with service, node and output: critical ones first, "
+        about="Names the services without a passing instance, and since when; then degraded services and flapping "
+        "checks. Consul and releases before 0.4.0 do not tell these.\n\n"
+        "Then it lists the failing checks of the datacenter with service, node and output: critical ones first, "
         "then warnings, then maintenance with its reason. It says on stderr if the token may not see all of them.\n\n"
         "It exits with 2 when a listed check is critical or warns, and with 0 when none does: maintenance is no "
         "failure. It exits with 1 when the agent cannot be asked, or the service or node is not found.",

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
+from pyconsul_cli.health_summary import NO_SUMMARY
 from pyconsul_cli.hints import LEFT_OUT, NO_TOKEN
-from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
+from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run, one_line
 
 ANY = "GET /v1/health/state/any"
+SUMMARY = "GET /v1/internal/ui/health-summary"
 
 
 def check(node: str, status: str, service: str = "", **more: str) -> dict[str, Any]:
@@ -47,7 +50,7 @@ def test_the_worst_statuses_are_listed_first(run: Run, agent: CannedAgent) -> No
     ]
     listed = json.loads(run("health", "-format=json", "-datacenter=dc2", environ=agent.environ)[1])
     assert listed == [{**each, "Maintenance": each is PLANNED} for each in reversed(CHECKS)]
-    assert agent.requests[-1].startswith(ANY) and "dc=dc2" in agent.requests[-1]
+    assert agent.requests[-2].startswith(ANY) and all("dc=dc2" in each for each in agent.requests[-2:])
 
 
 @pytest.mark.parametrize(
@@ -88,6 +91,7 @@ def test_checks_that_the_token_hides_do_not_count_as_healthy(
     run: Run, at_terminal: AtTerminal, agent: CannedAgent
 ) -> None:
     agent.otherwise = 200, b"[]"
+    agent.says(SUMMARY, {"RecordsTimes": True, "Services": [], "Checks": []})
     agent.more_headers = {"X-Consul-Default-Acl-Policy": "deny"}
     assert run("health", environ=agent.environ) == (1, "", f"Error! No node is found. {NO_TOKEN}\n")
     agent.says("GET /v1/catalog/nodes", [{"Node": "n1"}])
@@ -95,3 +99,37 @@ def test_checks_that_the_token_hides_do_not_count_as_healthy(
     said = "No check that the token may see fails.\n"
     assert run("health", "-token=a", environ=agent.environ) == (0, said, f"{LEFT_OUT}\n")
     assert at_terminal("health", "-token=a", environ=agent.environ) == (0, f"{said}{LEFT_OUT}\n")
+
+
+def test_outages_degraded_services_and_flapping_checks_come_first(run: Run, agent: CannedAgent) -> None:
+    at = datetime(2020, 3, 1, 14, 2).astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.5Z")
+    down = {"Instances": 2, "Passing": 0, "Critical": 1, "Warning": 1, "Maintenance": 0, "Since": None}
+    degraded = [down | {"Name": f"s{number}", "Instances": 3, "Passing": 1} for number in range(12)]
+    services = [down | {"Name": "postgres", "Since": at}, down | {"Name": "old\u202e"}, *degraded]
+    flapping = check("n1", "passing", "api") | {"Since": at, "Flapping": {"Changes": 4, "Since": at}}
+    checks = [flapping, CHECKS[2] | {"Since": at, "Flapping": None}]
+    agent.says(ANY, CHECKS)
+    agent.says(SUMMARY, {"RecordsTimes": True, "Services": services, "Checks": checks})
+    lines = run("health", environ=agent.environ)[1].splitlines()
+    assert lines[:3] + lines[12:15] == [
+        "postgres has no passing instance since 2020-03-01 14:02 (1 critical, 1 warning)",
+        "old\\u202e has no passing instance (1 critical, 1 warning)",
+        "s0 is degraded: 1 of 3 instances passing (1 critical, 1 warning)",
+        "2 more services are degraded; -detailed lists them",
+        "api on n1 is flapping: alive changed 4 times since 2020-03-01 14:02, and is passing now",
+        "",
+    ]
+    detailed = run("health", "-detailed", environ=agent.environ)[1]
+    assert "s11 is degraded" in detailed and "on n2 since 2020-03-01 14:02\n" in detailed
+    listed = json.loads(run("health", "-format=json", environ=agent.environ)[1])
+    assert [each.get("Since") for each in listed] == [None, at, None, None]
+
+
+@pytest.mark.parametrize(("status", "said"), [(404, NO_SUMMARY), (501, NO_SUMMARY), (403, "cannot be read")])
+def test_without_a_summary_the_checks_are_still_listed(
+    at_terminal: AtTerminal, agent: CannedAgent, status: int, said: str
+) -> None:
+    agent.says(ANY, CHECKS)
+    agent.says(SUMMARY, b"", status)
+    code, shown = at_terminal("health", environ=agent.environ)
+    assert code == 2 and "new disk" in shown and said in one_line(shown)

@@ -1,0 +1,81 @@
+"""Reads the servers' health summary, and puts it into the sentences with which ``pyconsul health`` begins."""
+
+from __future__ import annotations
+
+from pyconsul.client.http import error_texts
+from pyconsul.client.http.errors import ClientError, StatusError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from pyconsul.client.http.client import Client
+    from pyconsul_cli.command import Context
+
+    Fields = dict[str, Any]
+
+LINES_MAX = 10
+"""Of degraded services, and of flapping checks. Every outage has its line."""
+NO_SUMMARY = "Affected services and times are not shown: they need an agent and servers of pyconsul 0.4.0 or later."
+NO_TIMES = "The servers record no times before data format 5. See: pyconsul operator autopilot state"
+
+
+def read_summary(context: Context, client: Client) -> Fields:
+    """Empty if it cannot be read: the list of checks and the exit code do not depend on it."""
+    query = [(name, value) for name in ("service", "node") if (value := context.flags.string(name))]
+    try:
+        summary = client.get("/v1/internal/ui/health-summary", query).json_object()
+    except ClientError as error:
+        is_missing = isinstance(error, StatusError) and (error.code in (404, 501) or error_texts.TOO_OLD.matches(error))
+        context.hint(NO_SUMMARY if is_missing else f"Affected services and times cannot be read: {error}")
+        return {}
+    if summary.get("Checks") and not summary["RecordsTimes"]:
+        context.hint(NO_TIMES)
+    return summary
+
+
+def summary_lines(summary: Fields, status: str, *, is_partial: bool, is_whole: bool) -> list[str]:
+    """``status``: if not empty, only the services with such an instance and the checks with this status.
+
+    ``is_partial``: ACLs may hide instances. ``is_whole``: long lists are not cut.
+    """
+    services = [each for each in summary.get("Services", ()) if not status or each[status.capitalize()]]
+    lines = [_outage(each, is_partial) for each in services if not each["Passing"]]
+    degraded = [_degraded(each) for each in services if each["Passing"]]
+    flapping = [each for each in summary.get("Checks", ()) if each["Flapping"] and status in ("", each["Status"])]
+    for some, what in ((degraded, "services are degraded"), (sorted(map(_flapping, flapping)), "checks are flapping")):
+        is_cut = not is_whole and len(some) > LINES_MAX + 1
+        lines += [*some[:LINES_MAX], f"{len(some) - LINES_MAX:,} more {what}; -detailed lists them"] if is_cut else some
+    return lines
+
+
+def since(time: str | None) -> str:
+    """As " since 14:02" in local time, with the date unless it is today's. Empty if the time is unknown."""
+    if not time:
+        return ""
+    from datetime import datetime
+
+    local = datetime.fromisoformat(time).astimezone()
+    return local.strftime(" since %H:%M" if local.date() == datetime.now().date() else " since %Y-%m-%d %H:%M")
+
+
+def _outage(service: Fields, is_partial: bool) -> str:
+    """A service with a time has no hidden instances."""
+    when = since(service["Since"]) or (" that the token may see" if is_partial else "")
+    return f"{service['Name']} has no passing instance{when} ({_counts(service)})"
+
+
+def _degraded(service: Fields) -> str:
+    share = f"{service['Passing']:,} of {service['Instances']:,}"
+    return f"{service['Name']} is degraded: {share} instances passing ({_counts(service)})"
+
+
+def _counts(service: Fields) -> str:
+    words = {"Critical": "critical", "Warning": "warning", "Maintenance": "in maintenance"}
+    return ", ".join(f"{service[field]:,} {word}" for field, word in words.items() if service[field])
+
+
+def _flapping(check: Fields) -> str:
+    subject = f"{check['ServiceID']} on {check['Node']}" if check["ServiceID"] else f"Node {check['Node']}"
+    changes = f"changed {check['Flapping']['Changes']} times{since(check['Flapping']['Since'])}"
+    return f"{subject} is flapping: {check['Name'] or check['CheckID']} {changes}, and is {check['Status']} now"
