@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
-from pyconsul.codec.go_flags import FlagError, UnknownFlagError
+from pyconsul.codec.go_flags import DURATION, UINT, FlagError, FlagValueError, UnknownFlagError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError
 from pyconsul_cli.hint_tools import lookup_client
 from pyconsul_cli.terminal import INDENT, one_line
@@ -34,6 +34,10 @@ ACLS_ARE_OFF = (
 )
 HISTORY_COMMANDS = ("kv get", "kv history", "kv undo")
 DATACENTERS_MAX = 20
+NAMES_MAX = 5
+OTHER_PORTS = {"8300": "the servers' RPC", "8301": "LAN gossip", "8302": "WAN gossip", "8502": "gRPC", "8600": "DNS"}
+FLAG_SYNONYMS = {"prefix": "recurse", "r": "recurse", "dc": "datacenter"}
+"""What other programs call our flags."""
 
 
 def of_error(context: Context, error: CommandError, words: Sequence[str]) -> str:
@@ -128,7 +132,17 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
         return UNKNOWN_CA
     if error_texts.NEEDS_HTTP.matches(text):
         return f"The agent speaks HTTP there, without encryption: http://{settings.authority}"
+    if error_texts.NO_HTTP_RESPONSE.matches(text) and not settings.socket_path:
+        return not_http(settings.authority)
     return ""
+
+
+def not_http(authority: str) -> str:
+    """The hint for an address that accepts connections, but sends no HTTP response."""
+    host, _, port = authority.rpartition(":")
+    if port in OTHER_PORTS:
+        return f"Port {port} is usually for {OTHER_PORTS[port]}. Name the HTTP port: -http-addr={host}:8500"
+    return f"No HTTP response came from {authority}. The agent has stopped, or this is not its HTTP port (ports.http)."
 
 
 def _of_status_error(context: Context, client: Client, text: str) -> str:
@@ -146,7 +160,22 @@ def _of_status_error(context: Context, client: Client, text: str) -> str:
         return NO_TOKEN
     if error_texts.NEEDS_HTTPS.matches(text):
         return f"The agent speaks HTTPS there: https://{client.settings.authority}"
+    if error_texts.UNKNOWN_SERVICE.matches(text) and context.command.name == "maint":
+        return _of_unknown_instance(client, context.flags.string("service"))
     return ""
+
+
+def _of_unknown_instance(client: Client, wanted: str) -> str:
+    """An agent knows only its own instances: ``wanted`` may be a service's name, or an ID at another agent."""
+    with lookup_client(client) as lookup:
+        own = lookup.get("/v1/agent/services").json_object()
+        if ids := sorted(id_ for id_, each in own.items() if each["Service"] == wanted):
+            return one_line(f"{wanted} is the name of a service. Its IDs at this agent: {', '.join(ids[:NAMES_MAX])}.")
+        search = lookup.request("GET", "/v1/internal/ui/instance-search", [("has", wanted)])
+        found = search.json_object()["Instances"] if search.status == 200 else []  # Consul has no search
+    nodes = [each["Node"] for each in found if each["ID"] == wanted]
+    where = f"{wanted} is registered on {', '.join(nodes[:NAMES_MAX])}" if nodes else f"This agent has no {wanted}"
+    return one_line(f"{where}. Run the command on the instance's node, or name that node's agent by -http-addr.")
 
 
 def _of_datacenter(client: Client) -> str:
@@ -195,7 +224,19 @@ def of_flag(command: CliCommand, error: FlagError) -> str:
     """Repeats a flag error, which the list of flags has pushed away, with a suggestion."""
     from difflib import get_close_matches
 
+    if isinstance(error, FlagValueError):
+        return f"{error}. {_valid_values(error)}"
     known = [flag.name for flag in command.flags]
-    found = get_close_matches(error.name, known, n=1) if isinstance(error, UnknownFlagError) else []
+    found = []
+    if isinstance(error, UnknownFlagError):
+        synonym = FLAG_SYNONYMS.get(error.name, "")
+        found = [synonym] if synonym in known else get_close_matches(error.name, known, n=1)
     meant = f" Did you mean -{found[0]}?" if found else ""
     return f"{error}.{meant}"
+
+
+def _valid_values(error: FlagValueError) -> str:
+    if error.type != DURATION:
+        return f"It takes a whole number{', 0 or more' if error.type == UINT else ''}."
+    number = error.text if error.text.replace(".", "", 1).isdecimal() else "30"
+    return f"A duration needs a unit (ms, s, m or h), as in -{error.name}={number}s."

@@ -17,6 +17,8 @@ SYNONYMS = (
 """Synonyms, as other programs and our own commands use them."""
 ALIASES = {
     "kv list": "kv get -keys",
+    "kv watch": "kv follow",
+    "kv tail": "kv follow",
     "services list": "catalog services",
     "status": "members",
     "nodes": "members",

@@ -43,6 +43,16 @@ class UnknownFlagError(FlagError):
         self.name = name
 
 
+class FlagValueError(FlagError):
+    """The value of a flag is no number or duration. ``type_``: the type of the flag."""
+
+    def __init__(self, name: str, type_: str, text: str, reason: str) -> None:
+        super().__init__(f"invalid value {quote(text)} for flag -{name}: {reason}")
+        self.name = name
+        self.type = type_
+        self.text = text
+
+
 class HelpRequested(FlagError):
     """``-h`` or ``-help`` where no such flag is defined."""
 
@@ -239,7 +249,7 @@ def _value(flag: Flag, text: str, earlier: FlagValue) -> FlagValue:
             reason = "value out of range"
         else:
             reason = "parse error"
-        raise FlagError(f"invalid value {quote(text)} for flag -{flag.name}: {reason}") from None
+        raise FlagValueError(flag.name, flag.type, text, reason) from None
 
 
 def _number(flag: Flag, text: str) -> int:

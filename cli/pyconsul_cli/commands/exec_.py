@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 
 SESSION_TTL_SECONDS = 15
 NODE_FAILED = 2
+NO_NODE_ANSWERED = (
+    "No node has acknowledged the command. Agents ignore it unless their configuration says disable_remote_exec = "
+    "false. If it does, check -node, -service and -tag, and the agents' tokens, or give a longer -wait."
+)
 
 
 class RemoteExecution:
@@ -160,6 +164,8 @@ def _run_job(
     while found.collect(wait_seconds * 2 if found.acknowledged > found.exited else wait_seconds):
         pass
     context.out(f"{found.exited} / {found.acknowledged} node(s) completed / acknowledged")
+    if not found.acknowledged:
+        context.hint(NO_NODE_ANSWERED)
     if verbose:
         context.out(f"Completed in {time.monotonic() - began:.2f} seconds")
     return NODE_FAILED if found.failed or found.exited < found.acknowledged else 0

@@ -44,6 +44,7 @@ PERMISSION_DENIED = ErrorText("Permission denied")
 CONNECT_DISABLED = ErrorText("Connect must be enabled")
 NO_GOSSIP_KEY = ErrorText("Keyring is empty")
 NO_NODE = ErrorText("Missing node registration")
+UNKNOWN_SERVICE = ErrorText("Unknown service ID")
 UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
 UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
 
@@ -63,6 +64,7 @@ def history_begin(body: bytes) -> int | None:
 # Connections, in the words of Go or of OpenSSL
 
 NOT_CONNECTED = ErrorText("dial tcp")
+NO_HTTP_RESPONSE = ErrorText(": EOF", "connection reset by peer", "malformed HTTP")
 UNKNOWN_CA = ErrorText("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
 NEEDS_HTTP = ErrorText("server gave HTTP response to HTTPS client")
 TLS_REFUSED = ErrorText("remote error: tls:")

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.client.http.settings import Settings
 from pyconsul_cli import secured_hints
-from pyconsul_cli.hints import ACLS_ARE_OFF, NOBODY_LISTENS
+from pyconsul_cli.hints import ACLS_ARE_OFF, NOBODY_LISTENS, not_http
 from pyconsul_cli.kv_hints import NO_HISTORY
 from pyconsul_cli.registry import COMMANDS, load
 from pyconsul_cli.secured import SecuredFolder
@@ -230,3 +230,39 @@ def test_a_synonym_of_a_command_suggests_the_command(at_terminal: AtTerminal, wo
 def test_join_points_to_retry_join_and_repeats_no_secret(run: Run, agent: CannedAgent) -> None:
     code, _, stderr = run("join", "-wan", "provider=aws secret_access_key=s3cr3t", environ=agent.environ)
     assert code == 1 and "start the agent with -retry-join-wan\n" in stderr and "s3cr3t" not in stderr
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("kv watch a", "Did you mean: pyconsul kv follow?"),
+        ("kv get --prefix a", "Did you mean -recurse?"),
+        ("lock -timeout=5 a true", "parse error. A duration needs a unit (ms, s, m or h), as in -timeout=5s."),
+        ("kv put -flags=x a", "It takes a whole number, 0 or more."),
+        ("maint -enable -service=web", "web is the name of a service. Its IDs at this agent: web-1."),
+        ("maint -enable -service=web-2", "web-2 is registered on b. Run the command on the instance's node"),
+        ("maint -enable -service=db", "This agent has no db."),
+    ],
+)
+def test_a_common_mistake_is_told_its_remedy(at_terminal: AtTerminal, agent: CannedAgent, line: str, hint: str) -> None:
+    agent.otherwise = 404, b'Unknown service ID "web".'
+    agent.says("GET /v1/agent/services", {"web-1": {"Service": "web"}})
+    agent.says("GET /v1/internal/ui/instance-search", {"Instances": [{"ID": "web-2", "Node": "b"}]})
+    code, shown = at_terminal(*line.split(), environ=agent.environ)
+    assert code == 1 and hint in one_line(shown)
+
+
+def test_exec_that_no_node_acknowledges_names_the_setting(at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    for request in ("GET /v1/agent/self", "PUT /v1/session/create", "PUT /v1/event/fire/_rexec"):
+        agent.says(request, {"ID": ID})
+    agent.says(f"PUT /v1/kv/_rexec/{ID}/job", b"true")
+    code, shown = at_terminal("exec", "-wait=1ms", "-wait-repl=1ms", "true", environ=agent.environ)
+    assert code == 0 and shown.startswith("0 / 0") and "disable_remote_exec = false" in one_line(shown)
+
+
+def test_a_port_that_sends_no_http_response_is_explained(
+    at_terminal: AtTerminal, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(agent.server, "finish_request", lambda connection, _: connection.recv(4096))
+    assert "this is not its HTTP port" in one_line(at_terminal("members", environ=agent.environ)[1])
+    assert not_http("[::1]:8300").endswith("the servers' RPC. Name the HTTP port: -http-addr=[::1]:8500")
