@@ -54,7 +54,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "docker-network install": ("docker_network_install", "Make the plugin start with this host"),
     "docker-network status": ("docker_network_status", "Tell whether the hosts reach each other"),
     "docker-network uninstall": ("docker_network_install", "Undo what install did"),
-    "doctor": ("doctor", "Say what is open in a cluster, and how to close it"),
+    "doctor": ("doctor", "Check a cluster's security and health, and name remedies"),
     "event": ("event", "Send an event to the agents"),
     "exec": ("exec_", "Run a command on many nodes"),
     "force-leave": ("leave", "Tell the cluster that a failed node has left"),

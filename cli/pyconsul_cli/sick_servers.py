@@ -1,12 +1,14 @@
-"""Puts the problems of sick servers into words, with their remedies, for ``doctor``."""
+"""Puts the problems of failed and sick servers into words, with their remedies, for ``doctor``."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
+from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE, STARVED
 from pyconsul_cli import verification
 from pyconsul_cli.diagnostics import Finding
@@ -14,6 +16,13 @@ from pyconsul_cli.hint_tools import lookup_client
 
 PATH = "/v1/operator/autopilot/health"
 SEE = 'See "A server is sick" in docs/reference/repair.md.'
+SEE_FAILED = 'See "A server has failed" in docs/reference/repair.md.'
+RESTART = f"Start it again, or check its network if it runs. Stop no other server meanwhile. {SEE_FAILED}"
+REPLACE = (
+    f"Start or replace it. If the cluster is meant to be smaller, run pyconsul force-leave -prune NODE. {SEE_FAILED}"
+)
+SILENT_NS_MAX = 5 * SECOND
+"""A server that has not responded to the leader for longer has failed, whatever gossip says."""
 REMEDIES = {
     DISK_FULL: f"Make room in its data directory, or raise its limit of open files if its log says so. {SEE}",
     DISK_STALLED: f"Check its disk, and what else writes to it. Stop no other server meanwhile. {SEE}",
@@ -23,8 +32,28 @@ REMEDIES = {
 }
 
 
-def examine(client: Client, differing: bool) -> tuple[list[Finding], list[str]]:
-    """Findings and notes from the leader's view. ``differing``: servers out of service are reported already."""
+def missing(members: Sequence[Mapping[str, Any]]) -> Iterator[Finding]:
+    """Findings from gossip, which needs no leader.
+
+    Autopilot soon marks a failed server as left. So one that has left counts while ``bootstrap_expect`` is not reached.
+    """
+    servers = [member for member in members if (member.get("Tags") or {}).get("role") == "consul"]
+    alive = [server for server in servers if server["Status"] == ALIVE]
+    expects = (server["Tags"].get("expect", "") for server in alive)
+    expected = max((int(text) for text in expects if text.isdecimal()), default=0)
+    for server in servers:
+        if server["Status"] == FAILED:
+            yield Finding(f"The server {server['Name']} has failed.", RESTART)
+        elif server["Status"] == LEFT and len(alive) < expected:
+            what = f"The server {server['Name']} has left, or was removed after it had failed"
+            yield Finding(f"{what}: the cluster has {len(alive)} of its {expected} servers.", REPLACE)
+
+
+def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tuple[list[Finding], list[str]]:
+    """Findings and notes from the leader's view.
+
+    Reported already are: with ``differing``, the servers that are out of service; and the members ``not_alive``.
+    """
     try:
         with lookup_client(client) as lookup:
             response = lookup.request("GET", PATH)
@@ -33,11 +62,16 @@ def examine(client: Client, differing: bool) -> tuple[list[Finding], list[str]]:
         return [], [f"Whether all servers are healthy could not be read: {error}"]
     servers = sorted(health["Servers"] or (), key=lambda server: str(server["Name"]))
     findings = [finding for server in servers for finding in _findings(server, differing)]
-    notes = [
-        f"Autopilot counts {server['Name']} as unhealthy since {server['StableSince']}: it lags or does not reply."
-        for server in servers
-        if not server["Healthy"] and server["SerfStatus"] == "alive" and not server.get("Problems")
-    ]
+    notes = []
+    for server in servers:
+        name, since = server["Name"], server["StableSince"]
+        if server["Healthy"] or server.get("Problems") or name in not_alive:
+            continue
+        if server["SerfStatus"] in ("failed", "none") or parse_duration(server["LastContact"]) > SILENT_NS_MAX:
+            what = f"The server {name} at {server['Address']} has not responded to the leader since {since}."
+            findings.append(Finding(what, RESTART))
+        else:
+            notes.append(f"Autopilot counts {name} as unhealthy since {since}: it lags or does not reply.")
     return findings, notes
 
 

@@ -194,8 +194,9 @@ def assert_nobody_is_locked_out(operator: Operator) -> None:
     refused = operator.run("pyconsul secure secured -rotate")
     assert refused.returncode == 1 and refused.stderr.startswith("docker3 does not run, and would be locked out")
     assert (operator.folder / "secured/cluster.json").read_text() == before
-    said = operator.succeed(f"{use} doctor")
-    assert "Gossip keys were not compared" in said or "Nothing is open." in said
+    found = operator.run(f"{use} doctor")
+    assert found.returncode == 2 and found.stdout.startswith("1. The server docker3 has "), found
+    assert "\n2. " not in found.stdout
 
 
 def certificates(operator: Operator) -> set[str]:

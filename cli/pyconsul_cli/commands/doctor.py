@@ -1,4 +1,4 @@
-"""``pyconsul doctor``: audits the security and the replicas of a running cluster, and prints findings with remedies."""
+"""``pyconsul doctor``: audits the security and the health of a running cluster, and prints findings with remedies."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
-    from pyconsul_cli import sick_servers
+    from pyconsul_cli import critical_checks, sick_servers
     from pyconsul_cli.diagnostics import agent_notes, find, local_note, secured
-    from pyconsul_cli.hints import leaderless
+    from pyconsul_cli.hints import hidden_results, leaderless
     from pyconsul_cli.history_note import history_note
     from pyconsul_cli.terminal import one_line
     from pyconsul_cli.way_back import way_back_notes
@@ -50,7 +50,8 @@ def run(context: Context) -> int:
         context.explain(f"There is no leader. {why}\n")
     try:
         told = client.get("/v1/agent/self").json_object()
-        members = client.get("/v1/agent/members").json_objects()
+        listing = client.get("/v1/agent/members")
+        members = listing.json_objects()
         anonymous = _anonymous(client) if told["DebugConfig"].get("ACLsEnabled") and not why else []
         pools, notes = _gossip_keys(client, told)
         warnings = client.request("GET", "/v1/operator/raft/configuration", [("stale", "")] if why else []).warnings
@@ -65,6 +66,8 @@ def run(context: Context) -> int:
         agents = list(threads.map(lambda member: _probe(client.settings, member, told), alive))
     if failed := [member["Name"] for member in members if member["Status"] == FAILED]:
         notes.append(f"Not checked, as they have failed: {', '.join(failed)}.")
+    if hidden_results(client, listing):
+        notes.append("Not checked: the agents for which this token lacks node:read.")
     if unreachable := [agent.name for agent in agents if agent.self_info is None]:
         notes.append(f"Not asked for their settings, as that works only there: {', '.join(unreachable)}.")
     own = str(told["DebugConfig"].get("Datacenter", ""))
@@ -73,7 +76,10 @@ def run(context: Context) -> int:
         notes.append(f"Not checked, as that works only there: agents in {', '.join(others)}.")
     now = datetime.datetime.now(datetime.UTC)
     differences, replica_notes = _last_verification(client)
-    sick, health_notes = ([], []) if why else sick_servers.examine(client, bool(differences))
+    not_alive = {member["Name"] for member in members if member["Status"] != ALIVE}
+    sick, health_notes = ([], []) if why else sick_servers.examine(client, bool(differences), not_alive)
+    health_notes += critical_checks.notes(client, stale=bool(why))
+    sick = [*sick_servers.missing(members), *sick]
     findings = [*differences, *sick, *find(agents, pools, anonymous, now, datacenters, warnings)]
     for number, finding in enumerate(findings, 1):
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
@@ -291,12 +297,15 @@ COMMANDS = {
         "a primary_datacenter that is not in force, a cluster "
         "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
         "leader, it first says why, and what helps. It names the servers whose state differed in the last "
-        "verification, and the sick ones: those with a full or stalled disk, and those that are behind the leader. "
+        "verification, those that have failed, and the sick ones: "
+        "those with a full or stalled disk, and those that are behind the leader. "
         "It names agents that cannot sync to the catalog, and those that have the same node name. "
-        "Notes name the servers that were not compared or were repaired, and the agents of Consul. They say whether "
+        "Notes name the nodes and services with critical checks, what the token may not read, "
+        "the servers that were not compared or were repaired, and the agents of Consul. They say whether "
         "the format of the data still allows a downgrade, and for how long, and for whom, "
         "former values of keys stay readable. It changes nothing.\n\n"
-        "It exits with 0 when nothing is open, with 2 when something is, a server differs or is sick, or there is no "
+        "It exits with 0 when nothing is open, with 2 when something is, a server has failed, differs or is sick, "
+        "or there is no "
         "leader, and with 1 when the agent cannot be asked.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),
     )

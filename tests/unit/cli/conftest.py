@@ -80,6 +80,7 @@ def closed(agent: CannedAgent) -> CannedAgent:
     own = {"Member": {"Name": "a"}, "DebugConfig": {}, "Stats": {"serf_lan": {"encrypted": "false"}}}
     agent.says("GET /v1/agent/self", own)
     agent.says("GET /v1/agent/members", [])
+    agent.says("GET /v1/health/state/critical", [])
     agent.says("GET /v1/operator/autopilot/health", {"Servers": None}, 429)
     return agent
 

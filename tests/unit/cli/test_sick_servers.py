@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
+from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE
-from pyconsul_cli import verification
-from pyconsul_cli.sick_servers import PATH, REMEDIES, SEE
+from pyconsul_cli import critical_checks, verification
+from pyconsul_cli.sick_servers import PATH, REMEDIES, SEE, missing
 from tests.unit.cli.canned_agent import CannedAgent, Run
 from tests.unit.cli.canned_verification import DIFFERS, result
 
@@ -20,6 +21,7 @@ SINCE = "2030-01-01T00:00:00Z"
 def server(*kinds: str, healthy: bool = False) -> dict[str, Any]:
     problems = [{"Kind": kind, "Reason": f"it is {kind}", "Since": SINCE} for kind in kinds]
     fields = {"Name": "b", "Healthy": healthy, "SerfStatus": "alive", "StableSince": SINCE}
+    fields |= {"Address": "127.0.0.2:8300", "LastContact": "1s"}
     return fields | ({"Problems": problems} if kinds else {})
 
 
@@ -57,6 +59,52 @@ def test_doctor_has_at_most_a_note_for_a_server_without_problems(run: Run, agent
 def test_doctor_says_if_it_may_not_read_the_health(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {PATH}", b"Permission denied", 403)
     assert "Note: Whether all servers are healthy could not be read" in run("doctor", environ=agent.environ)[1]
+
+
+@pytest.mark.parametrize("change", [{"LastContact": "1m2s"}, {"SerfStatus": "failed"}])
+def test_doctor_fails_for_a_server_that_the_leader_does_not_hear(
+    run: Run, agent: CannedAgent, change: dict[str, str]
+) -> None:
+    code, stdout = doctor(run, agent, server() | change)
+    assert code == 2 and stdout.startswith("1. The server b at 127.0.0.2:8300 has not responded to the leader")
+
+
+def member(status: int, role: str = "consul") -> dict[str, Any]:
+    return {"Name": "b", "Addr": "127.0.0.2", "Status": status, "Tags": {"role": role, "expect": "3"}}
+
+
+def test_doctor_reports_a_failed_server_once(run: Run, agent: CannedAgent) -> None:
+    agent.says("GET /v1/agent/members", [member(FAILED)])
+    code, stdout = doctor(run, agent, server() | {"SerfStatus": "failed"})
+    assert code == 2 and stdout.startswith("1. The server b has failed.") and "\n2. " not in stdout
+
+
+def test_a_server_that_has_left_is_a_finding_until_it_is_replaced() -> None:
+    members = [member(ALIVE), member(ALIVE), member(LEFT), member(ALIVE, "node")]
+    (finding,) = missing(members)
+    assert finding.what.endswith("the cluster has 2 of its 3 servers.")
+    assert not list(missing([*members, member(ALIVE)]))
+
+
+def test_failed_nodes_and_services_are_notes_of_doctor_and_maintenance_is_not(run: Run, agent: CannedAgent) -> None:
+    checks = [("b", "serfHealth", ""), ("c", "_node_maintenance", ""), ("d", "_service_maintenance:db", "db")]
+    checks += [("d", "http", f"web{number:02}") for number in range(12)]
+    agent.says("GET /v1/agent/members", [member(FAILED, "node")])
+    agent.says(
+        f"GET {critical_checks.PATH}",
+        [dict(zip(("Node", "CheckID", "ServiceName"), each, strict=True)) for each in checks],
+    )
+    code, stdout, _ = run("doctor", environ=agent.environ)
+    assert code == 0 and "on them: b." in stdout and "check: web00, " in stdout and "web09 and 2 more." in stdout
+    assert critical_checks.HIDDEN not in stdout
+
+
+def test_doctor_says_that_acls_hide_agents_and_checks(run: Run, agent: CannedAgent) -> None:
+    agent.more_headers["X-Consul-Results-Filtered-By-ACLs"] = "true"
+    stdout = run("doctor", environ=agent.environ)[1]
+    assert critical_checks.HIDDEN in stdout and "lacks node:read" in stdout and "Nothing is open" not in stdout
+    agent.says(f"GET {critical_checks.PATH}", b"Permission denied", 403)
+    assert "Whether nodes and services are healthy could not be read" in run("doctor", environ=agent.environ)[1]
 
 
 def test_autopilot_state_has_a_line_for_each_problem(run: Run, agent: CannedAgent) -> None:
