@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import time
-import urllib.error
-import urllib.parse
-import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import dns.message
 import dns.query
 import pytest
 
 from compat.programs.use_with import needs
-from tests.kit.processes import AgentProcess, running, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, wait_for, whole_cluster
+from tests.support.prometheus import ask, prometheus
 
 pytestmark = [
     pytest.mark.slow,
@@ -69,6 +64,11 @@ DASHBOARDS = {
     "members, by the old name": "consul_consul_members_servers == 1",
     "gossip": "consul_serf_member_join >= 1",
     "members that come and go": "consul_serf_member_flap == 0",
+    "rounds of gossip": 'consul_memberlist_gossip_count{network="wan"} > 0',
+    "Serf's snapshot": 'consul_serf_snapshot_appendLine_sum{network="lan"} > 0',
+    "saturation": "consul_raft_thread_main_saturation_sum > consul_raft_thread_fsm_saturation_sum",
+    "config entries": 'consul_state_config_entries{kind="service-defaults"} == 1',
+    "the CA's root": "consul_mesh_active_root_ca_expiry > 9 * 365 * 86400 < 11 * 365 * 86400",
 }
 """What the usual dashboards chart, each as a query that has a result only when the value is a sensible one."""
 
@@ -85,29 +85,10 @@ def agent(tmp_path: Path) -> Iterator[AgentProcess]:
         yield cluster.agents[0]
 
 
-@contextmanager
-def prometheus(agent: AgentProcess, folder: Path, config: str) -> Iterator[str]:
-    """Its address, while it runs."""
-    file = folder / "prometheus.yml"
-    file.write_text(config)
-    address = f"{agent.address}:9090"
-    flags = [f"--config.file={file}", f"--storage.tsdb.path={folder / 'series'}", f"--web.listen-address={address}"]
-    with running(["prometheus", *flags], folder / "prometheus.log"):
-        yield f"http://{address}"
-
-
-def ask(address: str, query: str) -> list[Any]:
-    """The result of a query; empty while Prometheus is not there yet."""
-    try:
-        with urllib.request.urlopen(f"{address}/api/v1/query?{urllib.parse.urlencode({'query': query})}") as answer:
-            found: list[Any] = json.load(answer)["data"]["result"]
-    except urllib.error.URLError:
-        return []
-    return found
-
-
 def test_the_queries_of_dashboards_return_data(agent: AgentProcess, tmp_path: Path) -> None:
     agent.request("PUT", "/v1/session/create", b'{"TTL": "1h"}')
+    agent.request("PUT", "/v1/config", b'{"Kind": "service-defaults", "Name": "web"}')
+    agent.request("GET", "/v1/connect/ca/roots")
     missing = dict(DASHBOARDS)
 
     def all_there() -> bool:

@@ -26,6 +26,8 @@ class GossipMetrics:
         self.serf_received, self.serf_sent = sample(names.SERF_RECEIVED), sample(names.SERF_SENT)
         self.appends, self.compactions = sample(names.SERF_APPEND), sample(names.SERF_COMPACT)
         self.rounds, self.probes = sample(names.GOSSIP_ROUND), sample(names.PROBE)
+        self.adjustments = sample(names.COORDINATE_ADJUSTMENT)
+        self.rejected_coordinates = count(names.COORDINATE_REJECTED)
         self.push_pulls = sample(names.PUSH_PULL)
         self.degraded_probes, self.degraded_timeouts = count(names.DEGRADED_PROBE), count(names.DEGRADED_TIMEOUT)
         self.alive, self.suspect = count(names.CLAIMS_ALIVE), count(names.CLAIMS_SUSPECT)

@@ -13,6 +13,7 @@ import msgspec
 from pyconsul.errors import ConfigError, DecodeError, OverBudgetError
 from pyconsul.gossip.admission import member_of, reason_to_refuse, reason_to_refuse_name
 from pyconsul.gossip.context import BroadcastDone, GossipContext, GossipEvent
+from pyconsul.gossip.coordinate import distance
 from pyconsul.gossip.coordinates import Coordinates
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, SwimNode, endpoint_text
@@ -371,10 +372,14 @@ class Serf(SerfBase):
         return self.coordinates.own.encode()
 
     def ping_complete(self, node: SwimNode, seconds: float, payload: bytes) -> None:
+        before, metrics = self.coordinates.own, self.context.metrics
         try:
             self.coordinates.observe(node.name, payload, seconds, node.name in self.members)
         except DecodeError as error:
             self.context.log(LOGGER, logging.DEBUG, f"serf: Rejected coordinate from {node.name}: {error}")
+            metrics.rejected_coordinates.total += 1
+        if self.coordinates.own is not before:
+            metrics.adjustments.add(distance(before, self.coordinates.own) * 1000)
 
     # --- timers ------------------------------------------------------------------------------------------------
 

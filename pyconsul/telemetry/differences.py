@@ -59,7 +59,7 @@ ABSENT = {
     "cache.* consul.cache.* leaf-certs.* grpc.* rpc.accept_conn dns.stale_queries leader.reconcile* "
     "leader.reapTombstones "
     "session_ttl.invalidate *state.connect_instances mesh.active-signing-ca.expiry memberlist.node.instances "
-    "memberlist.size.* memberlist.queue.broadcasts serf.coordinate.* serf.quer* process_virtual_memory_max_bytes": (
+    "memberlist.size.* memberlist.queue.broadcasts serf.quer* process_virtual_memory_max_bytes": (
         "Their subjects exist here, but are not measured."
     ),
 }

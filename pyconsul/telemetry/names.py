@@ -311,6 +311,12 @@ SERF_APPEND = _of_pool(
     "serf.snapshot.appendLine", SAMPLE, "How long appending a line to Serf's snapshot takes, in milliseconds."
 )
 SERF_COMPACT = _of_pool("serf.snapshot.compact", SAMPLE, "How long rewriting Serf's snapshot takes, in milliseconds.")
+COORDINATE_ADJUSTMENT = _of_pool(
+    "serf.coordinate.adjustment-ms", SAMPLE, "How far a probe moves this agent's network coordinate, in milliseconds."
+)
+COORDINATE_REJECTED = _of_pool(
+    "serf.coordinate.rejected", COUNTER, "Probes whose network coordinate or round-trip time was invalid."
+)
 GOSSIP_ROUND = _of_pool("memberlist.gossip", SAMPLE, "How long a round of gossip takes, in milliseconds.")
 PROBE = _of_pool("memberlist.probeNode", SAMPLE, "How long the probe of a member takes, in milliseconds.")
 PUSH_PULL = _of_pool("memberlist.pushPullNode", SAMPLE, "How long a push/pull with a member takes, in milliseconds.")

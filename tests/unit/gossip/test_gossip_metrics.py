@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pyconsul.gossip.coordinate import VivaldiCoordinate
 from tests.unit.gossip.harness import Bench
 
 
@@ -23,3 +24,13 @@ def test_silent_members_count_as_suspect_and_dead_and_degrade_the_probes() -> No
     assert metrics.degraded_timeouts.total == 3, "nobody has confirmed a suspicion"
     probes = metrics.probes.summary()
     assert metrics.degraded_probes.total == probes.count - 1 and round(probes.min) == 1000
+
+
+def test_a_probe_adjusts_the_coordinate_unless_its_ack_has_none_or_its_time_is_implausible() -> None:
+    bench, payload = Bench(), VivaldiCoordinate().encode()
+    metrics = bench.core.context.metrics
+    bench.meet(1)
+    for seconds, ack in ((0.1, payload), (0.1, b""), (99.0, payload)):
+        bench.core.serf.ping_complete(bench.node("p1"), seconds, ack)
+    count, moved_ms = metrics.adjustments.totals
+    assert count == metrics.rejected_coordinates.total == 1 and 10 < moved_ms < 100
