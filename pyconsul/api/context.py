@@ -13,6 +13,7 @@ from pyconsul.api.history_queue import HistoryQueue
 from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.api.timeouts import Timeouts
+from pyconsul.api.warnings import WarnOnce
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoPathError
 from pyconsul.local.agent_tokens import AgentTokenStore
@@ -88,6 +89,7 @@ class Api:
         self.shared_results = SharedResults(clock)
         self.timeouts = Timeouts()
         self.seen_requests = SeenRequests()
+        self.wildcard_warnings = WarnOnce("the wildcards of ingress gateways")
         self.response_cache = ResponseCache(clock)
         self.resolver: Resolver | None = None
         """Resolves ACL tokens; None while ACLs are disabled."""

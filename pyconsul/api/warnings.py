@@ -3,11 +3,29 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_warnings
 
 log = logging.getLogger("agent.http")
+
+SUBJECTS_MAX = 1024
+
+
+class WarnOnce:
+    """Logs one warning for each subject, and for at most SUBJECTS_MAX of them. ``about``: what they have in common."""
+
+    def __init__(self, about: str) -> None:
+        self._about = about
+        self._seen: set[int] = set()
+        """Hashes, because clients choose how long a name is."""
+
+    def warn(self, subject: Hashable, text: str) -> None:
+        if len(self._seen) < SUBJECTS_MAX and hash(subject) not in self._seen:
+            self._seen.add(hash(subject))
+            log.warning(text)
+            if len(self._seen) == SUBJECTS_MAX:
+                log.warning(f"Further warnings about {self._about} are not logged: there were {SUBJECTS_MAX}")
 
 
 def logged_warnings(about: str, warnings: Sequence[str]) -> ResponseInfo:

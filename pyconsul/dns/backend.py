@@ -11,7 +11,7 @@ import msgspec
 from pyconsul.acl.resolver import Prefetch
 from pyconsul.dns import wire
 from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, after
-from pyconsul.dns.names import CONNECT, NODE, QUERY, ParsedName
+from pyconsul.dns.names import NODE, QUERY, ParsedName
 from pyconsul.dns.search import InstanceCache, is_healthy, search
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.zone import Reply, Zone
@@ -205,7 +205,7 @@ class LocalDnsBackend:
             return await others.node(wanted.datacenter, wanted.name, secret)
         if wanted.kind == QUERY:
             return await others.execute(wanted.datacenter, wanted.name, secret)
-        found = await others.service(wanted.datacenter, wanted.name, wanted.tag, wanted.kind == CONNECT, secret)
+        found = await others.service(wanted.datacenter, wanted.name, wanted.tag, wanted.kind, secret)
         only_passing = request.settings.only_passing
         healthy = [each async for each in in_steps(found.instances) if is_healthy(each.checks, only_passing)]
         return found._replace(instances=healthy)

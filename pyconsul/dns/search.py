@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
 from pyconsul.dns import names
 from pyconsul.model.catalog import CRITICAL, WARNING, Check, Health, Service
+from pyconsul.model.config_entry import INGRESS
 from pyconsul.state.cache import Cache
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.store import Store
@@ -52,7 +53,7 @@ class InstanceCache:
         catalog = store.catalog
         index: object = catalog.service_index(wanted.name)
         if wanted.kind != names.SERVICE:
-            index = (catalog.nodes_index, catalog.services_index, catalog.checks_index)
+            index = (catalog.nodes_index, catalog.services_index, catalog.checks_index, store.config_entries.index)
         key = (wanted.kind, wanted.name, wanted.tag, only_passing, store.viewer)
         version = (store.epoch, index)
         cached = self._cache.find(key, version)
@@ -70,6 +71,8 @@ class InstanceCache:
 def _services(catalog: Catalog, wanted: names.ParsedName) -> list[Service]:
     if wanted.kind == names.SERVICE:
         return catalog.instances(wanted.name)
+    if wanted.kind == names.INGRESS:
+        return catalog.gateway_instances(INGRESS, wanted.name)
     return catalog.connect_instances(wanted.name)
 
 

@@ -28,7 +28,7 @@ RAW_METADATA = "rfc1035-"
 NODE_TYPES = frozenset((wire.A, wire.AAAA, wire.ANY, wire.TXT))
 ADDRESS_TYPES = frozenset((wire.A, wire.AAAA))
 FAMILIES = {wire.A: (IPV4,), wire.AAAA: (IPV6,)}
-LOOKED_UP = frozenset((names.NODE, names.SERVICE, names.CONNECT, names.QUERY))
+LOOKED_UP = frozenset((names.NODE, names.SERVICE, names.CONNECT, names.INGRESS, names.QUERY))
 
 
 class Item(msgspec.Struct, array_like=True, frozen=True, gc=False):

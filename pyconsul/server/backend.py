@@ -373,7 +373,8 @@ class RemoteDatacenters(Protocol):
     async def node(self, datacenter: str, name: str, secret: str) -> LookupResult:
         """The node, with an empty service; no instances if it does not exist."""
 
-    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> LookupResult: ...
+    async def service(self, datacenter: str, name: str, tag: str, kind: str, secret: str) -> LookupResult:
+        """``kind``: the label of the DNS name: service, connect or ingress."""
 
     async def execute(self, datacenter: str, name: str, secret: str) -> LookupResult:
         """Executes the prepared query of this name there."""

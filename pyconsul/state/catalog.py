@@ -15,8 +15,11 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.model.catalog import Check, Coordinate, Health, Node, Service
+from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.changed_rows import ChangedRows
+from pyconsul.state.config_entries import ConfigEntries
 from pyconsul.state.feed import CONNECT, ITEM_BYTES, SERVICE
+from pyconsul.state.gateways import Gateways
 from pyconsul.state.journal import Journal
 from pyconsul.state.recent_changes import Record
 from pyconsul.state.table import IndexTable, Table
@@ -81,7 +84,8 @@ def spelling_of(instance: Health) -> tuple[str, str, str]:
 class Catalog:
     """The keys of the tables are in lower case: node, (node, service ID), (node, check ID)."""
 
-    def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable) -> None:
+    def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable, entries: ConfigEntries) -> None:
+        self._entries = entries
         self._watches = watches
         self._index_table = index_table
         self.changed_rows = ChangedRows()
@@ -109,6 +113,7 @@ class Catalog:
             status=lambda check: (check.status.lower(),),
         )
         self.coordinate_table: Table[str, Coordinate] = Table(journal, Coordinate, lambda row: row.node.lower())
+        self.gateways = Gateways(self.service_table, entries, watches)
 
     # Nodes
 
@@ -169,8 +174,13 @@ class Catalog:
         return self.service_table.find("name", name.lower())
 
     def connect_instances(self, name: str) -> list[Service]:
-        """The proxies for a service, and its own instances with native Connect support."""
-        return self.service_table.find("connect", name.lower())
+        """The proxies for a service and its instances with native Connect support, then its terminating gateways."""
+        return self.service_table.find("connect", name.lower()) + self.gateway_instances(TERMINATING, name)
+
+    def gateway_instances(self, kind: str, name: str) -> list[Service]:
+        """The instances of the gateways of this kind that route to a service."""
+        gateways = self.gateways.of_service(kind, name)
+        return [each for gateway in gateways for each in self.instances(gateway) if each.kind == kind]
 
     def services_at(self, address: str) -> list[Service]:
         """The instances whose service address is this one."""
@@ -179,9 +189,14 @@ class Catalog:
     def health(self, key: tuple[str, str], name: str, *, connect: bool = False) -> Health | None:
         """The instance with its node and checks, if it provides this service. ``key`` and ``name``: in lower case."""
         service, node = self.service_table.get(key), self.node_table.get(key[0])
-        if service is None or node is None or name != (connect_name(service) if connect else service.service.lower()):
+        if service is None or node is None:
             return None
-        return Health(node, service, self.checks_of_instance(*key))
+        provides = self._connects_to(service, name) if connect else name == service.service.lower()
+        return Health(node, service, self.checks_of_instance(*key)) if provides else None
+
+    def _connects_to(self, service: Service, name: str) -> bool:
+        gateways = self.gateways.of_service(TERMINATING, name) if service.kind == TERMINATING else ()
+        return name == connect_name(service) or service.service.lower() in map(str.lower, gateways)
 
     # Checks
 
@@ -254,8 +269,15 @@ class Catalog:
         return self._index_table.get(_SERVICE + name.lower()) or self.extinction_index
 
     def connect_index(self, name: str) -> int:
-        """The same for reads about a service's Connect instances."""
-        return self._index_table.get(_CONNECT + name.lower()) or self.extinction_index
+        """The same for reads about a service's Connect instances.
+
+        It covers all that can end a link to a terminating gateway, or it would go back when a link ends.
+        """
+        services = self.gateways.of_service(TERMINATING, name)
+        if self.gateways.has_wildcard(TERMINATING):
+            services.append(name)
+        own = self._index_table.get(_CONNECT + name.lower()) or self.extinction_index
+        return max(own, self._entries.index, *map(self.service_index, services))
 
     @property
     def extinction_index(self) -> int:
@@ -293,6 +315,7 @@ class Catalog:
         """The instance's own row was written or removed."""
         self._remember_instance(service, index)
         self.row_changed(SERVICES, index, service.node)
+        self.gateways.instances_changed(service.service.lower())
 
     def check_changed(self, check: Check, index: int) -> None:
         self._remember_check(check, index)
@@ -329,6 +352,7 @@ class Catalog:
         self._index_table.set(_SERVICE + name, index)
         self._watches.touch("service", name)
         self._watches.touch_item(SERVICE, name, key)
+        self.gateways.health_changed(name, key)
         self.note_instance(service, index)
         connect = connect_name(service)
         if connect is not None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
-from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.config_entry import TERMINATING, WILDCARD, ConfigEntry, is_destination, listed_services
+from pyconsul.state.feed import CONNECT
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
@@ -19,7 +22,10 @@ class ConfigEntries:
         self._watches = watches
         self._index_table = index_table
         self.table: Table[tuple[str, str], ConfigEntry] = Table(
-            journal, ConfigEntry, lambda entry: (entry.kind, entry.name.lower())
+            journal,
+            ConfigEntry,
+            lambda entry: (entry.kind, entry.name.lower()),
+            listed=lambda entry: [(entry.kind, name.lower()) for name, _ in listed_services(entry)],
         )
 
     @property
@@ -29,6 +35,21 @@ class ConfigEntries:
 
     def get(self, kind: str, name: str) -> ConfigEntry | None:
         return self.table.get((kind, name.lower()))
+
+    def fields(self, kind: str, name: str) -> dict[str, Any] | None:
+        entry = self.get(kind, name)
+        return None if entry is None else entry.fields
+
+    def gateways_listing(self, kind: str, service: str) -> list[ConfigEntry]:
+        """The entries of this kind of gateway that list exactly this name, which may be the wildcard."""
+        return self.table.find("listed", (kind, service.lower()))
+
+    def connect_topics(self, entry: ConfigEntry) -> list[str]:
+        """The services whose Connect instances depend on the entry. For a wildcard: all that somebody follows."""
+        if entry.kind != TERMINATING:
+            return [entry.name.lower()] if is_destination(entry) else []
+        names = [name.lower() for name, _ in listed_services(entry)]
+        return self._watches.followed(CONNECT) if WILDCARD in names else names
 
     def of_kind(self, kind: str) -> list[ConfigEntry]:
         """All entries of a kind, sorted by name."""
@@ -43,7 +64,7 @@ class ConfigEntries:
             return False
         created = index if old is None else old.create_index
         self.table.put(msgspec.structs.replace(entry, create_index=created, modify_index=index))
-        self._bump_index(index)
+        self._changed(index, old, entry)
         return True
 
     def delete(self, index: int, kind: str, name: str, cas_index: int) -> bool:
@@ -53,12 +74,14 @@ class ConfigEntries:
             return False
         if old is not None:
             self.table.delete((kind, name.lower()))
-            self._bump_index(index)
+            self._changed(index, old)
         return True
 
-    def _bump_index(self, index: int) -> None:
+    def _changed(self, index: int, *versions: ConfigEntry | None) -> None:
         self._index_table.set(CONFIG, index)
         self._watches.touch("table", CONFIG)
+        for name in dict.fromkeys(name for entry in versions if entry for name in self.connect_topics(entry)):
+            self._watches.touch_members(CONNECT, name)
 
 
 def _matches(old: ConfigEntry | None, cas_index: int) -> bool:

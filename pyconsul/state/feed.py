@@ -163,6 +163,10 @@ class ItemTopic(Topic):
 
     # For the feed
 
+    def added_or_removed(self) -> list[Any]:
+        """The keys that the source has gained or lost."""
+        return sorted({*self.source.keys()} ^ {*self._items, *self._unloaded})
+
     def read_again(self, keys: dict[Hashable, None]) -> Event | None:
         """Reads these items again. Returns the event to append, if there is one."""
         index = self.source.index()

@@ -86,13 +86,13 @@ class Store:
         self.sessions = SessionTable(
             self.journal, self.watches, self.index_table, self.effects, self.kv, self.prepared_queries
         )
-        self.catalog = Catalog(self.journal, self.watches, self.index_table)
+        self.config_entries = ConfigEntries(self.journal, self.watches, self.index_table)
+        self.catalog = Catalog(self.journal, self.watches, self.index_table, self.config_entries)
         self.locks = Locks(self.kv, self.sessions)
         self.status_history = StatusHistory(self.catalog)
         self.registration = Registration(self.catalog, self.sessions, self.status_history)
         self.autopilot = AutopilotTable(self.watches)
         self.ca = CATable(self.watches)
-        self.config_entries = ConfigEntries(self.journal, self.watches, self.index_table)
         self.acl = AclTables(self.journal, self.watches, self.index_table)
         self.applied_index = 0
         self.shift = 0

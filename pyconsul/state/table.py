@@ -93,6 +93,12 @@ class Table(Generic[K, V]):
             return list(map(rows.__getitem__, filter(keys.__contains__, rows)))
         return [rows[key] for key in sorted(keys)]  # type: ignore[type-var]
 
+    def first(self, index: str, value: Hashable, matches: Callable[[V], bool]) -> V | None:
+        """The first row of ``find`` that matches. Nothing is sorted if that is the very first."""
+        keys = self._indexes[index].get(value)
+        row = self.get(min(keys)) if keys else None  # type: ignore[type-var]
+        return row if row is not None and matches(row) else next(filter(matches, self.find(index, value)), None)
+
     def keys_with(self, index: str, value: Hashable) -> list[K]:
         """The primary keys of the rows that ``find`` would return, in no order."""
         return list(self._indexes[index].get(value, ()))

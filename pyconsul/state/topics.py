@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.model.catalog import Health
+from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.catalog import size_of
 from pyconsul.state.feed import CONNECT, SERVICE
 from pyconsul.state.store import Store
@@ -20,7 +21,11 @@ class ServiceHealth:
         self._catalog = store.catalog
 
     def keys(self) -> list[InstanceKey]:
-        return self._catalog.service_table.keys_with("connect" if self._connect else "name", self._service)
+        table = self._catalog.service_table
+        if not self._connect:
+            return table.keys_with("name", self._service)
+        gateways = self._catalog.gateway_instances(TERMINATING, self._service)
+        return [*table.keys_with("connect", self._service), *map(table.key_of, gateways)]
 
     def read(self, key: InstanceKey) -> Health | None:
         return self._catalog.health(key, self._service, connect=self._connect)

@@ -171,7 +171,7 @@ class Watches:
         return self._topics.add(("service", name.lower()), wake)
 
     def connect(self, name: str, wake: Wake) -> Handle:
-        """Fires when the index for reads of this service's Connect instances changes."""
+        """Fires when this service's Connect instances may have changed, its terminating gateways included."""
         return self._topics.add(("connect", name.lower()), wake)
 
     def __len__(self) -> int:
@@ -202,6 +202,18 @@ class Watches:
         """An item in a topic of the change feed may have changed."""
         if self.feed.touch(kind, name, key):
             self.pending = True
+
+    def touch_members(self, kind: str, name: str) -> None:
+        """A topic may have gained or lost items, which themselves are unchanged. Call it after the write."""
+        self.touch(kind, name)
+        topic = self.feed.topics.get((kind, name))
+        for key in () if topic is None else topic.added_or_removed():
+            self.touch_item(kind, name, key)
+
+    def followed(self, kind: str) -> list[str]:
+        """The names of the topics of this kind that have a watch or a subscriber."""
+        topics = (*self._topics, *(topic.source.name for topic in self.feed.topics.values()))
+        return list(dict.fromkeys(topic[1] for topic in topics if topic[0] == kind))
 
     def touch(self, *topic: str) -> None:
         if topic in self._topics:

@@ -11,6 +11,7 @@ from pyconsul.api.catalog.health_stream import StreamQuery, is_subscription
 from pyconsul.api.catalog.queries import (
     CachedRead,
     CatalogQuery,
+    WatchSet,
     has_meta,
     has_tags,
     node_meta_filter,
@@ -20,7 +21,6 @@ from pyconsul.api.catalog.queries import (
 )
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.mesh.central_config import instances_query
-from pyconsul.api.mesh.gateways import links
 from pyconsul.api.schemas import list_of, ref
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
@@ -78,7 +78,7 @@ def _may_read(call: Call) -> None:
 
 
 def connect(call: Call) -> CatalogQuery | StreamQuery:
-    """The proxies of a service, and its instances that use Connect natively."""
+    """The proxies and terminating gateways of a service, and its instances that use Connect natively."""
     name = call.argument_text
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
@@ -93,13 +93,13 @@ def connect(call: Call) -> CatalogQuery | StreamQuery:
     return StreamQuery(call, query, connect=True) if is_subscription(call) else query
 
 
-def service_dump(call: Call) -> CatalogQuery:
-    """The instances of all services, or of one ``kind``. For RPC only."""
-    kinds = call.query.all("kind")
+def of_kind(call: Call) -> CatalogQuery:
+    """The instances of all services of one ``kind``. For RPC only."""
+    kind = call.query.get("kind")
     return _instances(
         call,
         rows=lambda store: store.catalog.services(),
-        matches=lambda instance: not kinds or instance.kind in kinds,
+        matches=lambda instance: instance.kind == kind,
         index=lambda store: max(store.catalog.node_services_index, store.catalog.checks_index),
         watch=watch_tables("nodes", "services", "checks"),
     )
@@ -109,19 +109,19 @@ def ingress(call: Call) -> CatalogQuery:
     """The ingress gateways that a config entry connects with the service."""
     name = call.argument_text
 
-    def rows(store: Store) -> list[Service]:
-        gateways = [
-            entry.name
-            for entry in store.config_entries.of_kind(INGRESS)
-            if any(link["Service"]["Name"] == name for link in links(store, entry))
-        ]
-        found = [instance for gateway in gateways for instance in store.catalog.instances(gateway)]
-        return [instance for instance in found if instance.kind == INGRESS]
+    def watch(store: Store, wake: Wake) -> WatchHandle:
+        gateways, several = store.catalog.gateways, WatchSet(wake)
+        several.add(store.watches.table("config", several.fire))
+        if gateways.has_wildcard(INGRESS):
+            several.add(store.watches.connect(name, several.fire))
+        for gateway in gateways.of_service(INGRESS, name):
+            several.add(store.watches.service(gateway, several.fire))
+        return several
 
     def index(store: Store) -> int:
         return max(store.config_entries.index, store.catalog.node_services_index, store.catalog.checks_index)
 
-    return _instances(call, rows=rows, index=index, watch=watch_tables("config", "nodes", "services", "checks"))
+    return _instances(call, rows=lambda store: store.catalog.gateway_instances(INGRESS, name), index=index, watch=watch)
 
 
 def _instances(

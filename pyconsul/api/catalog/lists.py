@@ -136,7 +136,7 @@ def service(call: Call) -> CatalogQuery:
 
 
 def connect(call: Call) -> CatalogQuery:
-    """The proxies of a service, and its instances that use Connect natively."""
+    """The proxies and terminating gateways of a service, and its instances that use Connect natively."""
     name = call.argument_text
     return _instances(
         call,

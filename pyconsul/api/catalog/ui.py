@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
+from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, QueryHandler, Read, Route, require_argument
 from pyconsul.api.guards import ResourceName, argument
 from pyconsul.api.keys.txn import serialize_stored_check, serialize_stored_service
-from pyconsul.api.mesh.gateways import links_of
-from pyconsul.api.mesh.intention_match import matching_intentions
+from pyconsul.api.mesh.gateways import Link, gateway_entries, links_of
+from pyconsul.api.mesh.intention_match import all_intentions, by_precedence
 from pyconsul.api.mesh.intentions import serialize_intention
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec import json
@@ -60,9 +61,9 @@ class UiQuery(CatalogQuery):
 
     __slots__ = ()
 
-    def __init__(self, body: Callable[[Store], bytes | Chunks]) -> None:
+    def __init__(self, body: Callable[[Store], bytes | Chunks], body_format: BodyFormat = JSON) -> None:
         tables = watch_tables("nodes", "services", "checks", "config")
-        super().__init__(None, index=_index, watch=tables, body=body)
+        super().__init__(None, index=_index, watch=tables, body=body, body_format=body_format)
 
 
 def _index(store: Store) -> int:
@@ -133,7 +134,8 @@ class ServiceSummary:
         self.sources: set[str] = set()
         self.nodes: dict[str, None] = {}
         self.instances = 0
-        self.native = False
+        self.native = self.has_gateway = False
+        self.gateway_config: dict[str, Any] = {}
         self.proxy_modes: set[str] = set()
         self.statuses: dict[tuple[str, str], str] = {}
         """The statuses of the checks of all instances, their nodes and their proxies. A node's checks count once."""
@@ -167,46 +169,70 @@ class ServiceSummary:
             "ChecksPassing": counts[PASSING],
             "ChecksWarning": counts[WARNING],
             "ChecksCritical": counts[CRITICAL],
-            "GatewayConfig": {},
+            "GatewayConfig": self.gateway_config,
             "TransparentProxy": self.proxy_modes == {"transparent"},
             "ConnectNative": self.native,
             "ConnectedWithProxy": bool(self.proxy_modes),
-            "ConnectedWithGateway": False,
+            "ConnectedWithGateway": self.has_gateway,
         }
 
 
 def services(call: Call) -> UiQuery:
-    return UiQuery(lambda store: summarize(store, lambda store: store.catalog.services(), call.apply_filter))
+    def body(store: Store) -> Chunks:
+        summaries = Summaries()
+        yield from scan(
+            store,
+            lambda store: store.catalog.services(),
+            lambda part: summaries.add(call.apply_filter(with_health(store, part))),
+        )
+        links = yield from links_of(call.api, store, None)
+        yield from in_batches(links, summaries.count_links)
+        yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
+
+    return UiQuery(body)
 
 
 class GatewayQuery(UiQuery):
-    """A read of the services behind a gateway. While there are none, only config entries advance its index."""
+    """A read of the services behind a gateway. While it has no config entry, only config entries advance its index."""
 
     __slots__ = ()
 
-    def __init__(self, gateway: str, encode_body: Callable[[Store, list[str]], bytes | Chunks]) -> None:
-        super().__init__(lambda store: encode_body(store, _behind(store, gateway)))
-        self.index = lambda store: _index(store) if _behind(store, gateway) else store.config_entries.index
+    def __init__(self, call: Call, encode_body: Callable[[Store, list[Link]], Chunks]) -> None:
+        gateway = call.argument_text
+
+        def body(store: Store) -> Chunks:
+            links = yield from links_of(call.api, store, gateway)
+            yield from encode_body(store, links)
+
+        super().__init__(body)
+        self.index = lambda store: _index(store) if gateway_entries(store, gateway) else store.config_entries.index
 
 
-def _behind(store: Store, gateway: str) -> list[str]:
-    return sorted({link["Service"]["Name"] for link in links_of(store, gateway)})
+def _linked_names(links: list[Link]) -> list[str]:
+    return sorted({link["Service"]["Name"] for link in links})
 
 
 def gateway_services(call: Call) -> UiQuery:
-    def encode_body(store: Store, names: list[str]) -> bytes | Chunks:
-        return summarize(store, lambda store: [each for each in store.catalog.services() if each.service in names])
+    def encode_body(store: Store, links: list[Link]) -> Chunks:
+        summaries, names = Summaries(), _linked_names(links)
+        yield from scan(
+            store,
+            lambda store: [each for name in names for each in store.catalog.instances(name)],
+            lambda part: summaries.add(with_health(store, part)),
+        )
+        yield from in_batches(links, lambda part: summaries.add_linked(call, part))
+        yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
 
-    return GatewayQuery(call.argument_text, encode_body)
+    return GatewayQuery(call, encode_body)
 
 
 def gateway_intentions(call: Call) -> UiQuery:
-    def encode_body(store: Store, names: list[str]) -> bytes | Chunks:
-        return json.encode(
-            [serialize_intention(rule) for name in names for rule in matching_intentions(store, "destination", name)]
-        )
+    def encode_body(store: Store, links: list[Link]) -> Chunks:
+        names = {name.lower() for name in _linked_names(links)} | ({"*"} if links else set())
+        rules = (rule for rule in all_intentions(store, peered=True) if rule[0].name.lower() in names)
+        return encode_rows(by_precedence(rules), serialize_intention)
 
-    return GatewayQuery(call.argument_text, encode_body)
+    return GatewayQuery(call, encode_body)
 
 
 def with_health(store: Store, services: Iterable[Service]) -> Iterator[Health]:
@@ -230,6 +256,27 @@ class Summaries:
             if service.kind == CONNECT_PROXY:
                 self._of((service.proxy or {}).get("DestinationServiceName", "")).add_proxy(instance)
 
+    def count_links(self, links: Iterable[Link]) -> None:
+        """Notes the links of the gateways that are registered. Call it after ``add``."""
+        for link in links:
+            gateway, service = (self._by_name.get(link[end]["Name"]) for end in ("Gateway", "Service"))
+            if gateway is not None:
+                config = gateway.gateway_config
+                config["AssociatedServiceCount"] = config.get("AssociatedServiceCount", 0) + 1
+                if service is not None and service.instances:
+                    service.has_gateway = True
+
+    def add_linked(self, call: Call, links: Iterable[Link]) -> None:
+        """Adds the services of a gateway, even without instances, and their addresses at an ingress gateway."""
+        config, datacenter = call.api.config, call.datacenter or call.api.backend.datacenter
+        for link in links:
+            summary = self._of(link["Service"]["Name"])
+            if link.get("Port"):
+                domains = filter(None, (config.domain, config.dns.alt_domain))
+                hosts = link.get("Hosts") or [f"{summary.name}.ingress.{datacenter}.{each}" for each in domains]
+                addresses = summary.gateway_config.setdefault("Addresses", [])
+                addresses += [each for host in hosts if (each := f"{host.rstrip('.')}:{link['Port']}") not in addresses]
+
     def _of(self, name: str) -> ServiceSummary:
         found = self._by_name.get(name)
         if found is None:
@@ -239,16 +286,6 @@ class Summaries:
     def sorted(self) -> list[ServiceSummary]:
         """The summaries by name."""
         return [self._by_name[name] for name in sorted(self._by_name)]
-
-
-def summarize(
-    store: Store,
-    services: Callable[[Store], Sequence[Service]],
-    apply_filter: Callable[[Iterable[Health]], Iterable[Health]] = iter,
-) -> Chunks:
-    summaries = Summaries()
-    yield from scan(store, services, lambda part: summaries.add(apply_filter(with_health(store, part))))
-    yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
 
 
 # Overview

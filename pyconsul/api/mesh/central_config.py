@@ -14,7 +14,7 @@ from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import Forms
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, WatchSet, records_query
-from pyconsul.api.mesh.lookup import Fields, find_in
+from pyconsul.api.mesh.lookup import Fields
 from pyconsul.api.mesh.resolved_config import TRANSPARENT, ProxyRequest, ResolvedConfig, Upstream, resolve_config
 from pyconsul.model.catalog import Service
 from pyconsul.model.config_fields import whole
@@ -83,7 +83,7 @@ def merge_central_config(store: Store, service: Service) -> Service:
         proxy.get("MeshGateway"),
         [_id_of(upstream) for upstream in upstreams if _is_service(upstream)] if is_sidecar else (),
     )
-    found = resolve_config(find_in(store.config_entries), request)
+    found = resolve_config(store.config_entries.fields, request)
     defaults = {name: found.fields[name] for name in SETTINGS if name in found.fields}
     config = _with_defaults(proxy.get("Config") or {}, found.config)
     proxy = _with_defaults(proxy, defaults) | ({"Config": dict(sorted(config.items()))} if config else {})

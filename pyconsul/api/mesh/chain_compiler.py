@@ -16,6 +16,7 @@ from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.go_hash import integer, structure, text
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
+from pyconsul.model.config_entry import protocol_of
 from pyconsul.model.config_fields import whole
 
 ROUTER, SPLITTER, RESOLVER = "service-router", "service-splitter", "service-resolver"
@@ -370,14 +371,6 @@ class _Compiler:
             found.update(dict.fromkeys(new))
             todo += new
         return found
-
-
-def protocol_of(find: Find, service: str) -> str:
-    """The protocol of a service, from service-defaults or proxy-defaults."""
-    own = find("service-defaults", service)
-    if own is None:
-        own = {"Protocol": ((find("proxy-defaults", "global") or {}).get("Config") or {}).get("protocol")}
-    return str(own.get("Protocol") or "tcp").lower()
 
 
 def _float32(number: float) -> float:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pyconsul.api.call import Call
 from pyconsul.api.mesh.chain_compiler import RESOLVER, ROUTER, SPLITTER, ChainError, CompileRequest, compile_chain
 from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
-from pyconsul.api.mesh.lookup import Fields, Find, find_in
+from pyconsul.api.mesh.lookup import Fields, Find
 from pyconsul.codec.quote import quote
 from pyconsul.model.config_entry import INGRESS, INTENTIONS
 from pyconsul.state.config_entries import ConfigEntries
@@ -20,7 +20,7 @@ PROXY_DEFAULTS = "proxy-defaults"
 async def check_chains(call: Call, kind: str, name: str, fields: Fields | None) -> None:
     """Raises CallerError if the change introduces an error. ``fields``: None if the entry is deleted."""
     entries = call.api.consensus.store.config_entries
-    before = find_in(entries)
+    before = entries.fields
 
     def after(wanted: str, of: str) -> Fields | None:
         return fields if (wanted, of.lower()) == (kind, name.lower()) else before(wanted, of)
@@ -54,7 +54,7 @@ def _affected(entries: ConfigEntries, kind: str, name: str, fields: Fields | Non
     services = dict.fromkeys([name] if kind != PROXY_DEFAULTS else [])
     for each in RULES:
         for entry in entries.of_kind(each):
-            if kind == PROXY_DEFAULTS or name in _referenced_services(each, entry.fields):
+            if kind == PROXY_DEFAULTS or name in referenced_services(each, entry.fields):
                 services[entry.name] = None
     for service in services:
         yield _chain, service
@@ -62,11 +62,11 @@ def _affected(entries: ConfigEntries, kind: str, name: str, fields: Fields | Non
         if kind == PROXY_DEFAULTS or entry.name in services:
             yield _permissions, entry.name
     for entry in entries.of_kind(INGRESS):
-        if kind == PROXY_DEFAULTS or name in _referenced_services(INGRESS, entry.fields):
+        if kind == PROXY_DEFAULTS or name in referenced_services(INGRESS, entry.fields):
             yield _listeners(exactly=False), entry.name
 
 
-def _referenced_services(kind: str, fields: Fields) -> set[str]:
+def referenced_services(kind: str, fields: Fields) -> set[str]:
     """The services that an entry refers to."""
     targets: list[Fields] = []
     if kind == ROUTER:

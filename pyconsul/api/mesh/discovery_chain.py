@@ -12,7 +12,6 @@ from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.guards import argument
 from pyconsul.api.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
 from pyconsul.api.mesh.connect_ca import RootRead, check_enabled
-from pyconsul.api.mesh.lookup import find_in
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.codec.duration import parse_duration
@@ -51,7 +50,7 @@ def chain(call: Call) -> CatalogQuery:
     def body(store: Store) -> bytes:
         wanted = CompileRequest(call.argument_text, datacenter, trust_domain(call.api), **call.fields)
         try:
-            found = compile_chain(find_in(call.api.consensus.store.config_entries), wanted)
+            found = compile_chain(call.api.consensus.store.config_entries.fields, wanted)
         except ChainError as error:
             raise CallerError(f"failed to compile discovery chain: {error}", 500) from error
         return json.encode({"Chain": found})

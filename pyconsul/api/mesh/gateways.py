@@ -1,27 +1,35 @@
-"""The services that config entries link to gateways, for ``/v1/catalog/gateway-services`` and ``health/ingress``."""
+"""``/v1/catalog/gateway-services``, and the links of gateways as responses have them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Sequence
+from functools import partial
 from typing import Any
 
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.chunked_json import Chunks, encode_rows
+from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.guards import argument
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.codec import json
-from pyconsul.model.catalog import CONSUL_SERVICE
-from pyconsul.model.config_entry import INGRESS, TERMINATING, ConfigEntry
+from pyconsul.codec.quote import quote
+from pyconsul.model.config_entry import INGRESS, TERMINATING, ConfigEntry, protocol_of
+from pyconsul.state.gateways import GatewayLink
 from pyconsul.state.store import Store
+from pyconsul.system.time_slices import in_batches
+
+Link = dict[str, Any]
+"""A ``GatewayLink`` in JSON."""
 
 
 def gateway_services(call: Call) -> CatalogQuery:
     name = call.argument_text
 
-    def body(store: Store) -> bytes:
-        return json.encode(links_of(store, name))
+    def body(store: Store) -> Chunks:
+        links = yield from links_of(call.api, store, name)
+        yield from encode_rows(links, dict)
 
     def index(store: Store) -> int:
         return max(store.config_entries.index, store.catalog.services_index)
@@ -29,44 +37,56 @@ def gateway_services(call: Call) -> CatalogQuery:
     return CatalogQuery(call.options.mode, index=index, watch=watch_tables("config", "services"), body=body)
 
 
-def links_of(store: Store, gateway: str) -> list[dict[str, Any]]:
-    """The services of a gateway, whatever its kind, that the token may read."""
-    entries = (store.config_entries.get(kind, gateway) for kind in (INGRESS, TERMINATING))
-    found = [link for entry in entries if entry is not None for link in links(store, entry)]
-    if isinstance(store, FilteredStore):
-        return store.acl_filter.only(found, "service:read", lambda link: link["Service"]["Name"])
+def gateway_entries(store: Store, gateway: str | None) -> list[ConfigEntry]:
+    """The config entries of a gateway, whatever its kind; with None, those of all gateways."""
+    entries, kinds = store.config_entries, (INGRESS, TERMINATING)
+    if gateway is None:
+        return [entry for kind in kinds for entry in entries.of_kind(kind)]
+    return [entry for kind in kinds if (entry := entries.get(kind, gateway))]
+
+
+def links_of(api: Api, store: Store, gateway: str | None) -> Generator[bytes, None, list[Link]]:
+    """Finds in steps the links of a gateway (None: of all) to the services that the token may read."""
+    gateways, found = store.catalog.gateways, []
+
+    def add(entry: ConfigEntry, services: Sequence[str]) -> None:
+        for link in gateways.candidates(entry, services):
+            if not gateways.is_active(link):
+                _warn_of_protocol(api, link)
+            elif not isinstance(store, FilteredStore) or store.acl_filter.allows("service:read", link.service):
+                found.append(_serialize(store, link))
+
+    for entry in gateway_entries(store, gateway):
+        yield from in_batches(gateways.candidate_names(entry), partial(add, entry))
     return found
 
 
-def links(store: Store, entry: ConfigEntry) -> list[dict[str, Any]]:
-    """The services of a gateway, sorted by name. ``*`` stands for all that the entry does not name."""
-    given = list(_ingress(entry) if entry.kind == INGRESS else _terminating(entry))
-    named = {name for name, _ in given}
-    found = []
-    for name, fields in given:
-        wildcard = {"FromWildcard": True} if name == "*" else {}
-        for service in sorted(_plain_services(store) - named) if name == "*" else [name]:
-            serialized = {name: value for name, value in fields.items() if value}
-            gateway = {"Gateway": {"Name": entry.name}, "Service": {"Name": service}, "GatewayKind": entry.kind}
-            found.append(gateway | serialized | wildcard)
-    return sorted(found, key=lambda link: (link["Service"]["Name"], link.get("Port", 0)))
+def _serialize(store: Store, link: GatewayLink) -> Link:
+    entry = link.gateway
+    fields = {
+        "Gateway": {"Name": entry.name},
+        "Service": {"Name": link.service},
+        "GatewayKind": entry.kind,
+        **link.settings,
+        "FromWildcard": link.from_wildcard,
+        "ServiceKind": store.catalog.gateways.service_kind(link.service) if entry.kind == TERMINATING else "",
+        "CreateIndex": entry.modify_index,
+        "ModifyIndex": entry.modify_index,
+    }
+    return {name: value for name, value in fields.items() if value}
 
 
-def _ingress(entry: ConfigEntry) -> Iterator[tuple[str, dict[str, Any]]]:
-    for listener in entry.fields.get("Listeners") or []:
-        fields = {"Port": listener.get("Port"), "Protocol": listener.get("Protocol") or "tcp"}
-        for service in listener.get("Services") or []:
-            yield service["Name"], fields | {"Hosts": service.get("Hosts")}
-
-
-def _terminating(entry: ConfigEntry) -> Iterator[tuple[str, dict[str, Any]]]:
-    for service in entry.fields.get("Services") or []:
-        yield service["Name"], {name: service.get(name) for name in ("CAFile", "CertFile", "KeyFile", "SNI")}
-
-
-def _plain_services(store: Store) -> set[str]:
-    """Neither proxies nor gateways, nor the servers themselves."""
-    return {each.service for each in store.catalog.services() if not each.kind and each.service != CONSUL_SERVICE}
+def _warn_of_protocol(api: Api, link: GatewayLink) -> None:
+    """Up to 0.3.0 a wildcard ignored protocols, but left out the services that any listener of the gateway lists."""
+    entries, wanted = api.consensus.store.config_entries, link.settings["Protocol"]
+    if link.gateway not in entries.gateways_listing(INGRESS, link.service):
+        api.wildcard_warnings.warn(
+            (link.gateway.name, link.service),
+            f"The ingress gateway {quote(link.gateway.name)} does not publish the service {quote(link.service)} on "
+            f"port {link.settings['Port']}: its protocol is {protocol_of(entries.fields, link.service)}, and the "
+            f"wildcard stands for {wanted} services. Versions up to 0.3.0 published it. To publish it there, "
+            f"set Protocol = {quote(wanted)} in its service-defaults",
+        )
 
 
 ROUTES = (

@@ -5,43 +5,53 @@ HTTP reference, "For web UIs".
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.ui import SOURCE, ServiceSummary, Summaries, UiQuery, with_health
+from pyconsul.api.chunked_json import Chunks, scan
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.chain_compiler import protocol_of
-from pyconsul.api.mesh.gateways import links, links_of
+from pyconsul.api.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
+from pyconsul.api.mesh.chain_validation import RULES, referenced_services
+from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
+from pyconsul.api.mesh.gateways import links_of
 from pyconsul.api.mesh.intention_match import decide, deciding_intention
-from pyconsul.api.mesh.lookup import find_in
+from pyconsul.api.mesh.resolved_config import TRANSPARENT
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
-from pyconsul.model.catalog import Service
-from pyconsul.model.config_entry import INGRESS
+from pyconsul.model.catalog import CONSUL_SERVICE, Health, Service
+from pyconsul.model.config_entry import INGRESS, listed_services, protocol_of
 from pyconsul.state.catalog import CONNECT_PROXY
 from pyconsul.state.store import Store
+from pyconsul.system.time_slices import in_batches
 
 PREPARED_QUERY = "prepared_query"
 """The type of a destination that is no service."""
-REGISTERED = "proxy-registration"
-"""The ``Source`` of a connection: how it was found."""
+REGISTERED, ROUTING_CONFIG = "proxy-registration", "routing-config"
+"""Sources of a connection: a proxy or gateway names the upstream; the upstream exists only in config entries."""
 
 Decision = dict[str, Any]
 
 
-class Topology(NamedTuple):
-    """``upstreams``, ``downstreams``: the intention decision for each, by service name."""
+class Neighbours(NamedTuple):
+    """The upstreams or the downstreams. ``instances`` include their proxies. The others are by service name."""
 
+    instances: list[Health]
+    decisions: dict[str, Decision]
+    sources: dict[str, str]
+
+
+class Topology(NamedTuple):
     protocol: str
     is_transparent: bool
-    upstreams: dict[str, Decision]
-    downstreams: dict[str, Decision]
+    upstreams: Neighbours
+    downstreams: Neighbours
 
 
 def _kind(call: Call) -> str:
@@ -58,66 +68,142 @@ def check_kind(call: Call) -> None:
     _kind(call)
 
 
-def topology_finder(call: Call) -> Callable[[Store], Topology]:
-    """Returns the function that computes the topology of the requested service. Raises CallerError."""
+def topology_query(call: Call, encode: Callable[[Store, Topology], Chunks]) -> UiQuery:
+    """A query for the topology of the requested service. Raises CallerError."""
     name, kind = call.argument_text, _kind(call)
     if not call.api.config.connect.enabled:
         chain = f'failed to fetch discovery chain for "{name}": no cluster ca config setup'
         raise CallerError(f'failed to get sources for discovery chain target "{name}": {chain}', 500)
 
-    def find(store: Store) -> Topology:
-        upstreams = {link["Service"]["Name"] for link in links_of(store, name)} if kind else _upstreams(store, name)
-        downstreams = set() if kind else _downstreams(store, name)
-        proxies = [each for each in store.catalog.connect_instances(name) if each.kind == CONNECT_PROXY]
-        return Topology(
-            protocol_of(find_in(store.config_entries), name),
-            bool(proxies) and all(_proxy(each).get("Mode") == "transparent" for each in proxies),
-            {each: _decision(call.api, name, each) for each in upstreams},
-            {each: _decision(call.api, each, name) for each in downstreams},
-        )
-
-    return find
-
-
-def topology(call: Call) -> UiQuery:
-    check_kind(call)
-    find = topology_finder(call)
-
-    def body(store: Store) -> bytes:
-        found = find(store)
-        fields = {
-            "Protocol": found.protocol,
-            "TransparentProxy": found.is_transparent,
-            "Upstreams": _summaries(store, found.upstreams),
-            "Downstreams": _summaries(store, found.downstreams),
-            "FilteredByACLs": isinstance(store, FilteredStore) and store.filtered_by_acls,
-        }
-        return json.encode(fields)
+    def body(store: Store) -> Chunks:
+        found = yield from _find(call.api, store, name, kind)
+        yield from encode(store, found)
 
     return UiQuery(body)
 
 
-def _upstreams(store: Store, name: str) -> set[str]:
-    """The upstreams that the proxies of the service are registered with."""
-    return {
-        destination
-        for proxy in store.catalog.connect_instances(name)
-        if proxy.kind == CONNECT_PROXY
-        for destination in _destinations(proxy)
-    }
+def topology(call: Call) -> UiQuery:
+    check_kind(call)
+
+    def encode(store: Store, found: Topology) -> Chunks:
+        is_filtered = isinstance(store, FilteredStore) and store.filtered_by_acls
+        return encode_topology(found, call.api.backend.datacenter, filtered_by_acls=is_filtered)
+
+    return topology_query(call, encode)
 
 
-def _downstreams(store: Store, name: str) -> set[str]:
-    """Services whose proxies connect to it, and ingress gateways."""
-    sources = {
-        _proxy(service).get("DestinationServiceName", "")
-        for service in store.catalog.services()
-        if service.kind == CONNECT_PROXY and name in _destinations(service)
-    }
-    gateways = store.config_entries.of_kind(INGRESS)
-    return sources | {
-        entry.name for entry in gateways if any(link["Service"]["Name"] == name for link in links(store, entry))
-    }
+def encode_topology(found: Topology, datacenter: str, *, filtered_by_acls: bool) -> Chunks:
+    """The HTTP response, which has summaries in place of instances."""
+    fields: dict[str, Any] = {"Protocol": found.protocol, "TransparentProxy": found.is_transparent}
+    for end, (instances, decisions, sources) in (("Upstreams", found.upstreams), ("Downstreams", found.downstreams)):
+        summaries = Summaries()
+        yield from in_batches(instances, summaries.add)
+        shown = {each.name: each for each in summaries.sorted() if each.kind in ("", INGRESS)}
+        for name in sorted(name for name, source in sources.items() if source == ROUTING_CONFIG):
+            shown.setdefault(name, ServiceSummary(name)).datacenter = datacenter
+        fields[end] = [
+            {**summary.serialize(), "Source": sources[name], "Intention": decisions[name]}
+            for name, summary in shown.items()
+            if name in decisions
+        ]
+    yield json.encode(fields | {"FilteredByACLs": filtered_by_acls})
+
+
+def _find(api: Api, store: Store, name: str, kind: str) -> Generator[bytes, None, Topology]:
+    own = [] if kind else store.catalog.connect_instances(name)
+    links = yield from links_of(api, store, name)
+    upstreams = {link["Service"]["Name"] for link in links if link["GatewayKind"] == INGRESS}
+    upstreams.update(destination for proxy in own for destination in _destinations(proxy))
+    aliases = set(_chains_to(api, name))
+    downstreams = {gateway for alias in aliases for gateway in store.catalog.gateways.of_service(INGRESS, alias)}
+    plain, proxied, dialing_any = set[str](), set[str](), set[str]()
+
+    def add(instances: Sequence[Service]) -> None:
+        for each in instances:
+            service = each.service
+            if each.kind == CONNECT_PROXY:
+                service = _proxy(each).get("DestinationServiceName", "")
+                proxied.add(service)
+                if not aliases.isdisjoint(_destinations(each)):
+                    downstreams.add(service)
+            elif not each.kind:
+                plain.add(service)
+            if _dials_any(each):
+                dialing_any.add(service)
+
+    yield from scan(store, lambda store: store.catalog.services(), add)
+    routed = {entry.name for rule in RULES for entry in store.config_entries.of_kind(rule)}
+    reachable = plain | proxied | routed if any(map(_dials_any, own)) else set()
+    never = {name, CONSUL_SERVICE}
+    up = yield from _neighbours(store, upstreams, reachable - never, lambda other: _decision(api, name, other))
+    down = yield from _neighbours(
+        store, downstreams, (plain & dialing_any) - never, lambda other: _decision(api, other, name)
+    )
+    up.sources.update(dict.fromkeys((routed - plain) & up.sources.keys(), ROUTING_CONFIG))
+    protocol = _ingress_protocol(store, name) if kind else protocol_of(store.config_entries.fields, name)
+    return Topology(protocol, {_proxy(each).get("Mode") for each in own} == {TRANSPARENT}, up, down)
+
+
+def _neighbours(
+    store: Store, registered: set[str], if_allowed: set[str], decision_for: Callable[[str], Decision]
+) -> Generator[bytes, None, Neighbours]:
+    """``if_allowed``: services that are neighbours only if intentions let at least some requests pass."""
+    found, catalog = Neighbours([], {}, {}), store.catalog
+    instances: dict[tuple[str, str], Service] = {}
+
+    def add(names: Iterable[str]) -> None:
+        if isinstance(store, FilteredStore):
+            names = store.acl_filter.only(names, "service:read", str)
+        for name in names:
+            decision = decision_for(name)
+            if name in registered or decision["Allowed"] or decision["HasPermissions"]:
+                found.decisions[name] = decision
+                found.sources[name] = REGISTERED if name in registered else _intention_source(decision)
+                for each in (*catalog.instances(name), *catalog.connect_instances(name)):
+                    instances[each.node, each.id] = each
+
+    yield from in_batches(sorted(registered | if_allowed), add)
+    yield from in_batches(list(instances.values()), lambda part: found.instances.extend(with_health(store, part)))
+    return found
+
+
+def _intention_source(decision: Decision) -> str:
+    if decision["HasExact"]:
+        return "specific-intention"
+    return "default-allow" if decision["DefaultAllow"] else "wildcard-intention"
+
+
+def _chains_to(api: Api, target: str) -> Iterator[str]:
+    """The services whose discovery chains lead to the target. Its own does, unless it is redirected."""
+    entries = api.consensus.store.config_entries
+    referrers: dict[str, list[str]] = {}
+    for entry in (entry for rule in RULES for entry in entries.of_kind(rule)):
+        for service in referenced_services(entry.kind, entry.fields):
+            referrers.setdefault(service, []).append(entry.name)
+    candidates = [target]
+    for name in candidates:
+        candidates += referrers.pop(name, ())
+    for name in set(candidates):
+        try:
+            chain = compile_chain(entries.fields, CompileRequest(name, api.backend.datacenter, "consul"))
+        except ChainError:
+            continue  # it leads nowhere; a read of the chain tells why
+        if any(each["Service"] == target for each in chain["Targets"].values()):
+            yield name
+
+
+def _ingress_protocol(store: Store, gateway: str) -> str:
+    """The protocol of a gateway's metrics: http only if all listeners speak a form of it."""
+    entry = store.config_entries.get(INGRESS, gateway)
+    if entry is None:
+        return ""
+    protocols = {settings["Protocol"] for _, settings in listed_services(entry)}
+    return "http" if protocols and protocols.issubset(HTTP_PROTOCOLS) else "tcp"
+
+
+def _dials_any(instance: Service) -> bool:
+    """Whether it can connect to services without registering them as upstreams."""
+    return _proxy(instance).get("Mode") == TRANSPARENT or bool((instance.connect or {}).get("Native"))
 
 
 def _proxy(service: Service) -> dict[str, Any]:
@@ -128,16 +214,6 @@ def _destinations(proxy: Service) -> Iterator[str]:
     for upstream in _proxy(proxy).get("Upstreams") or []:
         if upstream.get("DestinationType") != PREPARED_QUERY:
             yield upstream.get("DestinationName", "")
-
-
-def _summaries(store: Store, decisions: dict[str, Decision]) -> list[dict[str, Any]]:
-    """Summaries of the services at the other end of connections, and whether each is allowed."""
-    services = [each for each in store.catalog.services() if each.service in decisions]
-    return [
-        {**summary, "Source": REGISTERED, "Intention": decisions[summary["Name"]]}
-        for summary in map(ServiceSummary.serialize, Summaries(with_health(store, services)).sorted())
-        if summary["Name"] in decisions
-    ]
 
 
 def _decision(api: Api, source: str, destination: str) -> Decision:

@@ -17,11 +17,12 @@ from pyconsul.api.chunked_json import Chunks, encode_rows
 from pyconsul.api.endpoint import BlockingRead, Read, Route
 from pyconsul.api.guards import argument
 from pyconsul.api.mesh.connect_ca import check_enabled
-from pyconsul.api.mesh.gateways import links, links_of
+from pyconsul.api.mesh.gateways import Link
 from pyconsul.api.mesh.intention_match import allowed_destinations
-from pyconsul.api.mesh.topology import REGISTERED, topology_finder
+from pyconsul.api.mesh.topology import Topology, topology_query
 from pyconsul.codec import json
 from pyconsul.model.catalog import CONSUL_SERVICE, Health
+from pyconsul.model.config_entry import SERVICE_DEFAULTS, is_destination
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
@@ -55,9 +56,8 @@ def service_names(call: Call) -> CatalogQuery:
 
 def gateway_service_dump(call: Call) -> UiQuery:
     """The instances of each service of a gateway, or the service alone while it has none."""
-    gateway = call.argument_text
 
-    def show(store: Store, names: list[str]) -> Chunks:
+    def show(store: Store, links: list[Link]) -> Chunks:
         found: list[tuple[dict[str, Any], Health | None]] = []
 
         def add(some: Sequence[dict[str, Any]]) -> None:
@@ -65,10 +65,10 @@ def gateway_service_dump(call: Call) -> UiQuery:
                 instances: Sequence[Health | None] = _instances(store, link["Service"]["Name"]) or [None]
                 found.extend((link, instance) for instance in instances)
 
-        yield from in_batches(links_of(store, gateway), add)
+        yield from in_batches(links, add)
         yield from encode_rows(found, _gateway_row)
 
-    return GatewayQuery(gateway, show)
+    return GatewayQuery(call, show)
 
 
 def _gateway_row(row: tuple[dict[str, Any], Health | None]) -> dict[str, Any]:
@@ -81,12 +81,7 @@ def service_gateways(call: Call) -> UiQuery:
     name, kind = call.argument_text, call.query.get("kind")
 
     def body(store: Store) -> Chunks:
-        gateways = [
-            entry.name
-            for entry in store.config_entries.of_kind(kind)
-            if any(link["Service"]["Name"] == name for link in links(store, entry))
-        ]
-        return encode_rows([each for gateway in gateways for each in _instances(store, gateway)], serialize_health)
+        return encode_rows(list(with_health(store, store.catalog.gateway_instances(kind, name))), serialize_health)
 
     return UiQuery(body)
 
@@ -111,25 +106,23 @@ def _services(store: Store) -> Iterable[str]:
 
 def _destinations(store: Store) -> Iterable[str]:
     """The destinations outside the mesh."""
-    return (entry.name for entry in store.config_entries.of_kind("service-defaults") if entry.fields.get("Destination"))
+    return (entry.name for entry in store.config_entries.of_kind(SERVICE_DEFAULTS) if is_destination(entry))
 
 
 def topology(call: Call) -> UiQuery:
-    found = topology_finder(call)
-
-    def body(store: Store) -> Chunks:
-        about = found(store)
-        result: dict[str, Any] = {"MetricsProtocol": about.protocol, "TransparentProxy": about.is_transparent}
-        for end, decisions in (("Upstream", about.upstreams), ("Downstream", about.downstreams)):
+    def encode(store: Store, found: Topology) -> Chunks:
+        result: dict[str, Any] = {"MetricsProtocol": found.protocol, "TransparentProxy": found.is_transparent}
+        for end, neighbours in (("Upstream", found.upstreams), ("Downstream", found.downstreams)):
             instances: list[dict[str, Any]] = []
-            add = partial(_add_serialized, instances)
-            for name in sorted(decisions):
-                yield from in_batches(_instances(store, name), add)
-            result |= {f"{end}s": instances, f"{end}Decisions": decisions}
-            result[f"{end}Sources"] = dict.fromkeys(decisions, REGISTERED)
+            yield from in_batches(neighbours.instances, partial(_add_serialized, instances))
+            result |= {
+                f"{end}s": instances,
+                f"{end}Decisions": neighbours.decisions,
+                f"{end}Sources": neighbours.sources,
+            }
         yield json.encode(result)
 
-    return UiQuery(body)
+    return topology_query(call, encode)
 
 
 def _add_serialized(to: list[dict[str, Any]], instances: Iterable[Health]) -> None:

@@ -75,8 +75,7 @@ def encode_result(binding: RpcBinding, response: Response) -> bytes:
 async def append_result(binding: RpcBinding, response: Response, reply: bytearray, pause: Pause) -> None:
     """The same in time slices: a list row by row. A value of another kind is collected as JSON first."""
     if response.head == MSGPACK.head:
-        reply += _prefix(response.info, binding.field)
-        await _append_packed(response, reply, pause)
+        await _append_packed(_prefix(response.info, binding.field), response, reply, pause)
         return
     begin, head, count = len(reply), 0, 0
     async for piece in chunks_of(response, pause):
@@ -96,11 +95,20 @@ async def append_result(binding: RpcBinding, response: Response, reply: bytearra
         reply[begin:] = encode_result(binding, whole)
 
 
-async def _append_packed(response: Response, reply: bytearray, pause: Pause) -> None:
-    """The chunks are lists, which are joined, or one value of another type."""
+async def _append_packed(prefix: bytes, response: Response, reply: bytearray, pause: Pause) -> None:
+    """The chunks are lists, which are joined, or one value of another type.
+
+    A small map after the lists has further fields of the reply.
+    """
+    begin = len(reply)
+    reply += prefix
     head, count = len(reply), 0
     async for piece in chunks_of(response, pause):
         part = _split_list(piece)
+        if part is None and len(reply) > head:
+            reply[begin] += piece[0] & 15  # both maps have their size in their first byte
+            reply += piece[1:]
+            continue
         if part is None:
             reply += piece
             continue

@@ -9,7 +9,6 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.lookup import find_in
 from pyconsul.api.mesh.resolved_config import ProxyRequest, Upstream, resolve_config
 from pyconsul.codec import json
 from pyconsul.rpc.wire.argument import Argument
@@ -23,7 +22,7 @@ def resolve_service_config(call: Call) -> CatalogQuery:
     asking = ProxyRequest(call.argument_text, mode, {"Mode": gateway}, [Upstream(*each) for each in upstreams])
 
     def body(store: Store) -> bytes:
-        fields, config, configs = resolve_config(find_in(call.api.consensus.store.config_entries), asking)
+        fields, config, configs = resolve_config(call.api.consensus.store.config_entries.fields, asking)
         upstream_configs = [
             {"Upstream": {"ServiceName": {"Name": name}, "Peer": peer}, "Config": config_}
             for (name, peer), config_ in configs.items()

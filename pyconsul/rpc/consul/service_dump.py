@@ -5,13 +5,44 @@ instances at an address, for its DNS; prepared queries of other datacenters (``P
 from __future__ import annotations
 
 from pyconsul.api.bodies import Body
-from pyconsul.api.catalog.health import service_dump
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.as_json import HEALTH_FORMS
+from pyconsul.api.catalog.health import of_kind
 from pyconsul.api.catalog.lists import at_address
 from pyconsul.api.catalog.prepared_queries import FIELDS, ExecuteRemoteQuery, PreparedRead
+from pyconsul.api.catalog.queries import CatalogQuery
+from pyconsul.api.catalog.ui import UiQuery, with_health
+from pyconsul.api.chunked_json import Chunks, encode_rows, scan
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import filtered
+from pyconsul.api.mesh.gateways import links_of
 from pyconsul.codec.filters import Filters
-from pyconsul.model.catalog import HEALTH
+from pyconsul.model.catalog import HEALTH, Health
+from pyconsul.state.store import Store
+
+
+def service_dump(call: Call) -> CatalogQuery:
+    """Proxies ask for one kind of service. The web UI asks for all, and gets the links of gateways, too."""
+    if "kind" in call.query:
+        return of_kind(call)
+    body_format = call.body_format
+
+    def body(store: Store) -> Chunks:
+        found: list[Health] = []
+        yield from scan(
+            store,
+            lambda store: store.catalog.services(),
+            lambda part: found.extend(call.apply_filter(with_health(store, part))),
+        )
+        links = yield from links_of(call.api, store, None)
+        if links:
+            yield b""  # several chunks follow
+        yield from encode_rows(found, body_format.form(HEALTH_FORMS), body_format)
+        if links:
+            yield body_format.encode({"Gateways": links})
+
+    return UiQuery(body, body_format)
+
 
 PATH = "/service-dump"
 ROUTE = Route(

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.dns.names import CONNECT, INGRESS
 from pyconsul.errors import DecodeError, NotFoundError, PyconsulError
 from pyconsul.model.catalog import Health, Service
 from pyconsul.model.prepared_query import PreparedQuery
@@ -49,9 +50,17 @@ class RemoteSearch:
         health = _health({"Node": found["Node"], "Service": {}, "Checks": []})
         return LookupResult([health._replace(service=Service(health.node.node, "", ""))], datacenter)
 
-    async def service(self, datacenter: str, name: str, tag: str, connect: bool, secret: str) -> LookupResult:
+    async def service(self, datacenter: str, name: str, tag: str, kind: str, secret: str) -> LookupResult:
         tags = {"TagFilter": True, "ServiceTags": [tag]} if tag else {}
-        result = await self._call(datacenter, "Health.ServiceNodes", secret, ServiceName=name, Connect=connect, **tags)
+        result = await self._call(
+            datacenter,
+            "Health.ServiceNodes",
+            secret,
+            ServiceName=name,
+            Connect=kind == CONNECT,
+            Ingress=kind == INGRESS,
+            **tags,
+        )
         return LookupResult(await _instances(result), datacenter)
 
     async def execute(self, datacenter: str, name: str, secret: str) -> LookupResult:

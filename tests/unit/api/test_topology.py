@@ -44,7 +44,8 @@ async def test_the_topology_lists_upstreams_and_downstreams() -> None:
     db = await agent.ask("GET", f"{TOPOLOGY}/db?kind=")
     assert (db["Protocol"], db["Upstreams"], allowed(db["Downstreams"])) == ("tcp", [], {"web": False})
     edge = await agent.ask("GET", f"{TOPOLOGY}/edge?kind=ingress-gateway")
-    assert (allowed(edge["Upstreams"]), edge["Downstreams"]) == ({"web": True}, [])
+    assert (edge["Protocol"], allowed(edge["Upstreams"])) == ("http", {"web": True})
+    assert [(each["Name"], each["Source"]) for each in edge["Downstreams"]] == [("web", "default-allow")]
 
 
 async def test_the_topology_needs_a_connect_ca() -> None:

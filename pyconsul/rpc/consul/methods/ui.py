@@ -7,9 +7,9 @@ from typing import Any
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.ui import ServiceSummary, Summaries
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows
-from pyconsul.api.mesh.topology import check_kind
+from pyconsul.api.mesh.topology import Neighbours, Topology, check_kind, encode_topology
 from pyconsul.errors import DecodeError
-from pyconsul.net.http.response import Response, json_response
+from pyconsul.net.http.response import Response
 from pyconsul.rpc.consul import mesh_reads, responses, service_dump, shapes
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding
@@ -47,8 +47,12 @@ def _node(call: Call, nodes: Any, reply: Fields) -> Response:
 def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
     def steps() -> Chunks:
         summaries = Summaries()
-        rows = [row for row in instances or () if row.get("Node")]  # a gateway's service may have no instance
-        yield from in_batches(rows, lambda part: summaries.add(map(responses.health, part)))
+        # A gateway's service has a row for each link and instance, or one without an instance.
+        rows = {(row["Node"]["Node"], row["Service"]["ID"]): row for row in instances or () if row.get("Node")}
+        yield from in_batches(list(rows.values()), lambda part: summaries.add(map(responses.health, part)))
+        links = [row["GatewayService"] for row in instances or () if row.get("GatewayService")]
+        yield from in_batches(links, lambda part: summaries.add_linked(call, map(responses.readable, part)))
+        yield from in_batches(reply.get("Gateways") or (), summaries.count_links)
         yield from encode_rows(summaries.sorted(), ServiceSummary.serialize)
 
     return chunked_response(steps(), render.reply_info(reply))
@@ -56,16 +60,17 @@ def _summaries(call: Call, instances: Any, reply: Fields) -> Response:
 
 def _topology(call: Call, value: Any, reply: Fields) -> Response:
     found = responses.readable(value or {})
-    topology = {"Protocol": found["MetricsProtocol"] or "", "TransparentProxy": bool(found["TransparentProxy"])}
-    for end in ("Upstream", "Downstream"):
-        decisions, sources = found[f"{end}Decisions"] or {}, found[f"{end}Sources"] or {}
-        topology[f"{end}s"] = [
-            {**ServiceSummary.serialize(each), "Source": sources[each.name], "Intention": decisions[each.name]}
-            for each in Summaries(map(responses.health, found[f"{end}s"] or ())).sorted()
-            if each.name in decisions
-        ]
-    topology["FilteredByACLs"] = bool(reply.get("ResultsFilteredByACLs"))
-    return json_response(topology, info=render.reply_info(reply))
+    upstreams, downstreams = (
+        Neighbours(
+            list(map(responses.health, found[f"{end}s"] or ())),
+            found[f"{end}Decisions"] or {},
+            found[f"{end}Sources"] or {},
+        )
+        for end in ("Upstream", "Downstream")
+    )
+    topology = Topology(found["MetricsProtocol"] or "", bool(found["TransparentProxy"]), upstreams, downstreams)
+    info = render.reply_info(reply)
+    return chunked_response(encode_topology(topology, call.datacenter, filtered_by_acls=info.filtered_by_acls), info)
 
 
 ROWS: Rows = (
