@@ -108,7 +108,11 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
             assert site.writes == []
             for agent in (east, west):
                 register_service(agent, "twin", "critical", [])
+            register_service(west, "west", "warning", [])
+            site.open("dc2/overview")
+            expect(page.locator(".effects")).to_contain_text("west has no passing instance since")
             site.open("dc2/services/twin/instances/outside/twin/health-checks")
+            expect(page.get_by_text("Recent changes")).to_be_visible()
             page.get_by_role("button", name="Deregister").click()
             page.get_by_role("dialog").get_by_role("button", name="Deregister").click()
             expect(page.get_by_text("Deregistered twin")).to_be_visible()

@@ -31,7 +31,7 @@ def test_the_tutorials_bookmark_shows_the_registered_engines(site: BrowserTab) -
 
 def test_the_overview_says_in_a_sentence_how_the_cluster_is(site: BrowserTab, seeded: Cluster) -> None:
     page = site.open("")
-    expect(page.locator("#verdict")).to_have_text("Attention. 1 service is critical. 1 service has a warning.")
+    expect(page.locator("#verdict")).to_have_text("Attention. db and cache have no passing instance.")
     expect(page.locator(".alarms")).to_contain_text("connect: connection refused")
     assert site.path == "dc1/overview"
     expect(page.locator(".boot")).to_have_count(0)

@@ -15,6 +15,8 @@ export interface Cause {
   /** The check of the first place; those of the others are like it. */
   check: CheckRow;
   places: Place[];
+  /** The checks of all places. */
+  checks: CheckRow[];
 }
 
 /** Outputs that agree so far have one cause. Less than the servers send, whose cut depends on lengths of addresses. */
@@ -68,8 +70,9 @@ export function causesOf({ nodes }: Catalog): Cause[] {
     const state = stateOfCheck(check);
     const service = place.instance?.service.Service ?? "";
     const key = JSON.stringify([state, service, essenceOf(check, place)]);
-    const cause = causes.get(key) ?? { key, state, service, check, places: [] };
+    const cause = causes.get(key) ?? { key, state, service, check, places: [], checks: [] };
     causes.set(key, cause);
+    cause.checks.push(check);
     if (cause.places.at(-1) !== place) cause.places.push(place);
   };
   for (const node of nodes) {

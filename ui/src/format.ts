@@ -46,11 +46,12 @@ export function formatDate(time: string): string {
 }
 
 /** The time of today, else the day with it. */
-export function formatWhen(time: string): string {
+export function formatWhen(time: string, second?: "2-digit"): string {
   const date = new Date(time);
-  if (date.toDateString() === new Date().toDateString()) return date.toLocaleTimeString("en-GB", { timeStyle: "short" });
+  const clock = { hour: "2-digit", minute: "2-digit", second } as const;
+  if (date.toDateString() === new Date().toDateString()) return date.toLocaleTimeString("en-GB", clock);
   const year = date.getFullYear() === new Date().getFullYear() ? undefined : "numeric";
-  return date.toLocaleString("en-GB", { day: "numeric", month: "short", year, hour: "2-digit", minute: "2-digit" });
+  return date.toLocaleString("en-GB", { day: "numeric", month: "short", year, ...clock });
 }
 
 /** As one word for a shell. */

@@ -121,11 +121,12 @@ class Watch<T> implements Live<T> {
     });
   }
 
-  /** As if the agent had refused. */
+  /** As if the agent had refused. Nothing counts as read then, or pages would take the lack of data for a deletion. */
   private refuse(): void {
     const [permission, segment] = this.options.permission ?? [];
     batch(() => {
       this.data.value = undefined;
+      this.at.value = 0;
       this.status.value = 403;
       this.error.value = new HttpError(403, permission ? `This needs the permission ${permission}${segment ? ` on ${segment}` : ""}` : "The agent does not know the token");
     });

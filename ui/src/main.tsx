@@ -1,11 +1,13 @@
 import { render } from "preact";
 import { App } from "./app";
+import { startBidiIsolation } from "./bidi";
 import { startMonitor } from "./cluster";
 import { startLookingForDocker } from "./docker";
 import { startPermissions } from "./permissions";
 import { startRouter } from "./router";
 import { startShortcuts } from "./shortcuts";
 
+startBidiIsolation();
 startRouter();
 startMonitor();
 startShortcuts();

@@ -4,6 +4,7 @@ import { Fragment } from "preact";
 import type { AnchorHTMLAttributes, ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { HttpError, errorText, unreachableSince } from "./api";
+import { withoutControls } from "./bidi";
 import { loginOpen, token } from "./settings";
 import { Icon, type IconName } from "./icons";
 import { type Action, feed, tell, withdraw } from "./feed";
@@ -25,7 +26,7 @@ export function Link({ to, children, ...rest }: LinkProps): JSX.Element {
 
 export function PageHead(props: { title: string; above?: ComponentChildren; heading?: ComponentChildren; count?: string; children?: ComponentChildren }): JSX.Element {
   useEffect(() => {
-    document.title = `${props.title} – pyconsul`;
+    document.title = `${withoutControls(props.title)} – pyconsul`;
   }, [props.title]);
   return (
     <div class="page-head">

@@ -138,7 +138,7 @@ export function Picker({ label, chosen, known, onChange }: PickerProps): JSX.Ele
       {left ? (
         <select id={id} value="" onChange={(event) => { add(event.currentTarget.value); event.currentTarget.value = ""; }}>
           <option value="">Add …</option>
-          {left.map((name) => <option key={name}>{name}</option>)}
+          {left.map((name) => <option key={name} value={name}>{name}</option>)}
         </select>
       ) : (
         <div class="adding">

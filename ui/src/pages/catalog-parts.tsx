@@ -10,7 +10,7 @@ export function StateOf({ state }: { state: State }): JSX.Element {
 }
 
 /** As "2 critical, 1 in maintenance"; "" if all is well. */
-export function exceptions({ critical, warning, maintenance }: Tally): string {
+export function exceptions({ critical, warning, maintenance }: Omit<Tally, "passing" | "empty">): string {
   const counts: [number, string][] = [[critical, "critical"], [warning, "warning"], [maintenance, "in maintenance"]];
   return counts.filter(([count]) => count > 0).map(([count, word]) => `${formatNumber(count)} ${word}`).join(", ");
 }

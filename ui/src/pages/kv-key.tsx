@@ -74,9 +74,11 @@ export function KeyPanel({ dc, entryKey, folderToo = false, latest }: PanelProps
   const [editing, setEditing] = useState(false);
   const [last, setLast] = useState<RawEntry | null>(null);
   const [job, setJob] = useState<Job | null>(null);
+  // An edit stays on the screen when its token expires or loses a permission.
+  const known = loaded || (editing && error !== null);
   useEffect(() => {
-    if (entry || !loaded) setLast(entry ?? null);
-  }, [entry, loaded]);
+    if (entry || !known) setLast(entry ?? null);
+  }, [entry, known]);
   const [draft, setDraft] = useState(() => draftOf(entryKey));
   // What stood here when the page was opened, or when a change was looked at or made here.
   const [seen, setSeen] = useState<RawEntry | null>(null);
@@ -88,7 +90,7 @@ export function KeyPanel({ dc, entryKey, folderToo = false, latest }: PanelProps
     if (loaded && !missing) visited(entryKey);
   }, [entryKey, loaded]);
 
-  if (!loaded) return <Waiting what="this key" error={error} />;
+  if (!known || (!loaded && !last)) return <Waiting what="this key" error={error} />;
   const shown = entry ?? (last?.Key === entryKey ? last : null);
   const deletion = latest?.After === null ? latest : undefined;
   if (!shown) {
@@ -103,7 +105,12 @@ export function KeyPanel({ dc, entryKey, folderToo = false, latest }: PanelProps
     );
   }
   if (editing) {
-    return <Editor key={entryKey} opened={shown} current={entry ?? null} draft={draft} onClose={() => { setEditing(false); setDraft(draftOf(entryKey)); }} />;
+    return (
+      <>
+        {!loaded && <Notice level="warn" title="The token has expired, or may no longer read this key."><p>Your text is untouched. Log in with another token to save it.</p></Notice>}
+        <Editor key={entryKey} opened={shown} current={missing ? null : shown} draft={draft} onClose={() => { setEditing(false); setDraft(draftOf(entryKey)); }} />
+      </>
+    );
   }
   return (
     <>

@@ -148,7 +148,7 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
     { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
     { id: "Member", title: "Member", width: "5.5rem", render: ({ member }) => (member ? <StatusOf word={statusWord(member)} /> : <span class="hint">external</span>) },
     { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", render: ({ address }) => <span class="with-copy">{address} <CopyButton text={address} what={`the address ${address}`} /></span> },
-    { id: "version", title: "Version", width: "minmax(3.5rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
+    { id: "version", title: "Version", width: "minmax(4rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
   ];
   if (rows.some(({ sessions }) => sessions > 0)) {
     columns.push({ id: "sessions", title: "Sessions", width: "4.25rem", numeric: true, sort: (a, b) => a.sessions - b.sessions, render: ({ sessions }) => String(sessions) });
@@ -214,7 +214,7 @@ export function NodePage({ dc, name, tab }: { dc: string; name: string; tab: str
             ]}
           />
           <Tabs tabs={tabs} current={tab} />
-          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList checks={own} filtered /> : <Empty title="This node has no checks" />)}
+          {tab === "health-checks" && (checks.at.value === 0 ? <Waiting what="the checks" error={checks.error.value} /> : own.length > 0 ? <CheckList node={name} checks={own} /> : <Empty title="This node has no checks" />)}
           {tab === "service-instances" && <NodeServices dc={dc} name={name} instances={row.instances} />}
           {tab === "round-trip-time" && <RoundTrips dc={dc} trips={trips} />}
           {tab === "lock-sessions" && <NodeSessions dc={dc} sessions={held} readAt={sessions.at.value} refresh={sessions.refresh} />}

@@ -1,10 +1,13 @@
 // The overview's lists of failing checks and of maintenance: one line for each service and cause.
 import type { JSX } from "preact";
+import { useMemo } from "preact/hooks";
 import { type Cause, type Place, causesOf, hasSeveralChecks } from "../causes";
 import { formatNumber, plural } from "../format";
 import { type Catalog, GOSSIP, groupBy, isMaintenance } from "../health";
 import { paths } from "../paths";
+import { type Summary, since, timesFinder } from "../status-history";
 import { Link, StatusOf } from "../ui";
+import { OverviewList } from "./overview-list";
 
 const PLACES_MAX = 3;
 /** A service with more causes than this has one line for its rarest. Every service and state has a line. */
@@ -14,38 +17,44 @@ const NO_REASON = /^Maintenance mode is enabled for this \w+, but no reason was 
 interface Props {
   dc: string;
   catalog: Catalog;
+  timesOf: ReturnType<typeof timesFinder>;
 }
 
-export function Causes(props: Props): JSX.Element {
-  const causes = causesOf(props.catalog);
+export function Causes({ dc, catalog, summary }: Omit<Props, "timesOf"> & { summary: Summary | undefined }): JSX.Element {
+  const causes = useMemo(() => causesOf(catalog), [catalog]);
+  const props = { dc, catalog, timesOf: timesFinder(summary?.Checks) };
+  // Critical nodes come first; then the causes have the order of the services that they affect.
+  const ranks = new Map(summary?.Services.map(({ Name }, at) => [Name, at]));
+  const rank = ({ service, state }: Cause) => ranks.get(service) ?? (!service && state === "critical" ? -1 : ranks.size);
   const planned = causes.filter(({ state }) => state === "maintenance");
-  const failing = causes.filter(({ state }) => state !== "maintenance");
+  const failing = causes.filter(({ state }) => state !== "maintenance").sort((a, b) => rank(a) - rank(b));
   return (
     <>
-      {failing.length > 0 && <section><h2>Failing checks</h2><ul class="causes alarms">{lines(props, failing)}</ul></section>}
-      {planned.length > 0 && <section><h2>Maintenance</h2><ul class="causes planned">{lines(props, planned)}</ul></section>}
+      <OverviewList title="Failing checks" kind="alarms" lines={lines(props, failing)} />
+      <OverviewList title="Maintenance" kind="planned" lines={lines(props, planned)} />
     </>
   );
 }
 
-function lines({ dc, catalog }: Props, causes: Cause[]): JSX.Element[] {
+function lines(props: Props, causes: Cause[]): JSX.Element[] {
   return [...groupBy(causes, ({ state, service }) => `${state} ${service}`)].flatMap(([key, ofService]) => {
     const rest = ofService.length > CAUSES_MAX ? ofService.slice(CAUSES_MAX - 1) : [];
-    const shown = ofService.slice(0, ofService.length - rest.length).map((cause) => <Line key={cause.key} dc={dc} catalog={catalog} cause={cause} />);
+    const shown = ofService.slice(0, ofService.length - rest.length).map((cause) => <Line key={cause.key} {...props} cause={cause} />);
     if (rest.length === 0) return shown;
     const places = [...new Set(rest.flatMap((cause) => cause.places))];
-    return [...shown, <Line key={key} dc={dc} catalog={catalog} cause={{ ...rest[0], places }} others={rest.length} />];
+    return [...shown, <Line key={key} {...props} cause={{ ...rest[0], places, checks: rest.flatMap(({ checks }) => checks) }} others={rest.length} />];
   });
 }
 
 /** `others`: it stands for so many causes. */
-function Line({ dc, catalog, cause, others }: Props & { cause: Cause; others?: number }): JSX.Element {
+function Line({ dc, catalog, timesOf, cause, others }: Props & { cause: Cause; others?: number }): JSX.Element {
   const { state, service, check, places } = cause;
   const pathOf = ({ node, instance }: Place) => (instance ? paths.instance(dc, service, node.Node, instance.service.ID) : paths.node(dc, node.Node));
   const list = `${service ? paths.service(dc, service) : paths.nodes(dc)}?status=${state}`;
   const named = places.slice(0, PLACES_MAX);
   const nameOf = ({ node, instance }: Place) => (instance && named.filter((each) => each.node === node).length > 1 ? `${node.Node} (${instance.service.ID})` : node.Node);
   const text = textOf(cause);
+  const times = cause.checks.map((each) => timesOf(each)?.Since ?? "").sort(); // one that is unknown may be the first
   return (
     <li class={state}>
       <StatusOf word={state} />
@@ -57,6 +66,7 @@ function Line({ dc, catalog, cause, others }: Props & { cause: Cause; others?: n
             {(service || places.length > 1) && <>{service ? ", on " : ": "}{named.map((place, at) => <>{at > 0 && ", "}<Link to={pathOf(place)}>{nameOf(place)}</Link></>)}</>}
             {places.length > named.length && <> and <Link to={list}>{formatNumber(places.length - named.length)} more</Link></>}
             {state !== "maintenance" && inMaintenance(places)}
+            {times[0] && `,${since(times[0]) === since(times.at(-1)) ? "" : " the first"}${since(times[0])}`}
           </span>
         </p>
         <p class="cause" title={check.Output}>{others ? `${formatNumber(others)} other ${state === "maintenance" ? "reasons" : "outputs"}, such as: ${text}` : text}</p>

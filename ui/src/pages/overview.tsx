@@ -1,7 +1,7 @@
-// Is anything wrong, and where? One sentence, then the failing checks, then the servers.
+// Is anything wrong, and where? One sentence, then the affected services and the failing checks, then the servers.
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
-import { errorText, unreachableSince } from "../api";
+import { HttpError, errorText, unreachableSince } from "../api";
 import { useCatalog } from "../catalog";
 import { datacenters, leader, noLeader, now } from "../cluster";
 import { useDamages } from "../damages";
@@ -10,17 +10,20 @@ import { followDocker, followMembers } from "../feed";
 import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural } from "../format";
 import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
 import { Icon } from "../icons";
+import type { Live } from "../live";
 import { ALIVE, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
 import { type Shared, useSharedNetworks } from "../shared-networks";
 import { checklist, expectedEngines } from "../settings";
+import { type Summary, useSummary } from "../status-history";
 import { compareText } from "../table";
 import { Badge, Button, type Level, Link, Notice, PageHead, Status, StatusOf, Waiting } from "../ui";
 import { exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
 import { Causes } from "./overview-causes";
+import { Effects, effectSentences } from "./overview-effects";
 import { LastVerification, VerdictFacts, differences, useVerification } from "./overview-verification";
 
 const SNAPSHOT_SERVICE = "consul-snapshot";
@@ -37,6 +40,7 @@ interface Facts {
   servers: RaftServer[];
   members: Member[];
   counts?: Counts;
+  summary?: Summary;
   /** Why not all checks are known; "" if they are. */
   unknown: string;
   docker: Docker | null;
@@ -52,18 +56,22 @@ const LOOPBACK = /^(127\.|\[::1\])/;
 /** Of a cluster that the web UI reaches and that has a leader: else a banner says what is wrong. */
 function verdict(facts: Facts): Verdict | null {
   if (unreachableSince.value !== null || noLeader.value) return null;
-  const { servers, members, counts, docker, expected, unknown } = facts;
+  const { servers, members, counts, summary, docker, expected, unknown } = facts;
   // A server that the token may not see is not lost.
   const seen = !unknown || (servers.some(({ Leader }) => Leader) && servers.every(({ Node }) => members.some(({ Name }) => Name === Node)));
   const state = seen ? stateOf(facts) : null;
-  const critical = counts && failing(counts, "critical");
-  const troubles = [critical, counts && failing(counts, "warning")];
+  const [outages, degraded, flapping] = summary ? effectSentences(summary, unknown !== "") : [];
+  // Older servers have no summary, and a new failure is in the catalog first: then failing services are only counted.
+  const rest = counts && (outages || degraded ? { ...counts, services: tally([]) } : counts);
+  const critical = rest && failing(rest, "critical");
+  const isDown = summary?.Services.some(({ Passing, Critical }) => !Passing && Critical);
+  const troubles = [outages, degraded, flapping, critical, rest && failing(rest, "warning")];
   const engines = docker?.engines.length ?? 0;
   if (docker && !docker.empty && engines < expected) troubles.push(`${engines} of ${plural(expected, "Docker engine")} registered.`);
   const sentences = (...parts: (string | false | null | undefined)[]) => parts.filter(Boolean).join(" ");
   if (state?.level === "bad") return { ...state, text: sentences(state.text, ...troubles, unknown) };
   const more = state && state.level !== "ok" && !state.alone && `${state.word}. ${state.text}`;
-  if (troubles.some(Boolean)) return { level: critical ? "bad" : "warn", word: "Attention", text: sentences(...troubles, more, unknown) };
+  if (troubles.some(Boolean)) return { level: critical || isDown ? "bad" : "warn", word: "Attention", text: sentences(...troubles, more, unknown) };
   if (state && !unknown) return state;
   return { level: state?.level === "warn" ? "warn" : "none", word: "Partial view", text: sentences(unknown, more) };
 }
@@ -136,8 +144,13 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const self = useSelf();
   const { catalog, error } = useCatalog();
   const counts = useMemo(() => catalog && countsOf(catalog), [catalog]);
+  const summarized = useSummary(counts ? totalOf(counts.instances) : 0);
+  const summary = summarized.error.value instanceof HttpError ? undefined : summarized.data.value;
   // This page is rendered every second, and the lists may be long.
-  const causes = useMemo(() => catalog && <Causes dc={dc} catalog={catalog} />, [dc, catalog]);
+  const lists = useMemo(
+    () => catalog && <>{summary && <Effects dc={dc} summary={summary} partial={catalog.partial} />}<Causes dc={dc} catalog={catalog} summary={summary} /></>,
+    [dc, catalog, summary],
+  );
   const sessions = useSessionList();
   const { docker } = useDocker();
   const shared = useSharedNetworks();
@@ -165,7 +178,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
-  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, unknown, docker, expected, sick, dev }) : null);
+  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, sick, dev }) : null);
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
@@ -186,14 +199,15 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
 
       {known.warnings.map((text) => <Notice level="bad" title={`${text}.`} />)}
       {!catalog && !error && <Waiting what="the checks" error={null} />}
+      {lists}
+      {counts && exceptions(counts.instances) && <SummaryNote live={summarized} />}
       {counts && (
         <dl class="figures">
           {([["Services", counts.services], ["Instances", counts.instances], ["Nodes", counts.nodes]] as const).map(([term, each]) => (
-            <Figure key={term} term={term} value={formatNumber(totalOf(each))} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={exceptions(each) || (catalog?.partial ? "that you may see" : "none is failing")} />
+            <Figure key={term} term={term} value={formatNumber(totalOf(each))} to={term === "Nodes" ? paths.nodes(dc) : paths.services(dc)} detail={(term === "Services" && summary?.Services.length ? `${formatNumber(summary.Services.length)} affected` : exceptions(each)) || (catalog?.partial ? "that you may see" : "none is failing")} />
           ))}
         </dl>
       )}
-      {causes}
 
       <Datacenters dc={dc} />
 
@@ -253,16 +267,22 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
             <LastSnapshot dc={dc} catalog={catalog} />
           </ul>
         </section>
+        <section>
+          <h2>Seen in this tab</h2>
+          <FeedList max={10} />
+        </section>
       </div>
 
       {(docker?.empty === false || shared) && <Checklist servers={servers} members={list} docker={docker} expected={expected} />}
-
-      <section>
-        <h2>Seen in this tab</h2>
-        <FeedList max={10} />
-      </section>
     </>
   );
+}
+
+/** Why the lists lack the affected services, or the times. */
+function SummaryNote({ live: { data, error, status } }: { live: Live<Summary> }): JSX.Element | null {
+  if ([404, 501].includes(status.value)) return <p class="hint">Affected services and times are not shown: they need servers of pyconsul 0.4.0 or later.</p>;
+  if (error.value instanceof HttpError) return <p class="hint">Affected services and times cannot be read: {errorText(error.value)}</p>;
+  return data.value?.RecordsTimes === false ? <p class="hint">The servers record no times before data format 5. See <code>pyconsul operator autopilot state</code>.</p> : null;
 }
 
 /** The nearest first, if there are several. */

@@ -5,7 +5,7 @@ import { useCatalog } from "../catalog";
 import { useChanged } from "../changed";
 import { type Facet, ListTools, NothingFound, chosenOf, passes, searchText } from "../facets";
 import { matcher } from "../filter";
-import { formatNumber, plural } from "../format";
+import { formatNumber, formatWhen, plural } from "../format";
 import {
   type CatalogInstance, type CatalogService, type CheckRow, GOSSIP, PROXY, STATES, type State, type Tally,
   compareStates, isMaintenance, isUnreachable, sourceOf, stateOfCheck, stateOfChecks, stateOfService, stateOfTally, tally,
@@ -13,8 +13,9 @@ import {
 import { useLive } from "../live";
 import { paths } from "../paths";
 import { location_, setQuery } from "../router";
+import { type CheckTimes, timesFinder, useCheckHistory } from "../status-history";
 import { type Column, DataTable, compareText } from "../table";
-import { Badge, Button, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
+import { Badge, Button, CopyButton, Empty, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs, Waiting } from "../ui";
 import { InstanceActions } from "./actions";
 import { AllTags, RowTags, Sources, StateOf } from "./catalog-parts";
 import { ServiceIntentions } from "./intentions";
@@ -276,7 +277,7 @@ function InstancePage({ dc, name, tab, wanted }: InstanceProps): JSX.Element {
             current={current}
             tabs={[["health-checks", `Health checks (${instance.Checks.length})`], ["metadata", "Tags and metadata"], ["addresses", "Addresses"]].map(([id, title]) => ({ id, title, to: paths.instance(dc, name, wanted.node, wanted.id, id) }))}
           />
-          {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList checks={instance.Checks} filtered /> : <Empty title="There are no checks" />)}
+          {current === "health-checks" && (instance.Checks.length > 0 ? <CheckList node={wanted.node} checks={instance.Checks} /> : <Empty title="There are no checks" />)}
           {current === "metadata" && tags.length > 0 && <AllTags tags={tags} />}
           {current === "metadata" && (Object.keys(instance.Service.Meta ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.Meta ?? {})} /> : tags.length === 0 && <Empty title="There are no tags and no metadata" />)}
           {current === "addresses" && (Object.keys(instance.Service.TaggedAddresses ?? {}).length > 0 ? <Facts facts={Object.entries(instance.Service.TaggedAddresses ?? {}).map(([tag, { Address, Port }]) => [tag, `${Address}:${Port}`])} /> : <Empty title="There are no tagged addresses" />)}
@@ -293,20 +294,20 @@ const typeOf = (check: Check) => (check.CheckID === GOSSIP ? "serf" : check.Type
 
 const kindOfCheck = ({ ServiceID }: Check) => (ServiceID ? "service" : "node");
 
-/** `filtered`: with the filters of the address, on the pages where checks are the list. */
-export function CheckList({ checks, filtered = false }: { checks: Check[]; filtered?: boolean }): JSX.Element {
+/** Checks on one node, with the filters of the address. */
+export function CheckList({ node, checks }: { node: string; checks: Check[] }): JSX.Element {
+  const timesOf = timesFinder(useCheckHistory(node));
   const query = location_.value.query;
-  const [by, direction] = (filtered && query.get("sort") ? (query.get("sort") as string) : "Status:asc").split(":");
-  const filter = filtered ? (query.get("filter") ?? "") : "";
+  const [by, direction] = (query.get("sort") || "Status:asc").split(":");
+  const filter = query.get("filter") ?? "";
   const match = matcher(filter, ["status", "node", "type"]);
   const shown = checks.filter(
     (check) =>
-      !filtered ||
-      (passes("status", stateOfCheck(check)) && passes("kind", kindOfCheck(check)) && passes("check", typeOf(check)) &&
+      passes("status", stateOfCheck(check)) && passes("kind", kindOfCheck(check)) && passes("check", typeOf(check)) &&
         match({
           text: searchText({ Name: [check.Name], Node: [check.Node, check.ServiceName], CheckID: [check.CheckID], Notes: [check.Notes], Output: [check.Output], ServiceTags: check.ServiceTags ?? [] }),
           fields: { status: [stateOfCheck(check)], node: [check.Node], type: [typeOf(check)] },
-        })),
+        }),
   );
   const order = by.toLowerCase() === "name" ? compareName : (a: Check, b: Check) => compareStates(stateOfCheck(a), stateOfCheck(b)) || compareName(a, b);
   const sorted = [...shown].sort((a, b) => (direction === "desc" ? -1 : 1) * order(a, b));
@@ -317,11 +318,9 @@ export function CheckList({ checks, filtered = false }: { checks: Check[]; filte
   ];
   return (
     <>
-      {filtered && (
-        <ListTools label="Filter checks" shown={shown.length} total={checks.length} facets={facets} properties={CHECK_PROPERTIES}>
-          {checks.length > 1 && <Button onClick={() => setQuery("sort", by.toLowerCase() === "name" ? "" : "Name:asc")}>{by.toLowerCase() === "name" ? "Worst first" : "By name"}</Button>}
-        </ListTools>
-      )}
+      <ListTools label="Filter checks" shown={shown.length} total={checks.length} facets={facets} properties={CHECK_PROPERTIES}>
+        {checks.length > 1 && <Button onClick={() => setQuery("sort", by.toLowerCase() === "name" ? "" : "Name:asc")}>{by.toLowerCase() === "name" ? "Worst first" : "By name"}</Button>}
+      </ListTools>
       {shown.length === 0 && <NothingFound what="checks" />}
       {isUnreachable(checks) && <Notice level="warn" title="The node does not answer to gossip, so the other statuses are those from before." />}
       <ul class="cards checks">
@@ -331,10 +330,26 @@ export function CheckList({ checks, filtered = false }: { checks: Check[]; filte
             <p class="hint">{check.CheckID} on {check.Node}{check.ServiceName && `, of ${check.ServiceName}`}{check.Type && `, ${check.Type}`}</p>
             {check.Notes && <p>{check.Notes}</p>}
             {check.Output && <Output text={check.Output} name={check.Name} />}
+            <StatusChanges times={timesOf(check)} />
           </li>
         ))}
       </ul>
     </>
+  );
+}
+
+function StatusChanges({ times }: { times: CheckTimes | undefined }): JSX.Element | null {
+  if (!times) return null;
+  if (!times.Changes?.length) return <p class="hint">The time of its last change is not known.</p>;
+  return (
+    <div class="status-changes">
+      <p class="card-head">Recent changes {times.Flapping && <Status level="warn">flapping</Status>}</p>
+      <ol>
+        {times.Changes.map(({ At, Status: status, Registered }) => (
+          <li><time dateTime={At}>{formatWhen(At, "2-digit")}</time> <StatusOf word={stateOfCheck({ ...times, Status: status })} /> {Registered && <span class="hint">registered</span>}</li>
+        ))}
+      </ol>
+    </div>
   );
 }
 
