@@ -102,8 +102,9 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
           runbook: docs/reference/repair.md#an-agent-runs-out-of-file-descriptors
 
+      # Only pyconsul has the second metric. Consul's client agents also report short-lived certificates that they renew.
       - alert: PyconsulCertificateExpiring
-        expr: consul_agent_tls_cert_expiry < 14 * 86400
+        expr: consul_agent_tls_cert_expiry < 14 * 86400 and consul_agent_sync_failing
         for: 5m
         labels: {severity: warning}
         annotations:

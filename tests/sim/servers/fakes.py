@@ -86,7 +86,7 @@ class SimListener:
 class SimRpcServer:
     """RpcServer: handlers by method."""
 
-    def __init__(self, requests: Count) -> None:
+    def __init__(self, requests: Count, errors: Count) -> None:
         self.handlers: dict[str, Any] = {}
         self.accept = None
 

@@ -18,7 +18,7 @@ from pyconsul.server.replication import snapshot_policy, snapshotter
 from pyconsul.server.replication.snapshotter import REST_SECONDS_MAX, REST_SHARE, RETAIN_SECONDS, Snapshotter
 from pyconsul.state.fsm.commands import RestoreEnd
 from pyconsul.state.store import PendingRestore, Store
-from tests.unit.server.replication.kit import LOGGER, TRAILING, Replica, ReplicaSet, logged, raising
+from tests.unit.server.replication.kit import LOGGER, TICK, TRAILING, Replica, ReplicaSet, logged, raising
 
 CHUNK_BYTES = 100
 
@@ -511,3 +511,16 @@ def test_a_leader_that_cannot_read_its_snapshot_goes_on_and_tries_again(
     assert record["index"] == leader.snapshots.last_index and "I/O error" in record["error"]
     assert chunks(cluster, leader) == []
     cluster.until(lambda: follower.value(b"missed"))
+
+
+def test_writing_installing_and_restoring_a_snapshot_are_timed(cluster: ReplicaSet) -> None:
+    leader, _, follower = cluster.start()
+    cluster.leave_behind(leader, follower)
+    follower.executor.hold()
+    cluster.heal()
+    cluster.until(lambda: follower.executor.jobs)
+    cluster.tick(3)
+    follower.executor.release()
+    times = follower.raft.times
+    assert times.restore_seconds == 3 * TICK and times.snapshot_installs.totals == (1, 3000 * TICK)
+    assert leader.raft.times.snapshot_writes.totals[0] == 1
