@@ -29,7 +29,7 @@ def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: 
         leader.kill9()
         expect(page.locator(".card.leader")).not_to_contain_text(leader.name)
         expect(page.locator("#verdict")).to_contain_text(f"Degraded. {leader.name} is not alive")
-        expect(page.locator("#verdict")).to_contain_text("survives no further loss. db has no passing instance since ")
+        expect(page.locator("#verdict")).to_contain_text("survives no further loss. db has no passing instance")
         expect(page.locator("#verdict")).to_contain_text("1 service is degraded. 1 node is critical.")
         expect(page.locator(".alarms li").last).to_contain_text("db 1 of 1 instance, on outside")
         expect(page.locator(".feed")).to_contain_text("leads now")

@@ -40,6 +40,8 @@ async def health_summary(call: Call) -> Response:
 
 
 async def check_history(call: Call) -> Response:
+    if not call.query.get("node"):
+        raise CallerError("Missing node name: give it as ?node=NAME")
     await call.caller.time_slices.next()
     meta = await call.read()
     store, acl_filter, now_ms = call.api.consensus.store, AclFilter(call.access), _now_ms(call)
@@ -59,11 +61,6 @@ async def check_history(call: Call) -> Response:
     frame = json.encode({"RecordsTimes": store.status_history.on, "Checks": []})
     info = acl_filter.report(read_info(index, meta))
     return chunked_object_response(frame, b"Checks", encode_rows(checks, serialize), info)
-
-
-def _require_node(call: Call) -> None:
-    if not call.query.get("node"):
-        raise CallerError("Missing node name: give it as ?node=NAME")
 
 
 async def _encode_items(call: Call, rows: Sequence[T], serialize: Callable[[T], Any]) -> bytes:
@@ -130,7 +127,6 @@ ROUTES = (
             "node",
             ANY_OBJECT,
             guard=filtered,
-            check=_require_node,
         ),
     ),
 )
