@@ -6,6 +6,7 @@ import json
 import sys
 
 from compat.replaying import AGENT, CATALOG, KV, files
+from pyconsul.model.unsupported import MISSING_FEATURES, REGISTRATION, FeatureUse
 from tests.support.paths import ROOT
 
 PAGE = ROOT / "docs" / "compatibility.md"
@@ -25,13 +26,45 @@ the commands, see [Compatibility of the command line](compatibility-cli.md).
 
 | feature | what happens instead |
 | --- | --- |
-| xDS | no proxies are configured; but services get [certificates](reference/http-api.md#connect) |
+| xDS | only Consul's client agents configure proxies: see [Service mesh](#service-mesh) |
 | cluster peering | `GET /v1/peerings` returns an empty list; the other peering endpoints return 404 |
 | gRPC | its ports are closed |
 | some configuration keys | no effect; marked in the [reference](reference/configuration.md), with a warning |
 | logins with `aws-iam` | refused; `kubernetes`, `jwt` are there |
 | cloud auto-join beyond `aws`, `gce` and `k8s` | an error in the log: use [`exec=`](reference/cloud-auto-join.md) |
-| mesh gateways between datacenters | [their servers reach each other](tutorial/several-datacenters.md) |
+| WAN federation through mesh gateways | [the servers reach each other](tutorial/several-datacenters.md) |
+| API gateways, transparent proxies, virtual IPs | [a warning](#accepted-with-a-warning) |
+
+## Service mesh
+
+What works with pyconsul's servers depends on the client agent of the host. The tests are in `compat/real_consul/`.
+
+| part | Consul's agent | ours | test |
+| --- | --- | --- | --- |
+| Envoy sidecars with intentions and resolvers | yes | no | `test_envoy.py -k sidecars` |
+| terminating gateways | yes | no | `test_envoy.py -k terminating` |
+| ingress gateways, also with `*` | yes | no | `test_envoy.py -k ingress` |
+| mesh gateways for traffic between datacenters | yes | no | `test_envoy.py -k mesh_gateways` |
+| reads of gateways' services, Connect instances and the topology | yes | yes | `test_mesh_views.py`, at a server |
+| discovery chains with routers and splitters; central defaults | yes | yes | `test_config_entries.py`, at a server |
+| DNS names under `connect.consul` and `ingress.consul` | yes | yes | `test_dns_datacenters.py`, at our agents |
+
+`test_envoy.py` sends requests through Envoy 1.36.2, with and without ACLs, and changes the mesh meanwhile.
+`test_mesh_views.py` compares with Consul after each of 30 random changes: 10 such sequences in CI, and 290 more with
+`-m soak`. [Gateways](design/gateways.md#differences-from-consul) lists what differs. The settings of `jwt-provider` and
+`mesh`, and Envoy's extensions, are passed on to Consul's agents; no test here sends a request through them.
+Services that use [Connect natively](reference/http-api.md#connect) need no proxy, and work with both agents.
+
+### Accepted with a warning
+
+These config entries and registrations are stored. pyconsul's commands print the warning, the server logs it, and
+`pyconsul migrate -check` and restores report it (`test_unsupported.py`). Consul's agents and commands do not show it.
+
+| what is missing | where it is asked for | remedy |
+| --- | --- | --- |
+MISSING_FEATURES
+
+`sameness-group`, `control-plane-request-limit`, `bound-api-gateway`, and intentions with a `Peer` are refused.
 
 ## What differs on purpose
 
@@ -119,6 +152,11 @@ body, and how indexes change (`compat/README.md`).
 """
 
 
+def _use(use: FeatureUse) -> str:
+    record = "a service" if use.kind == REGISTRATION else f"`{use.kind}`"
+    return f"{record} with `{use.field}{use.value and ' = '}{use.value}`" if use.field else record
+
+
 def page() -> str:
     """The text of the page."""
     names = {
@@ -127,7 +165,9 @@ def page() -> str:
         for file in set(files(folder)) - NOT_PLAYED.keys()
         for scenario in json.loads((folder / f"{file}.json").read_text())
     }
-    lines = [HEAD, f"All {len(names)} recordings give the same responses. These are not used:\n\n"]
+    rows = (f"| {effect} | {', '.join(map(_use, uses))} | {remedy} |" for effect, remedy, uses in MISSING_FEATURES)
+    head = HEAD.replace("MISSING_FEATURES", "\n".join(rows))
+    lines = [head, f"All {len(names)} recordings give the same responses. These are not used:\n\n"]
     lines.append("| file | reason |\n| --- | --- |\n")
     lines += [f"| {name} | {why} |\n" for name, why in sorted(NOT_PLAYED.items())]
     return "".join(lines)

@@ -41,6 +41,10 @@ TARGETS = [
     for suffix in ("", ".dc1", ".dc2")
 ] + ["plain.service.dc3.consul", "0a000009.addr.consul", "example.invalid"]
 ALIASES = {f"alias{number}": target for number, target in enumerate(TARGETS)} | {"chain": "alias2.service.dc1.consul"}
+GATEWAYS = {
+    "ingress-gateway": {"Listeners": [{"Port": 81, "Services": [{"Name": "plain"}]}]},
+    "terminating-gateway": {"Services": [{"Name": "plain"}]},
+}
 
 
 def registrations(dc: str) -> Iterator[dict[str, Any]]:
@@ -53,6 +57,8 @@ def registrations(dc: str) -> Iterator[dict[str, Any]]:
     for name, tags in SERVICE_TAGS.items():
         addresses = {tag: {"Address": address.format(at), "Port": 8080} for tag, address in tags.items()}
         yield host | {"Service": {"Service": name, "Port": 80, "Address": f"10.0.{at}.2", "TaggedAddresses": addresses}}
+    for port, kind in enumerate(GATEWAYS, 8443):
+        yield host | {"Service": {"Service": kind, "Kind": kind, "Port": port}}
     for name, target in ALIASES.items():
         yield host | {"Service": {"Service": name, "Port": 80, "Address": target}}
     yield {"Node": "named", "Address": "agent.service.dc2.consul", "Service": {"Service": "named", "Port": 80}}
@@ -63,6 +69,7 @@ def registrations(dc: str) -> Iterator[dict[str, Any]]:
 def questions() -> Iterator[tuple[str, str]]:
     names = [f"{name}.service" for name in (*NODE_TAGS, *SERVICE_TAGS, *ALIASES, "named", "v1.agent", "_agent._v1")]
     names += [f"{name}.node" for name in (*NODE_TAGS, "named")] + ["only1.query", "only2.query"]
+    names += ["plain.ingress", "plain.connect", "wan.ingress"]
     for name, suffix, kind in product(names, ("", ".dc1", ".dc2"), ("A", "SRV")):
         yield f"{name}{suffix}.consul.", kind
 
@@ -88,6 +95,8 @@ def test_dns_records_across_datacenters_match_consuls(start: Start, consul: str,
             for dc, agent in zip(DATACENTERS, (one, two), strict=True):
                 for given in registrations(dc):
                     call_api(agent, "PUT", "/v1/catalog/register", given)
+                for kind, fields in GATEWAYS.items():
+                    call_api(agent, "PUT", "/v1/config", {"Kind": kind, "Name": kind, **fields})
                 for name in ("only1", "only2"):
                     query = {"Name": name, "Service": {"Service": name, "Failover": {"Datacenters": DATACENTERS}}}
                     call_api(agent, "POST", "/v1/query", query)

@@ -90,6 +90,8 @@ class Api:
         self.timeouts = Timeouts()
         self.seen_requests = SeenRequests()
         self.wildcard_warnings = WarnOnce("the wildcards of ingress gateways")
+        self.service_warnings = WarnOnce("services that need unsupported features")
+        """Once, because agents send a service again with each change of its checks."""
         self.response_cache = ResponseCache(clock)
         self.resolver: Resolver | None = None
         """Resolves ACL tokens; None while ACLs are disabled."""

@@ -5,6 +5,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Hashable, Sequence
 
+from msgspec.structs import replace
+
+from pyconsul.net.http.response import Response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_warnings
 
 log = logging.getLogger("agent.http")
@@ -26,6 +29,19 @@ class WarnOnce:
             log.warning(text)
             if len(self._seen) == SUBJECTS_MAX:
                 log.warning(f"Further warnings about {self._about} are not logged: there were {SUBJECTS_MAX}")
+
+    def report(self, response: Response, warnings: Sequence[str]) -> Response:
+        """Like ``warned``, and logs the warnings that are new."""
+        for warning in warnings if response.status == 200 else ():
+            self.warn(warning, warning)
+        return warned(response, warnings)
+
+
+def warned(response: Response, warnings: Sequence[str]) -> Response:
+    """The response with the warnings, unless it is an error."""
+    if not warnings or response.status != 200:
+        return response
+    return replace(response, info=with_warnings(response.info, warnings))
 
 
 def logged_warnings(about: str, warnings: Sequence[str]) -> ResponseInfo:

@@ -28,6 +28,7 @@ from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport
 from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.model.catalog import CRITICAL, Node, Service
+from pyconsul.model.unsupported import service_warnings
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
 from pyconsul.storage.file_queue import run_in_file_queue
@@ -159,7 +160,7 @@ class LocalServices:
             now = self._clock.monotonic()
             async for service, _ in in_steps(services):
                 self.state.secrets[service.id] = (secrets or {}).get(service.id, "")
-                warn_of_names(service, self._logger)
+                self._warn_of(service)
                 self.state.add_service(service, (), now)
             await self._restore_checks(now)
             new = check_ids - self.state.checks.keys()
@@ -238,7 +239,7 @@ class LocalServices:
         async with self._change():
             new, now = service.id not in self.state.services, self._clock.monotonic()
             self.state.secrets[service.id] = secret
-            warn_of_names(service, self._logger)
+            self._warn_of(service)
             restored = self._restore_lost_service(service, now) if new else []
             gone = self.state.add_service(service, checks, now, replace_checks)
             gone += [each for each in are_stand_ins(self.state.checks_of(service.id)) if self.state.remove_check(each)]
@@ -250,6 +251,11 @@ class LocalServices:
                 if new:
                     await self._roll_back([service.id], self.state.remove_service(service.id) or ())
                 raise
+
+    def _warn_of(self, service: Service) -> None:
+        warn_of_names(service, self._logger)
+        for warning in service_warnings(service):
+            self._logger.warning(warning)
 
     def _restore_lost_service(self, service: Service, now: float) -> list[str]:
         """Gives a service that was lost with its file the checks that it had. Returns their IDs."""

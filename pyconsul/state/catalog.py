@@ -273,11 +273,8 @@ class Catalog:
 
         It covers all that can end a link to a terminating gateway, or it would go back when a link ends.
         """
-        services = self.gateways.of_service(TERMINATING, name)
-        if self.gateways.has_wildcard(TERMINATING):
-            services.append(name)
         own = self._index_table.get(_CONNECT + name.lower()) or self.extinction_index
-        return max(own, self._entries.index, *map(self.service_index, services))
+        return max(own, self._entries.index, *map(self.service_index, self.gateways.connect_dependencies(name)))
 
     @property
     def extinction_index(self) -> int:

@@ -53,6 +53,15 @@ class Gateways:
             )
         return sorted({entry.name for entry in found}, key=str.lower) if found else []
 
+    def connect_dependencies(self, service: str) -> list[str]:
+        """The services whose changes can alter the terminating gateways among this one's Connect instances."""
+        if self.has_wildcard(TERMINATING):
+            entries = (
+                each for name in (service, WILDCARD) for each in self._entries.gateways_listing(TERMINATING, name)
+            )
+            return [service, *(entry.name for entry in entries)]
+        return [entry.name for entry in self._entries.gateways_listing(TERMINATING, service)]
+
     def has_wildcard(self, kind: str) -> bool:
         return self._entries.table.has("listed", (kind, WILDCARD))
 

@@ -28,6 +28,7 @@ def write(context: Context) -> int:
         response = context.client().put(PATH, _cas(context), to_bytes(to_json(entry, indent=None)))
     if response.body.strip() != b"true":
         raise CommandError(f"Config entry not updated: {name}")
+    context.warn(response)
     context.out(f"Config entry written: {name}")
     return 0
 

@@ -36,7 +36,7 @@ def register(context: Context) -> int:
     for service in services:
         name = service.get("Name", "")
         with failing(f'Error registering service "{name}"'):
-            client.put("/v1/agent/service/register", (), to_bytes(to_json(service, indent=None)))
+            context.warn(client.put("/v1/agent/service/register", (), to_bytes(to_json(service, indent=None))))
         context.out(f"Registered service: {name}")
     return 0
 

@@ -21,7 +21,7 @@ PERMISSIONS = ("acl", "operator", "keyring", "agent", "node", "service", "sessio
 MANAGEMENT_POLICY = "00000000-0000-0000-0000-000000000001"
 _ONLY_IN_CONSUL = (
     ("RequestLimitsMode", 2, "limits.request_limits is not enforced"),
-    ("ConnectMeshGatewayWANFederationEnabled", True, "mesh gateways between datacenters do not work"),
+    ("ConnectMeshGatewayWANFederationEnabled", True, "WAN federation through mesh gateways does not work"),
     (
         "ACLEnforceVersion8",
         False,

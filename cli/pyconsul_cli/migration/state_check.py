@@ -12,7 +12,6 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import StatusError
 from pyconsul.errors import DecodeError
 from pyconsul.model.config_fields import KINDS
-from pyconsul.rpc.consul import unsupported
 from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
 from pyconsul.state.archive.state_reader import SKIPPED
 from pyconsul_cli.commands.snapshot import download
@@ -49,12 +48,6 @@ def _for_pyconsul(source: Client) -> Verdict:
                 f"the CA's provider is {provider!r}, and pyconsul has only the built-in one: all certificates would "
                 'become invalid. Change to the provider "consul" first, by consul connect ca set-config'
             )
-    verdict.losses += [
-        f"{kind} {entry['Name']!r}: {what}"
-        for kind in unsupported.KINDS
-        for entry in _entries(source, kind) or ()
-        if (what := unsupported.unsupported_feature(entry))
-    ]
     peerings = source.request("GET", "/v1/peerings")
     if peerings.status == 200:  # early versions have no peering
         verdict.losses += [f"peering {peering['Name']!r} does not work" for peering in peerings.json() or ()]

@@ -26,12 +26,14 @@ from pyconsul.api.endpoint import AgentEndpoint, Route, require_argument
 from pyconsul.api.guards import by_handler, filtered
 from pyconsul.api.params import parse_wait
 from pyconsul.api.schemas import ANY_OBJECT, map_of
+from pyconsul.api.warnings import warned
 from pyconsul.codec.fields import a_map, as_dict, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import UNKNOWN_SERVICE
 from pyconsul.model.catalog import LOCAL_SERVICE, SERVICE, Service, read_service
+from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import EMPTY, Answer, Response, json_response, text_response
 from pyconsul.net.http.response_info import ResponseInfo
 
@@ -58,7 +60,7 @@ async def register(call: Call) -> Response:
         await _may_register(call, found)
     for service, checks in found:
         await local.register_service(service, checks, replace in ("", "true"), call.token)
-    return EMPTY
+    return warned(EMPTY, [warning for service, _ in found for warning in service_warnings(service)])
 
 
 async def _may_register(call: Call, found: list[tuple[Service, list[CheckDefinition]]]) -> None:

@@ -27,6 +27,7 @@ from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
 from pyconsul.model.common import NAMESPACE
 from pyconsul.model.txn import NodeOp
+from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import TRUE, Response
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.txn import node_error, service_error
@@ -76,7 +77,7 @@ async def register(call: Call) -> Response:
     too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
     if too_much:
         raise call.caller.from_leader(CallerError(too_much[0].what, 500))
-    return await write(call, command)
+    return call.api.service_warnings.report(await write(call, command), service_warnings(command.service))
 
 
 async def deregister(call: Call) -> Response:

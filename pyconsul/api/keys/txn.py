@@ -35,6 +35,7 @@ from pyconsul.model.catalog import CHECK, NODE, SERVICE
 from pyconsul.model.common import NAMESPACE, PARTITION
 from pyconsul.model.kv import serialize_entry
 from pyconsul.model.txn import CheckResult, KVResult, NodeResult, OpError, OpResult, TxnResult
+from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import JSON_HEAD, Answer, Deferred, Response, StreamedResponse
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.net.http.streaming import in_parts
@@ -119,11 +120,13 @@ def transaction(call: Call) -> Answer:
         return in_task(later())
     store = call.api.consensus.store
     refused = acl_errors(access, store.catalog, given)
+    warnings: list[str] = []
     if not (refused or is_plain(given)):
+        warnings = txn_warnings(given)
         refused = _service_errors(given) or limit_errors(store, given)
     if refused:
         return _response(TxnResult([], refused), b"", NO_INFO)
-    answer = DeferredTxn(call)
+    answer = DeferredTxn(call, warnings)
     call.api.consensus.submit(Txn(given), answer.done, audit_header(call, BY_TXN))
     return answer
 
@@ -134,13 +137,20 @@ def _service_errors(ops: list[TxnOp]) -> list[OpError]:
     return [OpError(at, errors) for at, service in services if (errors := kind_errors(service))]
 
 
+def txn_warnings(ops: list[TxnOp]) -> list[str]:
+    """Warnings for the services that are written and need unsupported features."""
+    services = [op.service for op in ops if isinstance(op, ServiceOp) and op.verb in ("set", "cas")]
+    return [warning for service in services for warning in service_warnings(service)]
+
+
 class DeferredTxn(Deferred):
     """The response to a transaction in progress."""
 
-    __slots__ = ("_access", "_caller")
+    __slots__ = ("_access", "_caller", "_warnings")
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: Call, warnings: list[str]) -> None:
         super().__init__()
+        self._warnings = warnings
         self._access, self._caller = call.access, call.caller
 
     def done(self, result: TxnResult | PyconsulError) -> None:
@@ -148,7 +158,8 @@ class DeferredTxn(Deferred):
             self.resolve(error_response(self._caller.from_server(result), RAFT_PREFIX))
         else:
             visible = filter_results(AclFilter(self._access), result.results)
-            self.resolve(_response(TxnResult(visible, result.errors), b"", NO_INFO))
+            response = _response(TxnResult(visible, result.errors), b"", NO_INFO)
+            self.resolve(self._caller.api.service_warnings.report(response, self._warnings))
 
 
 def _read(api: Api, ops: list[TxnOp], access: ResolvedToken, meta: ReadMeta) -> Response:

@@ -13,12 +13,14 @@ from pyconsul.api.mesh.chain_validation import check_chains
 from pyconsul.api.mesh.config_kinds import entry_of, raise_first, serialize_config_entry
 from pyconsul.api.mesh.config_rules.references import delete_conflicts, write_conflicts
 from pyconsul.api.schemas import ANY_OBJECT, DONE
+from pyconsul.api.warnings import logged_warnings
 from pyconsul.codec import json
 from pyconsul.codec.fields import TEXT, Field, Reader, an_object
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.config_fields import check_kind
+from pyconsul.model.unsupported import entry_warnings
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
@@ -86,7 +88,10 @@ async def write(call: Call) -> Response:
     await call.read(ReadMode.DEFAULT)
     raise_first(write_conflicts(call.api.consensus.store.config_entries, command.entry))
     await check_chains(call, command.entry.kind, command.entry.name, command.entry.fields)
-    return json_response(await call.write(command))
+    written = await call.write(command)
+    return json_response(
+        written, info=logged_warnings("Config entry", entry_warnings(command.entry) if written else ())
+    )
 
 
 def check_named(call: Call) -> None:

@@ -10,10 +10,12 @@ import msgspec
 from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.catalog.permissions import may_deregister, may_register
+from pyconsul.api.warnings import WarnOnce
 from pyconsul.codec.go_json import DEPTH_MAX
 from pyconsul.errors import PermissionDeniedError
 from pyconsul.formats import FORMAT_2
 from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
@@ -44,6 +46,7 @@ class AntiEntropyHandlers:
     def __init__(self, rpc: RpcServer, consensus: ConsensusApi, resolver: Resolver | None) -> None:
         self._consensus = consensus
         self._resolver = resolver
+        self._warnings = WarnOnce("services of client agents that need unsupported features")
         self._replies = ReplyTasks()
         self.stop = self._replies.stop
         rpc.register_for_clients(CLIENT_APPLY, self.on_apply)
@@ -55,6 +58,7 @@ class AntiEntropyHandlers:
         if not isinstance(command, Register | Deregister | KVLock) or is_too_deep(command):
             send_reply(reply, PermissionDeniedError())  # client agents never send it
         elif self._resolver is None:
+            self._warn_of(command)
             self._consensus.submit(command, partial(send_reply, reply))
         else:
             self._replies.start(self._apply_if_allowed(self._resolver, secret, command), reply)
@@ -64,7 +68,12 @@ class AntiEntropyHandlers:
     ) -> object:
         await self._consensus.read(ReadMode.DEFAULT)
         authorize_write(await resolve_token(resolver, secret), self._consensus.store.catalog, command)
+        self._warn_of(command)
         return await self._consensus.write(command)
+
+    def _warn_of(self, command: AnyCommand) -> None:
+        for warning in service_warnings(command.service) if isinstance(command, Register) else ():
+            self._warnings.warn(warning, warning)
 
     def on_catalog(self, argument: tuple[str, str, ReadMode], reply: Reply) -> None:
         self._replies.start(self._catalog(*argument), reply)

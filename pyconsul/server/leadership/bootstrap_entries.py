@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from pyconsul.errors import PyconsulError
 from pyconsul.model.config_entry import ConfigEntry
+from pyconsul.model.unsupported import entry_warnings
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.state.fsm.commands import ConfigEntrySet
@@ -18,6 +19,8 @@ async def write_bootstrap_entries(
     """Retries until each exists."""
     retry = Retry(logger, "config entries of the configuration are not written yet")
     for entry in entries:
+        for warning in entry_warnings(entry):
+            logger.warning(f"config_entries.bootstrap: {warning}")
         while consensus.store.config_entries.get(entry.kind, entry.name) is None:
             try:
                 await consensus.write(ConfigEntrySet(entry, cas_index=0))

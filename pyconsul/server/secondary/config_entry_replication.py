@@ -16,6 +16,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, ConnectDisabledError, DecodeError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import KINDS
+from pyconsul.model.unsupported import entry_warnings
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.state.archive.config_entry_records import config_entry_from_msgpack
@@ -65,6 +66,9 @@ class ConfigEntryRound:
         changed, gone = await self._diff(entries)
         await self._write([ConfigEntryDelete(entry.kind, entry.name) for entry in gone])
         await self._write([ConfigEntrySet(entry) for entry in changed])
+        async for entry in in_steps(changed):
+            for warning in entry_warnings(entry):
+                self._logger.warning(f"the primary datacenter's {warning}")
         if changed or gone:
             changes = pairs(updates=len(changed), deletions=len(gone), index=index)
             self._logger.debug("config entry replication", extra=changes)

@@ -16,6 +16,7 @@ from pyconsul.model.acl import Policy
 from pyconsul.model.catalog import CHECK, COORDINATE, REGISTERED_NODE, SERVICE, Node, Service
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.kv import KV_ENTRY
+from pyconsul.model.unsupported import entry_warnings, service_warnings
 from pyconsul.state import store as parts
 from pyconsul.state.acl import BOOTSTRAP, POLICIES, TOKENS
 from pyconsul.state.archive import kinds
@@ -29,6 +30,8 @@ from pyconsul.state.config_entries import CONFIG
 
 VALUE_BYTES_MAX = 256 << 20
 _UNREADABLE = (ValueError, LookupError, TypeError, msgpack.UnpackException)
+UNSUPPORTED_MAX = 100
+"""Warnings about unsupported features that are given in full."""
 SKIPPED = "skipped records of types that pyconsul does not use: "
 """Begins the warning that counts them. Every snapshot of Consul has some."""
 
@@ -93,6 +96,7 @@ class StateReader:
         self._tokens = LegacyTokens()
         self._legacy_intentions: list[LegacyIntention] = []
         self._intentions: list[ConfigEntry] = []
+        self._unsupported: set[str] = set()
         self._skipped = Counter[int]()
         self._given: dict[str, int] = {}
         self._largest: dict[str, int] = {}
@@ -129,6 +133,9 @@ class StateReader:
             self._given[mark] = self.index
             yield part, record
         self.warnings += self._tokens.warnings
+        self.warnings += sorted(self._unsupported)[:UNSUPPORTED_MAX]
+        if (more := len(self._unsupported) - UNSUPPORTED_MAX) > 0:
+            self.warnings.append(f"further uses of features that pyconsul's servers lack: {more}")
         if self._skipped:
             counts = ", ".join(f"{count} {kinds.name_of(kind)}" for kind, count in sorted(self._skipped.items()))
             self.warnings.insert(0, f"{SKIPPED}{counts}")
@@ -179,6 +186,7 @@ class StateReader:
         elif kind == kinds.CONFIG_ENTRY:
             config = config_entry_from_record(value)
             self._note(CONFIG, config)
+            self._unsupported.update(entry_warnings(config))
             if config.kind == INTENTIONS:
                 self._intentions.append(config)
             else:
@@ -223,6 +231,7 @@ class StateReader:
         if record.get(b"Service"):
             service = SERVICE.from_msgpack(record[b"Service"], node=node.node)
             self._note(SERVICES, service)
+            self._unsupported.update(service_warnings(service))
             # As Consul has it: reads of one service, and of checks, have the index of the whole state.
             self._largest[kinds.mark_name(f"service.{service.service.lower()}")] = self.index
             connect = connect_name(service)

@@ -98,14 +98,6 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
 ) -> None:
     old, new = two
     old.says("GET /v1/catalog/datacenters", ["dc1", "dc2"])
-    old.says("GET /v1/config/api-gateway", [{"Kind": "api-gateway", "Name": "edge"}])
-    old.says(
-        "GET /v1/config/service-defaults",
-        [
-            {"Kind": "service-defaults", "Name": "api", "Protocol": "http"},
-            {"Kind": "service-defaults", "Name": "web", "Mode": "transparent"},
-        ],
-    )
     old.says("GET /v1/peerings", [{"Name": "east"}])
     old.says("GET /v1/catalog/node/old2", {"Services": {"b1": {"Service": "billing"}}})
     old.says("GET /v1/session/list", [{"ID": n, "Name": "", "Node": n[:4]} for n in ("old3-id", "web1-id")])
@@ -122,8 +114,6 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
         f"  the settings of old2, old3 {UNASKED} old1",
         f"  the settings of new2, new3 {UNASKED} new1",
         "  datacenter 'dc2' cannot be asked until the new servers join it: see the command join -wan",
-        "  api-gateway 'edge': API gateways get no routes",
-        "  service-defaults 'web': transparent proxies do not work",
         "  peering 'east' does not work",
         "  failed members do not follow, until you join them later: web3",
         "  agents of version 1.15.4 are untested, unlike 1.7, 1.8, 1.16: web2",

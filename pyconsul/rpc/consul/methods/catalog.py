@@ -9,9 +9,12 @@ from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.health import only_passing
 from pyconsul.api.catalog.queries import node_meta_filter
 from pyconsul.api.catalog.registration import registration_of
+from pyconsul.api.warnings import warned
 from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, PASSING, REGISTERED_NODE, SERVICE
+from pyconsul.model.unsupported import service_warnings
+from pyconsul.net.http.response import TRUE, Response
 from pyconsul.rpc.consul import mesh_reads, responses, service_dump
 from pyconsul.rpc.consul.methods import render
 from pyconsul.rpc.consul.methods.binding import Rows, RpcBinding, empty_reply
@@ -137,6 +140,11 @@ def _encode_registration(call: Call) -> Fields:
     return {**node, **service, "Checks": checks, "SkipNodeUpdate": command.skip_node_update}
 
 
+def _registered(call: Call, value: Any, reply: Any) -> Response:
+    """The reply has no field for warnings, so this server finds them again."""
+    return warned(TRUE, service_warnings(registration_of(call.api, call.fields).service))
+
+
 def _decode_deregistration(argument: Argument) -> Fields:
     return {name: argument.text(name) for name in ("Datacenter", "Node", "ServiceID", "CheckID")}
 
@@ -152,7 +160,7 @@ _SEGMENT = on_reply("segment", _in_segment)
 
 ROWS: Rows = (
     RpcBinding("Catalog.Register", "PUT /v1/catalog/register", body("", _decode_registration, _encode_registration),
-               shape=empty_reply, respond=render.true),
+               shape=empty_reply, respond=_registered),
     RpcBinding("Catalog.Deregister", "PUT /v1/catalog/deregister", unsupported("PeerName", mesh_reads.NO_PEERINGS),
                body("", _decode_deregistration), shape=empty_reply, respond=render.true),
     RpcBinding("Catalog.ListDatacenters", "GET /v1/catalog/datacenters"),

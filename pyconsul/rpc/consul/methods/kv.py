@@ -17,6 +17,7 @@ from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
 from pyconsul.api.keys.kv_pages import parse_page_size
 from pyconsul.api.keys.sessions import NEW_SESSION, session_of
+from pyconsul.api.keys.txn import txn_warnings
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, NODE, SERVICE
@@ -24,7 +25,7 @@ from pyconsul.model.kv import encode_entries
 from pyconsul.model.session import SESSION
 from pyconsul.model.user_event import encode_user_event
 from pyconsul.net.http.response import JSON_HEAD, RAW_HEAD, Response, json_response, text_response
-from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
+from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_warnings
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.rpc.consul import responses, shapes
 from pyconsul.rpc.consul.methods import render
@@ -172,6 +173,7 @@ def _results(call: Call, value: Any, reply: Fields) -> Response:
         return Response(409, b'{"Results":null,"Errors":%b%b}' % (errors, more), JSON_HEAD, True, info)
     results = reply.get("Results") or ()
     rows = [encode(one[name]) for one in results for name, encode in _RESULT_OF.items() if one.get(name)]
+    info = with_warnings(info, txn_warnings(call.fields["operations"]))
     return Response(200, b'{"Results":[%b],"Errors":null%b}' % (b",".join(rows), more), JSON_HEAD, True, info)
 
 

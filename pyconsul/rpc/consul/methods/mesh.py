@@ -10,8 +10,10 @@ from pyconsul.api.mesh.config_entries import check_named, parse_cas
 from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.api.mesh.connect_ca import PEM_HEAD, wants_pem
 from pyconsul.api.mesh.intentions import NOT_FOUND, match_query, service_named
+from pyconsul.api.warnings import warned
 from pyconsul.errors import NotFoundError
-from pyconsul.net.http.response import Response, json_response, text_response
+from pyconsul.model.unsupported import entry_warnings
+from pyconsul.net.http.response import FALSE, TRUE, Response, json_response, text_response
 from pyconsul.rpc.consul import (
     config_entries,
     legacy_intentions,
@@ -89,6 +91,11 @@ def _write_entry(method: str, endpoint: str, operation: str, *mappings: FieldMap
     return [
         RpcBinding(method, endpoint, *mappings, *each, pack=config_entries.packed_argument, **more) for each in variants
     ]
+
+
+def _written(call: Call, value: Any, reply: Any) -> Response:
+    """The reply has no field for warnings, so this server finds them again."""
+    return warned(TRUE, entry_warnings(entry_of(call.fields["entry"]))) if value else FALSE
 
 
 def _deleted(call: Call, value: Any, reply: Fields) -> Response:
@@ -218,7 +225,7 @@ ROWS: Rows = (
     RpcBinding("ConfigEntry.ListAll", f"GET {replication.ENTRIES_PATH}",
                FieldMap(("kind",), replication.wanted_kinds), join=config_entries.list_all_reply),
     *_write_entry("ConfigEntry.Apply", "PUT /v1/config", "upsert", body("", config_entries.body_of, _encode_entry),
-                  respond=render.true_or_false),
+                  respond=_written),
     *_write_entry("ConfigEntry.Delete", f"DELETE {_ENTRY}", "delete", checked(check_named), _DELETED,
                   shape=lambda deleted: {"Deleted": deleted is not False}, respond=_deleted),
     RpcBinding("ConfigEntry.ResolveServiceConfig", f"GET {service_config.PATH}", path("Name"),

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
+from pyconsul.model.catalog import Service
+from pyconsul.model.config_entry import SERVICE_DEFAULTS, TERMINATING, ConfigEntry
 from pyconsul.state import feed
+from pyconsul.state.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
 from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED
 from tests.support.feed_subscribers import Agent
-from tests.support.two_servers import SECRETS, TwoServers
+from tests.support.two_servers import SECRETS, SERVICE_NAMES, TwoServers
 
 
 class World(TwoServers):
@@ -58,12 +63,53 @@ class World(TwoServers):
             assert agent.view == await server.plain_read(agent), (agent.service, agent.secret, agent.connect)
 
 
+class GatewayWorld(World):
+    """Any service may become a terminating gateway, and lose that role again."""
+
+    def service(self, node: str) -> Service:
+        service = super().service(node)
+        return replace(service, kind=TERMINATING, proxy=None, connect=None) if self.draw.random() < 0.4 else service
+
+    def catalog_change(self) -> Command[Any]:
+        pick, name = self.draw.choice, self.draw.choice(SERVICE_NAMES)
+        if self.draw.random() < 0.75:
+            return super().catalog_change()
+        return pick(
+            (
+                ConfigEntrySet(ConfigEntry(TERMINATING, name, {"Services": [{"Name": "*"}]})),
+                ConfigEntrySet(ConfigEntry(TERMINATING, name, {"Services": [{"Name": pick(SERVICE_NAMES)}]})),
+                ConfigEntrySet(ConfigEntry(SERVICE_DEFAULTS, name, pick(({}, {"Destination": {"Port": 1}})))),
+                ConfigEntryDelete(pick((TERMINATING, SERVICE_DEFAULTS)), name),
+            )
+        )
+
+
+@pytest.mark.parametrize("seed", range(6))
+async def test_a_change_of_connect_instances_wakes_watches_and_sets_the_index(seed: int) -> None:
+    world = GatewayWorld(seed)
+    store, woken = world.servers[0].consensus.store, asyncio.Event()
+    catalog = store.catalog
+
+    def read() -> list[Any]:
+        instances = catalog.connect_instances("web")
+        return [(each, catalog.node(each.node), catalog.checks_of_instance(each.node, each.id)) for each in instances]
+
+    for _ in range(500):
+        before, index, watch = read(), catalog.connect_index("web"), store.watches.connect("web", woken.set)
+        world.write(world.catalog_change())
+        assert catalog.connect_index("web") >= index
+        assert read() == before or (woken.is_set() and catalog.connect_index("web") == store.state_index)
+        watch.cancel()
+        woken.clear()
+
+
 @pytest.mark.parametrize("seed", range(8))
-async def test_a_view_equals_a_plain_read(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("kind", [World, GatewayWorld])
+async def test_a_view_equals_a_plain_read(kind: type[World], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 2:  # topics load in several steps, and the buffer overflows
         monkeypatch.setattr(feed, "BATCH_ITEMS", 1)
         monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 8 * feed.ITEM_BYTES)
-    world = World(seed)
+    world = kind(seed)
     for _ in range(600):
         await world.step()
     await world.compare()

@@ -1,0 +1,174 @@
+"""After each change of a random sequence, the derived views of the mesh equal Consul's, and blocked readers get them.
+
+Consul maintains its tables of links write by write, so they depend on the order of writes (docs/design/gateways.md). If
+a view differs, Consul restores its own snapshot, which rebuilds them from the same state. Then it has to agree.
+"""
+
+from __future__ import annotations
+
+import json
+import select
+from collections import Counter
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
+from typing import Any
+
+import pytest
+
+from compat.config_entries.consul_server import differences
+from compat.real_consul.conftest import Start
+from compat.real_consul.mesh_changes import DESTINATION, INGRESS_GATEWAYS, SERVICES, TERMINATING_GATEWAYS, mesh_changes
+from tests.kit.processes import HTTP_PORT, AgentProcess, call_api
+
+pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
+
+CHANGES = 30
+LINKS, INGRESS, CHAIN = "catalog/gateway-services/{}?", "health/ingress/{}?", "discovery-chain/{}?"
+TOPOLOGY = "internal/ui/service-topology/{}?kind="
+INGRESS_TOPOLOGY = TOPOLOGY + "ingress-gateway"
+BY_SERVICE = ("health/connect/{}?", "catalog/connect/{}?", INGRESS, CHAIN, TOPOLOGY)
+BY_GATEWAY = (LINKS, "internal/ui/gateway-services-nodes/{}?")
+VIEWS = [
+    *(view.format(name) for view in BY_SERVICE for name in (*SERVICES, DESTINATION)),
+    *(view.format(name) for view in BY_GATEWAY for name in INGRESS_GATEWAYS + TERMINATING_GATEWAYS),
+    *map(INGRESS_TOPOLOGY.format, INGRESS_GATEWAYS),
+    "internal/ui/services?filter=Service.Service!=consul",
+]
+
+
+def comparable(view: str, body: Any) -> Any:
+    """Without indexes, and without the fields of instances, which other tests compare."""
+    if view.startswith("health/"):
+        return sorted(
+            (row["Node"]["Node"], row["Service"]["ID"], [check["Status"] for check in row["Checks"]]) for row in body
+        )
+    if view.startswith("catalog/connect"):
+        return sorted((row["Node"], row["ServiceID"]) for row in body)
+    if view.startswith("catalog/gateway-services"):
+        # Consul sets the kind "service" only in some orders of writes. Its agents look only for "destination".
+        return [
+            _without(link, "CreateIndex", "ModifyIndex") | {"ServiceKind": link.get("ServiceKind") == "destination"}
+            for link in body or ()
+        ]
+    if "gateway-services-nodes" in view:
+        # Consul counts an instance once for each listener.
+        return [_without(row, "InstanceCount", "ConnectedWithProxy", "ConnectedWithGateway") for row in body]
+    if "topology" in view:
+        return body | {
+            end: {row["Name"]: _without(row, "ConnectedWithProxy", "ConnectedWithGateway") for row in body[end]}
+            for end in ("Upstreams", "Downstreams")
+        }
+    return body
+
+
+def _without(fields: dict[str, Any], *names: str) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if name not in names}
+
+
+def without_unserved_links(views: dict[str, Any]) -> dict[str, Any]:
+    """Consul checks the protocol of a wildcard in ``gateway-services``, which configures Envoy, but forgets to in
+    ``health/ingress`` and the topology. This removes from those what its own ``gateway-services`` does not have.
+    """
+    for gateway in INGRESS_GATEWAYS:
+        served = {link["Service"]["Name"] for link in views[LINKS.format(gateway)]}
+        reached = {
+            each["Service"] for name in served for each in views[CHAIN.format(name)]["Chain"]["Targets"].values()
+        }
+        for name in {*SERVICES} - served:
+            views[INGRESS.format(name)] = [row for row in views[INGRESS.format(name)] if row[1] != gateway]
+            views[INGRESS_TOPOLOGY.format(gateway)]["Upstreams"].pop(name, None)
+        for name in {*SERVICES} - reached:
+            views[TOPOLOGY.format(name)]["Downstreams"].pop(gateway, None)
+    return views
+
+
+class ViewReader:
+    """Reads views over one connection. ``index``: of the last response."""
+
+    def __init__(self, stack: ExitStack, agent: AgentProcess) -> None:
+        self._connection = stack.enter_context(closing(HTTPConnection(agent.address, HTTP_PORT, timeout=60)))
+        self._token = agent.token
+        self.index = 0
+
+    def send(self, view: str, index: int = 0) -> None:
+        self._connection.request("GET", f"/v1/{view}&index={index}", headers={"X-Consul-Token": self._token})
+
+    def receive(self, view: str) -> Any:
+        response = self._connection.getresponse()
+        body = response.read()
+        assert response.status == 200, (view, body)
+        self.index = int(response.headers["X-Consul-Index"])
+        return comparable(view, json.loads(body))
+
+    def has_response(self) -> bool:
+        poll = select.poll()
+        poll.register(self._connection.sock, select.POLLIN)
+        return bool(poll.poll(0))
+
+    def read_all(self) -> dict[str, Any]:
+        found = {}
+        for view in VIEWS:
+            self.send(view)
+            found[view] = self.receive(view)
+        return found
+
+
+class ViewWatcher:
+    """Follows one view with blocking queries."""
+
+    def __init__(self, reader: ViewReader, view: str) -> None:
+        self._reader, self._view, self._value = reader, view, None
+        reader.send(view)
+
+    def expect(self, value: Any) -> bool:
+        """Returns whether the value is new. Raises TimeoutError if the query stays blocked."""
+        reader, is_new = self._reader, value != self._value
+        while self._value != value or reader.has_response():
+            before, self._value = reader.index, reader.receive(self._view)
+            assert reader.index > before, self._view
+            reader.send(self._view, reader.index)
+        return is_new
+
+
+def snapshot_of(agent: AgentProcess) -> bytes:
+    return agent.request("GET", "/v1/snapshot").body
+
+
+def compare_sequence(seed: int, consul: AgentProcess, server: AgentProcess, counts: Counter[str]) -> None:
+    with ExitStack() as stack:
+        theirs, ours = ViewReader(stack, consul), ViewReader(stack, server)
+        watchers = {view: ViewWatcher(ViewReader(stack, server), view) for view in VIEWS}
+        story = f"seed {seed}:"
+        for writes in mesh_changes(seed, CHANGES):
+            for method, path, body in writes:
+                expected, got = (each.request(method, path, json.dumps(body).encode()) for each in (consul, server))
+                story += f"\n{got.status} {method} {path} {body}"
+                assert got.status == expected.status, f"{story}\n{got.body!r}, in Consul {expected.body!r}"
+            views = ours.read_all()
+            if any(differences(without_unserved_links(theirs.read_all()), views)):
+                counts["rebuilds"] += 1
+                call_api(consul, "PUT", "/v1/snapshot", snapshot_of(consul))
+                differing = list(differences(without_unserved_links(theirs.read_all()), views))
+                assert not differing, "\n".join([story, *differing])
+            counts["changes"] += 1
+            counts["results of blocking queries"] += sum(watchers[view].expect(views[view]) for view in VIEWS)
+        call_api(server, "PUT", "/v1/snapshot", snapshot_of(consul))
+        assert not list(differences(views, ours.read_all())), f"{story}\nConsul's snapshot gives other views"
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(range(10), marks=pytest.mark.slow, id="some"),
+        pytest.param(range(10, 300), marks=pytest.mark.soak, id="more"),
+    ],
+)
+def test_derived_views_and_their_blocking_queries_match_consuls(start: Start, seeds: range) -> None:
+    consul, server = start(real=True), start()
+    empty, counts = snapshot_of(consul), Counter[str]()
+    for seed in seeds:
+        for agent in (consul, server):  # which also gives both the same trust domain
+            call_api(agent, "PUT", "/v1/snapshot", empty)
+        compare_sequence(seed, consul, server, counts)
+    print(f"{len(seeds)} sequences: {dict(counts)}")
+    assert counts["rebuilds"] < counts["changes"] / 5, "most changes must agree without a rebuild"
