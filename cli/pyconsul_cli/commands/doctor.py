@@ -92,7 +92,8 @@ def run(context: Context) -> int:
         context.explain(f"{one_line(local)}\n")
     if kept := history_note(client, [agent.self_info for agent in agents if agent.self_info is not None]):
         context.explain(f"{kept}\n")
-    context.explain("\n".join(map(one_line, [f"Checked {', '.join(agent.name for agent in agents)}.", *notes])))
+    checked = ", ".join(agent.name for agent in agents) or "no agent"
+    context.explain("\n".join(map(one_line, [f"Checked {checked}.", *notes])))
     context.explain(
         "See above for what is open." if findings else "Nothing is open." if not notes else "All else is closed."
     )
