@@ -95,18 +95,26 @@ def topology(call: Call) -> UiQuery:
 def encode_topology(found: Topology, datacenter: str, *, filtered_by_acls: bool) -> Chunks:
     """The HTTP response, which has summaries in place of instances."""
     fields: dict[str, Any] = {"Protocol": found.protocol, "TransparentProxy": found.is_transparent}
-    for end, (instances, decisions, sources) in (("Upstreams", found.upstreams), ("Downstreams", found.downstreams)):
-        summaries = Summaries()
-        yield from in_batches(instances, summaries.add)
-        shown = {each.name: each for each in summaries.sorted() if each.kind in ("", INGRESS)}
-        for name in sorted(name for name, source in sources.items() if source == ROUTING_CONFIG):
-            shown.setdefault(name, ServiceSummary(name)).datacenter = datacenter
-        fields[end] = [
-            {**summary.serialize(), "Source": sources[name], "Intention": decisions[name]}
-            for name, summary in shown.items()
-            if name in decisions
-        ]
+    fields["Upstreams"] = yield from _summaries(found.upstreams, datacenter)
+    fields["Downstreams"] = yield from _summaries(found.downstreams, datacenter)
     yield json.encode(fields | {"FilteredByACLs": filtered_by_acls})
+
+
+def _summaries(neighbours: Neighbours, datacenter: str) -> Generator[bytes, None, list[dict[str, Any]]]:
+    (instances, decisions, sources), summaries = neighbours, Summaries()
+    yield from in_batches(instances, summaries.add)
+    shown = {each.name: each for each in summaries.sorted() if each.kind in ("", INGRESS)}
+    for name in sorted(name for name, source in sources.items() if source == ROUTING_CONFIG):
+        shown.setdefault(name, ServiceSummary(name)).datacenter = datacenter
+    rows: list[dict[str, Any]] = []
+
+    def add(names: Sequence[str]) -> None:
+        rows.extend(
+            {**shown[name].serialize(), "Source": sources[name], "Intention": decisions[name]} for name in names
+        )
+
+    yield from in_batches([name for name in shown if name in decisions], add)
+    return rows
 
 
 def _find(api: Api, store: Store, name: str, kind: str) -> Generator[bytes, None, Topology]:
