@@ -131,7 +131,7 @@ class App:
             endpoint = request.subject = route.endpoints.get(request.method)
             if endpoint is None or self._is_restricted or request.from_page or query.cached or endpoint.from_cache:
                 return self._restricted(request, path, route, endpoint, argument, query)
-            return self.serve(endpoint, self.caller, request, argument, query)
+            return self.serve(endpoint, self._caller_of(request), request, argument, query)
         except Exception as error:
             return error_response(error)
 
@@ -166,6 +166,10 @@ class App:
         endpoint = found[0].endpoints.get(request.method) if found is not None else None
         return endpoint is not None and endpoint.body is STREAM
 
+    def _caller_of(self, request: Request) -> Caller:
+        own = self.caller
+        return Caller(own.api, request.time_slices or own.time_slices, own.node, own.settings, True)
+
     def _query(self, request: Request, raw: bytes) -> Query:
         """Raises CallerError."""
         query = self._queries.find(raw)
@@ -181,7 +185,7 @@ class App:
 
     def _serve(self, request: Request, path: bytes, endpoint: Endpoint, argument: bytes, query: Query) -> Answer:
         """Applies the settings and the cache of the agent that received the request."""
-        api, caller, config = self.api, self.caller, self.api.config
+        api, caller, config = self.api, self._caller_of(request), self.api.config
         if config.disable_coordinates and path.startswith(b"/v1/coordinate/"):
             return text_response(401, NO_COORDINATES)
         if endpoint.from_cache is not None:

@@ -162,7 +162,7 @@ def respond_after(
         if time_slices.is_over():
             time_slices.later(partial(respond_now, found))
         else:
-            respond_now(found)
+            time_slices.run(respond_now, found)
 
     def respond_now(found: object) -> None:
         if cancelled:

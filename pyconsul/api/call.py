@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
@@ -153,6 +153,10 @@ class Call(msgspec.Struct, eq=False):
     def apply_filter(self, records: Iterable[T]) -> Iterable[T]:
         """The records that match ``filter``. Raises CallerError if the expression is too expensive."""
         return records if self.record_filter is None else self.record_filter.apply(records)
+
+    def charged(self, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+        """The coroutine, for a task whose CPU time is charged to this call."""
+        return self.caller.time_slices.charged(coroutine)
 
     # The replicated state
 

@@ -23,7 +23,7 @@ E = TypeVar("E", bound=PyconsulError)
 class Caller(msgspec.Struct, eq=False):
     """The agent that received the request. The defaults are those of a call in Consul's RPC.
 
-    - ``time_slices``: of the HTTP server, or of the other agent's connection.
+    - ``time_slices``: of the HTTP client's or the other agent's connection.
     - ``node``: its node, which ``_agent`` stands for and sessions default to; empty if the call names none.
     - ``is_local``: it is this agent. Only then do this agent's default token and recovery token apply.
     """

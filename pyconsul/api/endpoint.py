@@ -147,7 +147,7 @@ class Endpoint(AccessRules):
 
         def respond(call: Call) -> Answer:
             call.caller.time_slices.end()  # the task starts in the next time slice
-            return in_task(begin(call))
+            return in_task(call.charged(begin(call)))
 
         return respond
 

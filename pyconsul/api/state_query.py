@@ -179,7 +179,7 @@ class RunningQuery:
                 result = results.collect(index, response, call.body_format, lambda: acl_filter.filtered_by_acls)
             else:
                 response.info = query.info(index, self.meta)
-                return in_task(self._start_stream(response, acl_filter))
+                return in_task(self.call.charged(self._start_stream(response, acl_filter)))
             results.put(key, result)
         if result.collecting is not None:
             return respond_after(
@@ -202,9 +202,9 @@ class RunningQuery:
         acl_filter = AclFilter(self.call.access)
         response = self.query.respond(self._store(acl_filter), self.meta)
         if isinstance(response, StreamedResponse):
-            return in_task(self._start_stream(response, acl_filter))
+            return in_task(self.call.charged(self._start_stream(response, acl_filter)))
         if not isinstance(response, Response):
-            return in_task(self._await_response(response))
+            return in_task(self.call.charged(self._await_response(response)))
         if acl_filter.filtered_by_acls:
             response.info = acl_filter.report(response.info)
         return response

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import cast
 
 from pyconsul.errors import DecodeError
-from pyconsul.net.admission import peer_of
+from pyconsul.net.admission import address_of, peer_of
 from pyconsul.net.frames import FrameReader
 from pyconsul.net.keepalive import set_user_timeout
 from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff
@@ -93,11 +93,11 @@ class FrameConnection(OutboundProtocol):
         """False if certificates are verified, and the peer's is not that of a server."""
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         """Never called: the write buffer is the only buffer here."""
-        self.peer = ""
+        self.peer = self.address = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport = configure_socket(transport)
-        self.peer = peer_of(transport)
+        self.peer, self.address = peer_of(transport), address_of(transport)
         if self._outgoing:
             self._flush()
 

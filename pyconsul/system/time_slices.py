@@ -2,27 +2,38 @@
 
 After 5 ms of such work, the rest waits for the next iteration of the loop. In between, the loop handles Raft messages,
 timers, gossip and the disk, so a flood of requests cannot delay heartbeats (docs/decisions/0013-time-slices.md).
+
+Connections share the time by start-time fair queueing. Each has a virtual clock, which advances by the time that its
+work takes. Those that have used no more than their share are served first, in order of arrival.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TypeVar
+from heapq import heappop, heappush
+from itertools import count
+from typing import Any, TypeVar
 
 from pyconsul.system.clock import Clock, SystemClock
 
 T = TypeVar("T")
 
 SLICE_SECONDS = 0.005
+"""Also the most credit that a connection can save up, and the most that one step is charged. So one step that was slow
+by chance, for example because of a garbage collection, puts nobody in debt."""
+FREE_SECONDS = 0.0001
+"""Shorter work need not be charged."""
 
 BATCH_ROWS = 256
 """How many records are scanned or serialized in one step."""
 _CLOCK_EVERY_ROWS = 16
 
 Work = Callable[[], None]
+
+_arrival = count().__next__
 
 
 def in_batches(rows: Sequence[T], work: Callable[[Sequence[T]], object]) -> Iterator[bytes]:
@@ -49,11 +60,12 @@ class TimeSlices:
 
     Without ``parent``, it has one time slice per iteration; there are only a few of those, such as one per port. With
     ``parent``, as for a connection, it takes turns with the parent's other work, and costs nothing while it waits.
+    ``address``: that connection's peer.
     """
 
     __slots__ = (
-        "_clock", "_deadline", "_now", "_parent", "_paused", "_root", "_scheduled", "_waiting", "_working",
-        "began_seconds",
+        "_clock", "_deadline", "_expensive", "_fair_seconds", "_now", "_parent", "_passed_over", "_paused", "_root",
+        "_scheduled", "_used_seconds", "_waiting", "_working", "address", "began_seconds",
     )  # fmt: skip
 
     def __init__(self, clock: Clock, parent: TimeSlices | None = None) -> None:
@@ -68,7 +80,15 @@ class TimeSlices:
         """``_work`` is going to be called: by the parent, or else by the loop, and then a time slice is running."""
         self._paused = self._working = False
         self._deadline = 0.0
+        self.address: str = "" if parent is None else parent.address
         self._waiting: deque[Work] = deque()
+        self._expensive: list[tuple[float, int, Work]] = []
+        """A heap by virtual time: the large steps, and the work of children in debt."""
+        self._passed_over = False
+        """``_expensive`` got nothing of the last time slice, so it comes first in the next."""
+        self._fair_seconds = 0.0
+        """The virtual time. A child is in debt while its ``_used_seconds`` exceeds it."""
+        self._used_seconds = -SLICE_SECONDS
 
     def child(self) -> TimeSlices:
         """A new queue with this one as its parent."""
@@ -76,7 +96,7 @@ class TimeSlices:
 
     def is_over(self) -> bool:
         """Whether this iteration's time slice is used up, or other work is already queued."""
-        if self._paused or self._waiting:
+        if self._paused or self._waiting or self._expensive:
             return True
         parent = self._parent
         if parent is None:
@@ -98,6 +118,46 @@ class TimeSlices:
         if not self._scheduled:
             self._schedule()
 
+    def later_for(self, child: TimeSlices, work: Work) -> None:
+        """Like ``child.later``, but faster: it bypasses the child's queue. ``work`` has to call ``child.charge``."""
+        if child._used_seconds > self._fair_seconds:
+            self._later_at(child._used_seconds, work)
+            return
+        self._waiting.append(work)
+        if not self._scheduled:
+            self._schedule()
+
+    def _later_at(self, virtual_seconds: float, work: Work) -> None:
+        heappush(self._expensive, (virtual_seconds, _arrival(), work))
+        if not self._scheduled:
+            self._schedule()
+
+    def run(self, work: Callable[..., T], *arguments: Any) -> T:
+        """Calls ``work`` now, and charges its time."""
+        began = self._now()
+        try:
+            return work(*arguments)
+        finally:
+            if (seconds := self._now() - began) > FREE_SECONDS:
+                self.charge(seconds)
+
+    def charged(self, coroutine: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
+        """The coroutine, with each of its steps passed to ``run``."""
+        return _ChargedCoroutine(coroutine, self)
+
+    def charge(self, seconds: float) -> None:
+        """Counts time that was spent for this queue. Time that nobody else waited for is free."""
+        parent = self._parent
+        if parent is None or self._working:  # its whole turn is charged
+            return
+        seconds = min(seconds, SLICE_SECONDS)
+        fair, others = parent._fair_seconds, len(parent._waiting) + len(parent._expensive)
+        if others:
+            self._used_seconds = min(max(self._used_seconds, fair - SLICE_SECONDS) + seconds, fair + SLICE_SECONDS)
+        # Only half of an equal share, so that those who are always busy do get into debt.
+        parent._fair_seconds += seconds / (2 * others + 2)
+        parent.charge(seconds)
+
     def end(self) -> None:
         """Ends this iteration's time slice early, for work that was just started and continues in the next one."""
         (self._root or self)._deadline = 0.0
@@ -108,13 +168,13 @@ class TimeSlices:
 
     def release(self) -> None:
         self._paused = False
-        if self._waiting and not self._scheduled:
+        if (self._waiting or self._expensive) and not self._scheduled:
             self._schedule()
 
     async def next(self) -> None:
-        """Waits for a later iteration and takes its whole time slice, for one large step."""
+        """Waits for a later iteration and takes its whole time slice, for one large step. Cheap work goes first."""
         granted = asyncio.get_running_loop().create_future()
-        self.later(partial(self._grant, granted))
+        self._later_at(self._fair_seconds + FREE_SECONDS, partial(self._grant, granted))
         await granted
 
     def _grant(self, granted: asyncio.Future[None]) -> None:
@@ -124,30 +184,74 @@ class TimeSlices:
 
     def _schedule(self) -> None:
         self._scheduled = False  # if this raises, the next work tries again
-        if self._parent is not None:
-            self._parent.later(self._work)
-        else:
+        parent = self._parent
+        if parent is None:
             self.began_seconds = self._now()
             self._deadline = self.began_seconds + SLICE_SECONDS
             asyncio.get_running_loop().call_soon(self._work)
+        elif self._waiting:
+            parent.later_for(self, self._work)
+        else:
+            self._used_seconds = max(self._used_seconds, parent._fair_seconds - SLICE_SECONDS) + FREE_SECONDS
+            parent._later_at(self._used_seconds, self._work)
         self._scheduled = True
 
     def _work(self) -> None:
-        waiting, root = self._waiting, self._root or self
-        if self._paused or not waiting:
+        if self._paused or not (self._waiting or self._expensive):
             self._scheduled = False
-            return
-        if root is self:
+        elif self._root is None:
             self._schedule()
+            self._work_until_over(self)
+        else:
+            try:
+                self.run(self._work_until_over, self._root)
+            finally:
+                self._scheduled = False
+                if (self._waiting or self._expensive) and not self._paused:
+                    self._schedule()
+
+    def _work_until_over(self, root: TimeSlices) -> None:
+        waiting, expensive = self._waiting, self._expensive
+        expensive_first, self._passed_over = self._passed_over, bool(expensive)
         self._working = True
         try:
-            while waiting and not self._paused:
-                waiting.popleft()()
+            while not self._paused:
+                if waiting and not (expensive_first and expensive):
+                    waiting.popleft()()
+                elif expensive:
+                    virtual_seconds, _, work = heappop(expensive)
+                    self._fair_seconds, self._passed_over = max(self._fair_seconds, virtual_seconds), False
+                    work()
+                else:
+                    return
                 if self._now() >= root._deadline:
                     return
         finally:
             self._working = False
-            if root is not self:
-                self._scheduled = False
-                if waiting and not self._paused:
-                    self._schedule()
+
+
+class _ChargedCoroutine(Coroutine[Any, Any, T], Generator[Any, Any, T]):
+    __slots__ = ("_coroutine", "_time_slices")
+
+    def __init__(self, coroutine: Coroutine[Any, Any, T], time_slices: TimeSlices) -> None:
+        self._coroutine = coroutine
+        self._time_slices = time_slices
+
+    def send(self, value: Any) -> Any:
+        return self._time_slices.run(self._coroutine.send, value)
+
+    def throw(self, *error: Any) -> Any:
+        try:
+            return self._coroutine.throw(*error)
+        finally:
+            del error  # its traceback refers to this frame
+
+    def close(self) -> None:
+        self._coroutine.close()
+
+    def __await__(self) -> Generator[Any, Any, T]:
+        return self
+
+    def __getattr__(self, name: str) -> Any:
+        """Its frame and its state, for stack traces."""
+        return getattr(self._coroutine, name)

@@ -62,7 +62,7 @@ def _check_words(call: Call) -> None:
 def search(call: Call) -> Deferred:
     call.caller.time_slices.end()  # the task starts in the next time slice
     running = _RunningSearch()
-    running.follow(in_task(_search(call)))
+    running.follow(in_task(call.charged(_search(call))))
     return running
 
 

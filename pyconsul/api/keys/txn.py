@@ -117,7 +117,7 @@ def transaction(call: Call) -> Answer:
         async def later() -> Response:
             return _read(call.api, given, access, await call.read())
 
-        return in_task(later())
+        return in_task(call.charged(later()))
     store = call.api.consensus.store
     refused = acl_errors(access, store.catalog, given)
     warnings: list[str] = []

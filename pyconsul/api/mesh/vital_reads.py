@@ -25,7 +25,7 @@ class VitalRead(Read):
         has_mode = "consistent" in call.query or ("stale" in call.query and FILLS_CACHE not in call.headers)
         if has_mode or call.api.consensus.read_now(ReadMode.DEFAULT) is not None:
             return super().dispatch(call)
-        return in_task(self._catch_up_and_dispatch(call))
+        return in_task(call.charged(self._catch_up_and_dispatch(call)))
 
     async def _catch_up_and_dispatch(self, call: Call) -> Answer:
         if not await _catches_up(call):

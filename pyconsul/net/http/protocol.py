@@ -22,7 +22,7 @@ from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.net.http.upload import Upload
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import report
-from pyconsul.system.time_slices import TimeSlices
+from pyconsul.system.time_slices import FREE_SECONDS, TimeSlices
 
 log = logging.getLogger("agent.http")
 
@@ -81,9 +81,9 @@ class HttpProtocol(asyncio.Protocol):
 
     __slots__ = (
         "_app", "_began_seconds", "_buffers", "_deferred", "_drained", "_ended", "_eof", "_from", "_full", "_http",
-        "_is_plain", "_loop", "_out", "_outbox", "_queued", "_reads", "_received_seconds", "_send", "_server",
-        "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload", "_waits_since_seconds", "counted",
-        "stuck_bytes", "stuck_since_seconds",
+        "_is_plain", "_loop", "_now", "_out", "_outbox", "_own_slices", "_queued", "_reads", "_received_seconds",
+        "_send", "_server", "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload",
+        "_waits_since_seconds", "counted", "stuck_bytes", "stuck_since_seconds",
     )  # fmt: skip
 
     def __init__(self, server: ConnectionOwner) -> None:
@@ -92,6 +92,8 @@ class HttpProtocol(asyncio.Protocol):
         self._app = server.app
         self._loop = server.loop
         self._time_slices = server.app.time_slices
+        self._own_slices = self._time_slices.child()
+        self._now = server.app.clock.monotonic
         self._http = ServerConnection(server.app)
         self._transport: asyncio.Transport | None = None
         self._send: Callable[[bytes], None]
@@ -122,7 +124,7 @@ class HttpProtocol(asyncio.Protocol):
         self._send = DirectWriter(transport).write if self._is_plain else transport.write
         name = transport.get_extra_info("peername")
         if isinstance(name, tuple):
-            self._http.peer = name[0]
+            self._http.peer = self._own_slices.address = name[0]
             self._from = f"[{name[0]}]:{name[1]}" if ":" in name[0] else f"{name[0]}:{name[1]}"
         self._server.opened(self, self._http.peer, transport)
 
@@ -215,7 +217,7 @@ class HttpProtocol(asyncio.Protocol):
     def _wait_for_slice(self) -> None:
         if not self._queued:
             self._queued = True
-            self._time_slices.later(self._serve_now)
+            self._time_slices.later_for(self._own_slices, self._serve_now)
             if not self._began_seconds:
                 self._began_seconds = self._time_slices.began_seconds
         if self._http.unread_bytes > READ_AHEAD_BYTES and self._reads:
@@ -227,7 +229,7 @@ class HttpProtocol(asyncio.Protocol):
         if self._ended:
             return
         self._serving = True
-        http, slices = self._http, self._time_slices
+        http, slices, began = self._http, self._time_slices, self._now()
         try:
             while not (http.all_read or self._full):
                 event = http.next_event()
@@ -247,6 +249,7 @@ class HttpProtocol(asyncio.Protocol):
                     self._began_seconds = slices.began_seconds
                 if http.state is UPLOAD:
                     event.stream = self._upload = Upload(http, self._want_more)
+                event.time_slices = self._own_slices
                 result = self._app.handle(event)
                 if isinstance(result, Response):
                     self._respond(result)
@@ -270,6 +273,9 @@ class HttpProtocol(asyncio.Protocol):
             self._settle()
         except Exception as error:
             self.fail(error)
+        finally:
+            if (seconds := self._now() - began) > FREE_SECONDS:
+                self._own_slices.charge(seconds)
 
     def _settle(self) -> None:
         """Updates socket and timers after requests were parsed and handled."""
@@ -331,6 +337,8 @@ class HttpProtocol(asyncio.Protocol):
 
         Time during which the server did not read does not count.
         """
+        if self._queued:
+            return False
         settings = self._app.settings
         waited_seconds = now - self._waits_since_seconds
         if self._http.in_head:
@@ -352,7 +360,7 @@ class HttpProtocol(asyncio.Protocol):
                 response = self._stream = as_stream(http.request, response)
                 self._out.append(http.begin_response(response))
                 self._outbox.add(self)  # the first chunk may take long
-                self._task = self._loop.create_task(self._send_pieces(response))
+                self._task = self._loop.create_task(self._own_slices.charged(self._send_pieces(response)))
                 return
             self._out.append(http.respond(response))
             self._finished()
@@ -370,7 +378,7 @@ class HttpProtocol(asyncio.Protocol):
                         self._out.append(http.piece(piece))
                         self.write_out()
                     if response.hurry is None or self._time_slices.is_over():  # an endless body mostly waits
-                        await self._time_slices.next()
+                        await self._own_slices.next()
                     if self._full:
                         self._drained = self._loop.create_future()
                         await self._drained

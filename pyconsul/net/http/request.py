@@ -9,6 +9,7 @@ import msgspec
 
 from pyconsul.codec.utf8 import to_text
 from pyconsul.net.http.style import PLAIN, ResponseStyle
+from pyconsul.system.time_slices import TimeSlices
 
 READ_METHODS = (b"GET", b"HEAD", b"OPTIONS")
 
@@ -27,6 +28,7 @@ class Request(msgspec.Struct, eq=False):
     - ``from_page``: a browser sent it.
     - ``style``, ``subject``: set by the application: the format of the response, and the key under which metrics count
       the request (None: not at all).
+    - ``time_slices``: of its connection, if it has one.
     """
 
     method: bytes
@@ -39,6 +41,7 @@ class Request(msgspec.Struct, eq=False):
     stream: AsyncIterator[bytes] | None = None
     style: ResponseStyle = PLAIN
     subject: object = None
+    time_slices: TimeSlices | None = None
 
 
 def without_token(target: bytes) -> str:

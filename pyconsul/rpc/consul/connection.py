@@ -8,7 +8,7 @@ from functools import partial
 from typing import Protocol
 
 from pyconsul.errors import DecodeError
-from pyconsul.net.admission import RefusalLog
+from pyconsul.net.admission import RefusalLog, address_of
 from pyconsul.net.buffer_budget import OUR_TURN
 from pyconsul.net.connection import configure_socket
 from pyconsul.net.http.response import Deferred
@@ -109,6 +109,7 @@ class CallConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = configure_socket(transport)
+        self._time_slices.address = address_of(transport)
 
     @property
     def unfinished(self) -> tuple[int, int]:
@@ -150,7 +151,7 @@ class CallConnection(asyncio.Protocol):
         if self._time_slices.is_over():
             self._time_slices.later(work)
         else:
-            work()
+            self._time_slices.run(work)
 
     def _advance(self, number: int, stream: _Stream) -> None:
         """Starts the stream's next call, unless the stream is closed or busy."""

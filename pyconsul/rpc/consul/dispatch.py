@@ -96,7 +96,8 @@ class RpcDispatcher:
         return None
 
     def _reply_in_steps(self, call: RpcCall, fill: Fill, time_slices: TimeSlices, done: OnReply) -> Deferred:
-        return _reply_in_task(call, partial(self._large.build, encode_reply(call, b""), fill, time_slices), done)
+        build = partial(self._large.build, encode_reply(call, b""), fill, time_slices)
+        return _reply_in_task(call, build, time_slices, done)
 
     def relay(self, call: RpcCall, result: Any, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         """Replies with another server's result, or its PyconsulError. Returns as ``begin`` does."""
@@ -136,10 +137,12 @@ def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: 
     async def reply() -> bytes:
         return encode_reply(call, pack(await work()))
 
-    return _reply_in_task(call, reply, done)
+    return _reply_in_task(call, reply, time_slices, done)
 
 
-def _reply_in_task(call: RpcCall, reply: Callable[[], Awaitable[Reply]], done: OnReply) -> Deferred:
+def _reply_in_task(
+    call: RpcCall, reply: Callable[[], Awaitable[Reply]], time_slices: TimeSlices, done: OnReply
+) -> Deferred:
     async def run() -> None:
         try:
             data = await reply()
@@ -148,7 +151,7 @@ def _reply_in_task(call: RpcCall, reply: Callable[[], Awaitable[Reply]], done: O
             data = encode_reply(call, EMPTY_RESULT, why)
         done(data)
 
-    return Deferred(asyncio.get_running_loop().create_task(run()).cancel)
+    return Deferred(asyncio.get_running_loop().create_task(time_slices.charged(run())).cancel)
 
 
 def _small_reply(call: RpcCall, binding: RpcBinding, response: Response) -> bytes:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 
 from pyconsul.codec.protobuf import PREFIX_BYTES, framed
-from pyconsul.net.admission import RefusalLog
+from pyconsul.net.admission import RefusalLog, address_of
 from pyconsul.net.buffer_budget import OUR_TURN
 from pyconsul.net.connection import configure_socket
 from pyconsul.rpc.consul.endpoints import RpcEndpoints
@@ -50,6 +50,7 @@ class GrpcConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = configure_socket(transport)
+        self._time_slices.address = address_of(transport)
 
     @property
     def unfinished(self) -> tuple[int, int]:

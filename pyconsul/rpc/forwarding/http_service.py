@@ -141,6 +141,7 @@ class HttpService:
             return
         if connection.time_slices is None:
             connection.time_slices = self._time_slices.child()
+            connection.time_slices.address = connection.address
         request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.time_slices)
 
         def done(answer: HttpAnswer, chunks: Chunks | None) -> None:
@@ -168,7 +169,7 @@ class HttpService:
         if request.time_slices.is_over():
             request.time_slices.later(begin)
         else:
-            begin()
+            request.time_slices.run(begin)
 
     def on_body(self, connection: FrameConnection, argument: tuple[int, bytes, bool], reply: Reply) -> None:
         number, chunk, last = argument
@@ -185,7 +186,7 @@ class HttpService:
             reply(RpcFailure("other", "no such answer"), b"")
             return
         request.fetching = asyncio.get_running_loop().create_task(
-            self._fetch(running, number, request, request.chunks, reply)
+            request.time_slices.charged(self._fetch(running, number, request, request.chunks, reply))
         )
 
     async def _fetch(
