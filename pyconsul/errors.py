@@ -7,7 +7,7 @@ PyconsulError
 ├── CallerError            the caller is wrong; carries an HTTP status
 │   ├── InvalidError       a part of a definition
 │   ├── NotFoundError, AclNotFoundError, PermissionDeniedError, ConnectDisabledError, UnsupportedError
-│   ├── NoPathError, NoServersError, RemoteNoLeaderError
+│   ├── NoPathError, NoServersError, RemoteNoLeaderError, RateLimitError, LeaderRateLimitError
 │   └── ConfigError        a flag, a configuration key, the environment
 ├── PeerError              bytes or claims of a peer are wrong
 │   └── DecodeError
@@ -97,6 +97,26 @@ class NoServersError(CallerError):
 
 class RemoteNoLeaderError(CallerError):
     """A remote server has done nothing, for want of a leader or of a current state. This server is fine."""
+
+
+class RateLimitError(CallerError):
+    """A server has done nothing, because of ``limits.request_limits``. Another one may take the request."""
+
+    def __init__(
+        self, text: str = "rate limit exceeded, try again later or against a different server", status: int = 429
+    ) -> None:
+        super().__init__(text, status)
+
+
+class LeaderRateLimitError(CallerError):
+    """The leader has refused a write, because of ``limits.request_limits``."""
+
+    def __init__(
+        self,
+        text: str = "rate limit exceeded for operation that can only be performed by the leader, try again later",
+        status: int = 503,
+    ) -> None:
+        super().__init__(text, status)
 
 
 class ConfigError(CallerError):

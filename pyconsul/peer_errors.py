@@ -12,9 +12,11 @@ from pyconsul.errors import (
     AclNotFoundError,
     CallerError,
     ConnectDisabledError,
+    LeaderRateLimitError,
     NoPathError,
     NotFoundError,
     PermissionDeniedError,
+    RateLimitError,
     RemoteNoLeaderError,
     UnsupportedError,
 )
@@ -24,6 +26,8 @@ FORWARDED_PREFIX = "rpc error making call: "
 
 _KINDS: tuple[tuple[re.Pattern[str], type[CallerError]], ...] = (
     (re.compile(f"^({FORWARDED_PREFIX})*No cluster leader"), RemoteNoLeaderError),
+    (re.compile(f"^({FORWARDED_PREFIX})*rate limit exceeded, try again later or against"), RateLimitError),
+    (re.compile(f"^({FORWARDED_PREFIX})*rate limit exceeded for operation that can only"), LeaderRateLimitError),
     (re.compile("No path to datacenter$"), NoPathError),
     (re.compile("Permission denied$"), PermissionDeniedError),
     (re.compile("ACL not found|Cannot find [a-z ]{1,20} to delete"), AclNotFoundError),
@@ -37,6 +41,12 @@ def kind_of(text: str) -> type[CallerError]:
     return next((kind for pattern, kind in _KINDS if pattern.search(text)), CallerError)
 
 
+def error_with_text(text: str, status: int) -> CallerError:
+    """The error of that kind. ``status`` does not apply to the rate limits, which have their own."""
+    kind = kind_of(text)
+    return kind(text) if kind is RateLimitError or kind is LeaderRateLimitError else kind(text, status)
+
+
 def kind_of_response(status: int, body: bytes) -> type[CallerError] | None:
     """``Response.error`` for the response of another agent."""
     return kind_of(body.decode("latin-1")) if status in (403, 404, 500) and body else None
@@ -45,7 +55,7 @@ def kind_of_response(status: int, body: bytes) -> type[CallerError] | None:
 def remote_error(text: str) -> CallerError:
     """The error for an error reply in Consul's RPC, with the status that the same error has over HTTP."""
     is_denied = "Permission denied" in text or "ACL not found" in text
-    error = kind_of(text)(text, 403 if is_denied else 429 if "rate limit" in text else 500)
+    error = error_with_text(text, 403 if is_denied else 429 if "rate limit" in text else 500)
     error.forwarded = True
     return error
 
@@ -53,6 +63,11 @@ def remote_error(text: str) -> CallerError:
 def lacks_leader(status: int, body: bytes) -> bool:
     """Whether the server itself, not one in another datacenter, has done nothing with a forwarded request."""
     return status == 500 and body.startswith(b"No cluster leader")
+
+
+def is_rate_limited(status: int, body: bytes) -> bool:
+    """Whether the server has done nothing with a forwarded request that another one may take."""
+    return status == 429 and kind_of(body.decode("latin-1")) is RateLimitError
 
 
 def lacks_endpoint(status: int, body: bytes) -> bool:

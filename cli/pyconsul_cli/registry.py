@@ -107,6 +107,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "systemd": ("systemd", "Print a systemd unit that runs an agent"),
     "tls ca create": ("tls_ca", "Make a certificate authority"),
     "tls cert create": ("tls_cert", "Make a certificate for an agent or the command line"),
+    "top": ("top", "Show who loads the servers, and what takes their memory"),
     "validate": ("validate", "Check configuration files"),
     "version": ("version", "Show the version"),
     "watch": ("watch", "Show a piece of the state, or run a command at each change of it"),

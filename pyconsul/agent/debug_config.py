@@ -18,7 +18,7 @@ from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.auto_config import method_config
 from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.config.sections import NOT_SERVED, AutoConfigAuthorization, TlsProtocolConfig
+from pyconsul.config.sections import NOT_SERVED, REQUEST_LIMITS_MODES, AutoConfigAuthorization, TlsProtocolConfig
 from pyconsul.gossip.timings import Timings
 from pyconsul.server.config import ELECTION_TICKS, TICK_SECONDS
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
@@ -276,6 +276,9 @@ def _servers(config: RuntimeConfig) -> dict[str, Any]:
         "RPCConfig": {"EnableStreaming": config.server},
         "RPCHoldTimeout": format_seconds(config.rpc_hold_seconds),
         "RPCProtocol": config.protocol,
+        "RequestLimitsMode": REQUEST_LIMITS_MODES.index(limits.request_mode),
+        "RequestLimitsReadRate": min(limits.read_rate, UNLIMITED),
+        "RequestLimitsWriteRate": min(limits.write_rate, UNLIMITED),
         "RPCRateLimit": min(limits.rpc_rate, UNLIMITED),
     }
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import logging
 
 from pyconsul.agent.ipv6_loopback import log_unavailable
+from pyconsul.api.context import Api
+from pyconsul.api.dns_accounting import MeteredResponder
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.setting import matching_fields
@@ -15,10 +17,8 @@ from pyconsul.dns.server import DnsServer
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import ConfigError, PeerError
 from pyconsul.gossip.pool.resolve import split_host_port
-from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text
-from pyconsul.telemetry.metrics import Metrics
 
 DNS_PORT = 53
 
@@ -26,12 +26,10 @@ DNS_PORT = 53
 class AgentDns:
     """The DNS interface of an agent, which answers questions from the directory."""
 
-    def __init__(
-        self, directory: DnsBackend, config: RuntimeConfig, clock: Clock, random: Random, metrics: Metrics,
-        logger: logging.Logger,
-    ) -> None:  # fmt: skip
-        times = DnsMetrics(metrics, config.node_name, clock.monotonic)
-        self._server = DnsServer(directory, clock, random, logger.getChild("dns"), times)
+    def __init__(self, directory: DnsBackend, api: Api, logger: logging.Logger) -> None:
+        times = DnsMetrics(api.metrics, api.config.node_name, api.clock.monotonic)
+        self._server = DnsServer(directory, api.clock, api.random, logger.getChild("dns"), times)
+        self._server.answers = MeteredResponder(self._server.responder, api)
         self._logger = logger
         self.stop = self._server.stop
 

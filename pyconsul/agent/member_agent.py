@@ -300,7 +300,7 @@ class MemberAgent(AgentOperations):
             self.lan.set_tags({**tags, SYNC_REFUSED_TAG: "1"} if is_refused else tags)
 
     async def _start_dns(self, config: RuntimeConfig) -> None:
-        self.dns = AgentDns(self._directory(), config, self._clock, self._random, self.metrics, self._logger)
+        self.dns = AgentDns(self._directory(), self._app.api, self._logger)
         self._started.append(self.dns.stop)
         await self.dns.start(config)
 

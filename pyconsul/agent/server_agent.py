@@ -23,6 +23,7 @@ from pyconsul.agent.server_port import ServerPort
 from pyconsul.agent.settings import gossip_config, server_config
 from pyconsul.agent.wan import Wan
 from pyconsul.api.acl_filter import acl_filtered
+from pyconsul.api.dns_accounting import LimitedDnsBackend
 from pyconsul.api.publisher import Publisher
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -31,6 +32,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.catalog import Coordinate
+from pyconsul.raft.log import data_bytes
 from pyconsul.rpc.federation.forward import DatacenterForwarder
 from pyconsul.rpc.federation.search import RemoteSearch
 from pyconsul.rpc.forwarding.client_side import ClientRpc
@@ -143,7 +145,8 @@ class ServerAgent(MemberAgent):
             self.consensus, self.datacenter, self._clock, self._random, self.node_name, filtered_store, default, learn,
             self.remote_datacenters, cached,
         )  # fmt: skip
-        return ForwardingDnsBackend(local, self._forwarder, self.node_name, default)
+        forwarding = ForwardingDnsBackend(local, self._forwarder, self.node_name, default)
+        return LimitedDnsBackend(forwarding, self._app.api.request_limits)
 
     async def _start_core(self) -> None:
         server, connections = self._server, self._server.connections
@@ -298,6 +301,7 @@ class ServerAgent(MemberAgent):
         app, api, acl = self._app, self._app.api, self.config.acl
         publisher = Publisher(api)
         app.serve = self._forwarder.serve
+        api.meter.buffers["raft-log"] = lambda: data_bytes(self._server.raft.core.log.entries)
         api.subscribe = publisher.subscribe
         api.forward_dc = DatacenterForwarder(self.wan_router)
         api.remote_datacenters = self.remote_datacenters

@@ -19,6 +19,7 @@ from pyconsul.rpc.consul.large_replies import LargeReplies
 from pyconsul.rpc.consul.port import protocols
 from pyconsul.rpc.consul.signing import certify_agent
 from pyconsul.rpc.consul.to_leader import SickServerRouter
+from pyconsul.rpc.forwarding.accounting import account_for_calls
 from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptHandlers
 from pyconsul.rpc.forwarding.anti_entropy import AntiEntropyHandlers
 from pyconsul.rpc.forwarding.ca import CaHandlers
@@ -29,6 +30,7 @@ from pyconsul.rpc.forwarding.readiness import ReadinessHandlers
 from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import TokenHandlers
+from pyconsul.rpc.forwarding.top import TopHandlers
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.tokens import forwarded_secret
@@ -62,8 +64,10 @@ class ServerPort:
             self._certificates,
             TokenHandlers(rpc, server.consensus, resolver),
             ReadinessHandlers(rpc, server),
+            TopHandlers(rpc, connections.pool, app.api),
         )
         register_dns_handler(rpc, directory, lambda: app.api.config.translate_wan_addrs)
+        account_for_calls(rpc, app.api)
         http = HttpService(ForwardedHttp(app).serve, listener.time_slices)
         http.register(rpc)
         FirstReleaseHandlers(rpc, http, clients)

@@ -146,7 +146,7 @@ class AgentCache:
         """These are evicted first, because anybody can ask for any number of names that do not exist."""
         self._vital: OrderedDict[CacheKey, None] = OrderedDict()
         """The least recently read first."""
-        self._bytes = 0
+        self.size = 0
         self._tasks = Tasks(reported_as("refreshing the cache"))
         self.stop = self._tasks.stop
 
@@ -244,11 +244,11 @@ class AgentCache:
 
     def _resize(self, entry: CacheEntry, body_bytes: int) -> None:
         size = COPIES * body_bytes + len(repr(entry.key))
-        self._bytes += size - entry.size
+        self.size += size - entry.size
         entry.size = size
         if size > BYTES_MAX // 2:
             self._evict(entry)
-        while self._bytes > BYTES_MAX or len(self._entries) > ENTRIES_MAX or len(self._empty) > EMPTY_ENTRIES_MAX:
+        while self.size > BYTES_MAX or len(self._entries) > ENTRIES_MAX or len(self._empty) > EMPTY_ENTRIES_MAX:
             keys = chain(self._empty, (key for key in self._entries if not key.vital), self._vital)
             self._evict(self._entries[next(keys)])
         if len(self._vital) > VITAL_ENTRIES_MAX:
@@ -259,7 +259,7 @@ class AgentCache:
             del self._entries[entry.key]
             self._empty.pop(entry.key, None)
             self._vital.pop(entry.key, None)
-            self._bytes -= entry.size
+            self.size -= entry.size
         self._stop_if_unused(entry)
 
     def _stop_if_unused(self, entry: CacheEntry) -> None:

@@ -6,6 +6,7 @@ import math
 import posixpath
 import re
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import partial
 from urllib.parse import quote
 
@@ -26,6 +27,8 @@ from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.request_settings import RequestSettings
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
+from pyconsul.api.top.meter import UNKNOWN_ROUTE, MeteredSlices, RequestLabel
+from pyconsul.api.top.responses import metered
 from pyconsul.codec.percent import PERCENT, unescape
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -80,6 +83,8 @@ class App:
         self._router = Router(routes)
         self._queries = QueryCache()
         self._exceeded = api.metrics.count(CLIENT_RPC_EXCEEDED)
+        self._meter = api.meter
+        api.meter.buffers["agent-cache"] = lambda: self.cache.size
         self.configure(api.config)
 
     @property
@@ -91,6 +96,7 @@ class App:
         http, limits = settings.http, settings.limits
         self._networks = parse_networks(http.allow_write_http_from)
         self.api.config = settings
+        self.api.request_limits.configure(limits)
         self.caller.settings = RequestSettings.of(settings)
         self.settings = ServerSettings(
             max_header_bytes=http.max_header_bytes, http_max_conns_per_client=limits.http_max_conns_per_client
@@ -116,6 +122,9 @@ class App:
     def handle(self, request: Request) -> Answer:
         """Handles a request. Never raises: an exception of the handler becomes an error response."""
         try:
+            if self._meter.is_on and not isinstance(request.time_slices, MeteredSlices):
+                time_slices = request.time_slices = self._begin_metering(request, self._caller_of(request))
+                return metered(time_slices.run(App.handle, self, request), time_slices)
             path, _, raw_query = request.target.partition(b"?")
             if PERCENT in path or ASTERISK in path or _is_unclean(path):  # it may need normalizing
                 normalized = self._normalize(request, path)
@@ -142,6 +151,10 @@ class App:
         agent are not served.
         """
         try:
+            if self._meter.is_on and not isinstance(caller.time_slices, MeteredSlices):
+                time_slices = self._begin_metering(request, caller)
+                caller = replace(caller, time_slices=time_slices)
+                return metered(time_slices.run(self.handle_forwarded, request, caller), time_slices)
             path, _, raw_query = request.target.partition(b"?")
             if PERCENT in path or not path.startswith(b"/"):
                 path = _decoded(path)
@@ -165,6 +178,19 @@ class App:
         found = self._router.find(request.target.partition(b"?")[0])
         endpoint = found[0].endpoints.get(request.method) if found is not None else None
         return endpoint is not None and endpoint.body is STREAM
+
+    def _begin_metering(self, request: Request, caller: Caller) -> MeteredSlices:
+        path, _, raw_query = request.target.partition(b"?")
+        found, query = None, NO_QUERY
+        with suppress(CallerError, DecodeError):  # the request is rejected later
+            found, query = self._router.find(_decoded(path)), self._query(request, raw_query)
+        secret = caller.effective_token(token_of(query, request.headers))
+        if found is None or (endpoint := found[0].endpoints.get(request.method)) is None:
+            label = RequestLabel(*caller.origin, secret, "web UI" if self._is_ui(path) else UNKNOWN_ROUTE)
+        else:
+            label = endpoint.label(*caller.origin, secret, found[1])
+        self._meter.count_request(label, len(request.target) + (request.announced or len(request.body or b"")))
+        return MeteredSlices(caller.time_slices, self._meter, label)
 
     def _caller_of(self, request: Request) -> Caller:
         own = self.caller

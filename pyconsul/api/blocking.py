@@ -13,6 +13,7 @@ from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
+from pyconsul.api.top.meter import RequestLabel
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
@@ -58,6 +59,11 @@ class BlockedRequest(Deferred):
         self._watch = query.watch(self._woken)
         self._due = call.api.timeouts.start(seconds, self._expired)
         call.api.blocked += 1
+        call.api.meter.watches.add(self)
+
+    @property
+    def label(self) -> RequestLabel:
+        return self._call.label
 
     def cancel(self) -> None:
         self._stop_waiting()
@@ -122,6 +128,7 @@ class BlockedRequest(Deferred):
         self._call.api.blocked -= not self._finished
         self._finished = True
         self._watch.cancel()
+        self._call.api.meter.watches.discard(self)
         self._call.api.timeouts.cancel(self._due, self._expired)
 
 

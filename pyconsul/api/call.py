@@ -19,6 +19,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
+from pyconsul.api.top.meter import RequestLabel
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response
@@ -56,6 +57,16 @@ class AccessRules:
     """A blocking query is filtered with the permissions it had on arrival, as in Consul; by default, with current
     ones.
     """
+
+    route = ""
+    """The method and the declared path, such as ``GET /v1/kv/{key}``."""
+
+    argument_kind = ""
+    """The ACL resource that the path argument names. Empty for all other arguments, some of which are secrets."""
+
+    def label(self, protocol: str, address: str, node: str, secret: str, argument: bytes) -> RequestLabel:
+        kind = self.argument_kind
+        return RequestLabel(protocol, address, node, secret, self.route, kind, argument if kind else b"")
 
     def authorize(self, call: Call) -> None:
         """Resolves the token and runs the guard. Raises CallerError."""
@@ -136,6 +147,10 @@ class Call(msgspec.Struct, eq=False):
     def effective_token(self) -> str:
         """The secret that is resolved: the request's token, or else the agent's default token."""
         return self.caller.effective_token(self.token)
+
+    @property
+    def label(self) -> RequestLabel:
+        return self.access_rules.label(*self.caller.origin, self.effective_token, self.argument)
 
     def header(self, name: bytes) -> str:
         """The value of a header (name in lower case); empty if it is missing."""

@@ -13,6 +13,7 @@ from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, ResolvedToken
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.request_settings import ALREADY_APPLIED, RequestSettings
+from pyconsul.api.top.meter import HTTP, RPC
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.system.time_slices import TimeSlices
@@ -33,6 +34,12 @@ class Caller(msgspec.Struct, eq=False):
     node: str = ""
     settings: RequestSettings = ALREADY_APPLIED
     is_local: bool = False
+
+    @property
+    def origin(self) -> tuple[str, str, str]:
+        """Protocol, address and node for a ``RequestLabel``."""
+        address = self.time_slices.address
+        return (HTTP, address, "") if self.is_local else (RPC, address, self.node)
 
     # Tokens
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 import msgspec
@@ -11,8 +11,10 @@ from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.api.cached import ResponseCache, SeenRequests
 from pyconsul.api.history_queue import HistoryQueue
 from pyconsul.api.limits import OTHER_BODY_MAX
+from pyconsul.api.request_limits import RequestLimits
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.api.timeouts import Timeouts
+from pyconsul.api.top.meter import LoadMeter
 from pyconsul.api.warnings import WarnOnce
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoPathError
@@ -21,6 +23,7 @@ from pyconsul.local.events import EventBuffer
 from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.local.services import LocalServices
 from pyconsul.logs.agent_log import AgentLog
+from pyconsul.model.top import TopOptions, TopReport
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response
 from pyconsul.server.backend import Backend, RemoteDatacenters
@@ -93,6 +96,11 @@ class Api:
         self.service_warnings = WarnOnce("services that need unsupported features")
         """Once, because agents send a service again with each change of its checks."""
         self.response_cache = ResponseCache(clock)
+        self.request_limits = RequestLimits(clock, self.metrics, lambda: backend.consensus.is_leader)
+        self.meter = LoadMeter()
+        self.meter.buffers["response-cache"] = lambda: self.cache.size + self.shared_results.size
+        self.measure_server: Callable[[str, str, TopOptions], Awaitable[TopReport]] | None = None
+        """Has the server at this address measure its load, for this token; None in a client agent."""
         self.resolver: Resolver | None = None
         """Resolves ACL tokens; None while ACLs are disabled."""
         self.leader_resolver: Resolver | None = None

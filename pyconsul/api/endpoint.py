@@ -22,11 +22,13 @@ from pyconsul.api.guards import ResourceName, guard_for
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
+from pyconsul.api.request_limits import EXEMPT, EXEMPT_PATHS, READ, WRITE
 from pyconsul.api.state_query import FAILED_READ, StateQuery, run_query
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError
+from pyconsul.model.top import KEY, NODE, SERVICE
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, text_response
 from pyconsul.server.backend import ReadMode
@@ -49,6 +51,8 @@ NAMESPACED = ("key:", "session:", "node:", "service:", "query:")
 """Permissions on resources that Consul Enterprise keeps in namespaces and partitions."""
 
 DISCOVERY = ("node:", "service:", "query:", "intention:")
+
+ARGUMENT_KINDS = {"key": KEY, "service": SERVICE, "gateway": SERVICE, "node": NODE}
 
 STREAM = "stream"
 """A streamed body of any length, read with ``Call.pieces``."""
@@ -103,6 +107,9 @@ class Endpoint(AccessRules):
 
     metric_labels = ("", "")
     """The method and the path, as labels of metrics."""
+
+    request_limit = READ
+    """Which rate of ``limits.request_limits`` applies. ``Route`` sets it."""
 
     authorizes_late = False
     """The token is resolved when the response is built, against the same state."""
@@ -214,11 +221,22 @@ class Endpoint(AccessRules):
                 return answer
         elif query is not NO_QUERY and self.consistency:
             call.options = read_options(call)
+        if call.api.request_limits.is_on:
+            self.admit(call, self.request_limit)
         if call.api.resolver is None or self.guard is None:
             return self.respond(call)
         if self.authorizes_late:
             return self.respond(call) if call.api.resolver.prefetch is None else self._respond_once_fetched(call)
         return self._prepare_and_authorize(call)
+
+    def admit(self, call: Call, limit: str) -> None:
+        """Raises CallerError if the call exceeds this request limit."""
+        limits = call.api.request_limits
+        try:
+            limits.admit(limit, partial(limits.operation_of, call))
+        except CallerError as error:
+            call.caller.from_server(error)
+            raise
 
     def _validate_or_forward(self, call: Call) -> Answer | None:
         """Rejects a malformed call, and forwards one for a remote datacenter. None: handle it here."""
@@ -232,6 +250,7 @@ class Endpoint(AccessRules):
             call.fields = self._reader.read(call)
         datacenter = self.datacenter(call)
         if datacenter and datacenter != call.api.backend.datacenter:
+            self.admit(call, self.request_limit)
             try:
                 return call.api.forward(call, datacenter)
             except CallerError as error:
@@ -397,6 +416,11 @@ class Route:
         self.allow = b",".join([b"OPTIONS", *self.endpoints])
         for method, endpoint in endpoints.items():
             endpoint.metric_labels = (method, beginning[1:].replace("/", "_"))
+            endpoint.route, endpoint.argument_kind = f"{method} {path}", ARGUMENT_KINDS.get(self.argument, "")
+            if endpoint.agent_local or path.startswith(EXEMPT_PATHS):
+                endpoint.request_limit = EXEMPT
+            elif isinstance(endpoint, Write) or method in ("PUT", "DELETE"):
+                endpoint.request_limit = WRITE
 
     @property
     def template(self) -> str:

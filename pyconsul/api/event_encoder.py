@@ -36,6 +36,11 @@ class EventEncoder:
         """Lets different scopes that see the same of an event share its bytes."""
         self._unfinished: dict[Hashable, Iterator[Encoded | None]] = {}
 
+    @property
+    def size(self) -> int:
+        """The bytes of its caches."""
+        return self._by_scope.size + self._by_content.size
+
     def encode(
         self, event: Event, subscriber: Subscriber, access: ResolvedToken, scope: Hashable, *, of_snapshot: bool = False
     ) -> Encoded | None:

@@ -21,6 +21,7 @@ from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.event_encoder import Encoded, EventEncoder
 from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
 from pyconsul.api.subscription_health import SubscriptionHealth
+from pyconsul.api.top.meter import RequestLabel
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL
@@ -97,6 +98,7 @@ class Publisher:
         self.delivered, self.snapshots = api.metrics.count(FEED_DELIVERED), api.metrics.count(FEED_SNAPSHOTS)
         self.resumed, self.reset = api.metrics.count(FEED_RESUMED), api.metrics.count(FEED_RESET)
         self.acl_changes = 0
+        api.meter.buffers["event-cache"] = lambda: self.encoder.size
         self._time_slices = TimeSlices(api.clock)
         self.caller = Caller(api, self._time_slices)
         """Resolves the tokens of subscribers, to which no token of this agent applies."""
@@ -121,6 +123,7 @@ class Publisher:
             self.health.start()
             self.api.metrics.watchers.add(self._report)
         self._all.members[subscription] = None
+        self.api.meter.watches.add(subscription)
         self._report()
         subscription.wake()
         return subscription
@@ -148,8 +151,12 @@ class Publisher:
         """Serves one subscription. While any is queued, exactly one call of this method is too."""
         if not self._turn:
             self._turn, self._queue = list(reversed(self._queue)), {}
+        subscription, meter = self._turn[-1], self.api.meter
         try:
-            self._turn[-1].serve()
+            if meter.is_on:
+                meter.run(subscription.label, subscription.serve)
+            else:
+                subscription.serve()
         except Exception as error:  # while it was being ended; the others must go on
             report("a subscription", error)
         self._turn.pop()
@@ -174,6 +181,7 @@ class Publisher:
                 del self._audiences[topic]
                 audience.feed.unfollow(topic, audience.wake)
         del self._all.members[subscription]
+        self.api.meter.watches.discard(subscription)
         self._due.pop(subscription, None)
         self._report()
         if not self._all.members:
@@ -219,6 +227,10 @@ class Subscription(ABC):
         """``Publisher.acl_changes`` when the token was last checked."""
         self._queued = self._stalled = self._waiting = self._fetched = self._ended = False
 
+    @property
+    def label(self) -> RequestLabel:
+        return self._subscriber.label
+
     def wake(self) -> None:
         if not self._queued:
             self._queued = True
@@ -261,6 +273,7 @@ class Subscription(ABC):
             self._publisher.reset.total += 1
         elif isinstance(error, CallerError) and subscriber.index:  # its view may be from before the revocation
             subscriber.stream.write(subscriber.format.new_snapshot)
+        self._publisher.api.meter.count_error(self.label, error.status if isinstance(error, CallerError) else 0)
         subscriber.on_end(error)
 
     # The token
@@ -342,15 +355,20 @@ class Subscription(ABC):
     # Delivery
 
     def _deliver(self) -> None:
-        stream = self._subscriber.stream
-        if stream.unsent_bytes:
+        if self._subscriber.stream.unsent_bytes:
             self._stalled = True
             return
         data = self._next_events() if self._opening is None else next(self._opening)
         if data:
-            stream.write(data)
+            self._write(data)
         if self._opening is not None or self._is_behind():
             self.wake()
+
+    def _write(self, data: bytes) -> None:
+        meter = self._publisher.api.meter
+        if meter.is_on:
+            meter.load_of(self.label).bytes_out += len(data)
+        self._subscriber.stream.write(data)
 
     def _encode(self, event: Event, of_snapshot: bool) -> Encoded | None:
         encoder = self._publisher.encoder
@@ -440,7 +458,7 @@ class ItemSubscription(Subscription):
                 yield data
                 data = b""
         if data:
-            self._subscriber.stream.write(data)  # apart from its end, so that subscribers share it
+            self._write(data)  # apart from its end, so that subscribers share it
         self._opening = None
         yield end
 

@@ -25,6 +25,7 @@ from pyconsul.api.keys import history, kv, sessions, txn, ui_sessions
 from pyconsul.api.mesh import authorize as connect_authorize
 from pyconsul.api.mesh import config_entries, connect_ca, discovery_chain, gateways, intentions, topology
 from pyconsul.api.stream import handler as stream
+from pyconsul.api.top import handler as top
 
 GROUPS: dict[str, tuple[Route, ...]] = {
     "Keys": (*kv.ROUTES, *history.ROUTES, *docker_damages.ROUTES),
@@ -69,7 +70,7 @@ GROUPS: dict[str, tuple[Route, ...]] = {
         *roles.ROUTES,
         *logins.ROUTES,
     ),
-    "Operator": (*keyring.ROUTES, *operator.ROUTES, *snapshot.ROUTES, *usage.ROUTES),
+    "Operator": (*keyring.ROUTES, *operator.ROUTES, *snapshot.ROUTES, *usage.ROUTES, *top.ROUTES),
     "Profiles": profiles.ROUTES,
 }
 """The routes by their tag in the OpenAPI description."""

@@ -44,11 +44,11 @@ class SharedResult:
 class SharedResults:
     """The results for the current state, by request and permissions."""
 
-    __slots__ = ("_applied_index", "_bytes", "_collecting", "_epoch", "_results", "_time_slices")
+    __slots__ = ("_applied_index", "_collecting", "_epoch", "_results", "_time_slices", "size")
 
     def __init__(self, clock: Clock) -> None:
         self._results: dict[Hashable, SharedResult] = {}
-        self._bytes = self._applied_index = 0
+        self.size = self._applied_index = 0
         self._epoch: object = None
         self._collecting: set[asyncio.Task[None]] = set()
         self._time_slices = TimeSlices(clock)
@@ -107,10 +107,10 @@ class SharedResults:
         return chunks
 
     def _count(self, size: int) -> None:
-        if self._bytes + size > BYTES_MAX:
+        if self.size + size > BYTES_MAX:
             self._clear()
-        self._bytes += size
+        self.size += size
 
     def _clear(self) -> None:
         self._results.clear()
-        self._bytes = 0
+        self.size = 0

@@ -10,6 +10,7 @@ import msgspec
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
+from pyconsul.api.top.meter import UNKNOWN_ROUTE, RequestLabel
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.feed import Source
@@ -122,3 +123,4 @@ class Subscriber(msgspec.Struct, frozen=True):
     """That of ``index`` (state/timeline.py). Empty: it does not know it. None: it takes no notice of timelines."""
     mode: ReadMode = ReadMode.STALE
     """Decides how sick this server may get."""
+    label: RequestLabel = RequestLabel("", "", "", "", UNKNOWN_ROUTE)

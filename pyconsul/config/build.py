@@ -26,6 +26,7 @@ from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sections import (
+    REQUEST_LIMITS_MODES,
     SIZE_LIMITS,
     AclConfig,
     AclTokens,
@@ -49,7 +50,6 @@ from pyconsul.config.sections import (
 from pyconsul.config.setting import default
 from pyconsul.config.sources import DEV, Sources, error_list, from_command_line, from_files
 from pyconsul.config.tls import build_tls, key_permission_warnings
-from pyconsul.config.unserved import REQUEST_LIMITS_MODES
 from pyconsul.config.values import Values
 from pyconsul.errors import CallerError, ConfigError, StorageError
 from pyconsul.gossip.timings import LAN, WAN, Timings
@@ -257,9 +257,18 @@ class _Builder:
         )
 
     def _limits(self) -> Limits:
-        rate = self._values.number("limits.rpc_rate")
+        def rate(key: str) -> float:
+            given = self._values.number(f"limits.{key}")
+            return given if given >= 0 else math.inf
+
         explicit = tuple(name for name in SIZE_LIMITS if self._values.is_set(f"limits.{name}"))
-        return self._values.build(Limits, rpc_rate=rate if rate >= 0 else math.inf, explicit_sizes=explicit)
+        return self._values.build(
+            Limits,
+            rpc_rate=rate("rpc_rate"),
+            read_rate=rate("request_limits.read_rate"),
+            write_rate=rate("request_limits.write_rate"),
+            explicit_sizes=explicit,
+        )
 
     def _raft_verification(self) -> RaftVerification:
         settings = self._values.build(RaftVerification)

@@ -168,8 +168,11 @@ class AutopilotDefaults(msgspec.Struct, frozen=True, kw_only=True):
     )
 
 
+DISABLED, PERMISSIVE, ENFORCING = REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")
+
+
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """Rate, size and connection limits. ``rpc_rate``: requests per second; infinity for no limit."""
+    """Rate, size and connection limits. Rates are in requests per second; infinity for no limit."""
 
     http_max_conns_per_client: int = setting(
         "limits.http_max_conns_per_client", 200, "Open HTTP connections from one address.", live=True
@@ -206,6 +209,26 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
         524288,
         "Maximum size of a transaction in bytes. A client agent without this key takes its servers' limit if that is "
         "larger.",
+    )
+    request_mode: str = setting(
+        "limits.request_limits.mode",
+        DISABLED,
+        "What a server does with requests above its `read_rate` or `write_rate`: `enforcing` refuses them, "
+        "`permissive` only logs and counts them, and `disabled` ignores the rates.",
+        live=True,
+    )
+    read_rate: float = setting(
+        "limits.request_limits.read_rate",
+        -1.0,
+        "Reads per second that a server takes from all its clients together; 0: none; negative: no limit.",
+        live=True,
+    )
+    write_rate: float = setting(
+        "limits.request_limits.write_rate",
+        -1.0,
+        "Writes per second that a server takes from all its clients together, and the leader from the whole "
+        "datacenter; 0: none; negative: no limit.",
+        live=True,
     )
     explicit_sizes: tuple[str, ...] = ()
     """Those of ``SIZE_LIMITS`` that the configuration sets."""

@@ -23,7 +23,6 @@ from pyconsul.config.schema import (
 )
 from pyconsul.config.sections import NO_GRPC
 
-REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")
 NOT_IN_CONSUL_EITHER = "No effect in Consul 1.16 either."
 
 
@@ -45,19 +44,6 @@ UNSERVED = (
         Key("auto_config.enabled", BOOL, False, "Get configuration and certificate from a server.", effect=REFUSED),
         *of_kind(STRING, "auto_config.intro_token auto_config.intro_token_file"),
         *of_kind(STRINGS, "auto_config.server_addresses auto_config.dns_sans auto_config.ip_sans"),
-    ),
-    *ignored(
-        "Servers have no limit for all requests together. `limits.rpc_rate` limits those of one agent.",
-        Key(
-            "limits.request_limits.mode",
-            STRING,
-            "disabled",
-            "That holds for `enforcing`; `permissive` and `disabled` have no effect.",
-            effect=REFUSED,
-            moot=REQUEST_LIMITS_MODES[:2],
-        ),
-        Key("limits.request_limits.read_rate", FLOAT, -1),
-        Key("limits.request_limits.write_rate", FLOAT, -1),
     ),
     *ignored(
         NO_GRPC,

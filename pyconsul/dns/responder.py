@@ -17,7 +17,7 @@ from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.truncation import encode_reply, limits_of
 from pyconsul.dns.wire import Question, RcodeError, read_question
 from pyconsul.dns.zone import Item, Reply
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import PyconsulError, RateLimitError
 from pyconsul.state.cache import Cache
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
@@ -50,7 +50,7 @@ class Responder:
         self.settings = DnsSettings()
         self._directory = directory
         self._times = times
-        self._cache: Cache[bytes] = Cache(CACHE_BYTES_MAX)
+        self.cache: Cache[bytes] = Cache(CACHE_BYTES_MAX)
         """Answers about nodes, keyed by the question without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
@@ -69,7 +69,7 @@ class Responder:
         began = self._times.now()
         settings, question_bytes = self.settings, message[2:]
         version = (settings, self._directory.version_of_nodes(settings))
-        cached = self._cache.find((question_bytes, over_tcp, size_max), version)
+        cached = self.cache.find((question_bytes, over_tcp, size_max), version)
         if cached is not None:
             send(message[:2] + cached)
             if self._times.domain.due():
@@ -105,7 +105,10 @@ class Responder:
         def done(reply: Reply | PyconsulError) -> None:
             try:
                 if isinstance(reply, PyconsulError):
-                    self._logger.warning("Cannot answer a DNS question", extra=pairs(name=question.name, error=reply))
+                    level = logging.DEBUG if isinstance(reply, RateLimitError) else logging.WARNING  # it is a flood
+                    self._logger.log(
+                        level, "Cannot answer a DNS question", extra=pairs(name=question.name, error=reply)
+                    )
                     answer(encoded(Reply(wire.SERVFAIL)))
                 elif not reply.is_known and settings.recursors and question.flags & wire.RECURSION_DESIRED:
                     self._start(self._recurse(message, question, over_tcp, answer), question, send)
@@ -116,7 +119,7 @@ class Responder:
                     data = encoded(reply)
                     if reply.is_of_node and version[1] is not None:
                         size = len(message) + len(data)
-                        self._cache.put((question_bytes, over_tcp, size_max), version, data[2:], size)
+                        self.cache.put((question_bytes, over_tcp, size_max), version, data[2:], size)
                     answer(data)
             except Exception:
                 self._fail(question, send)

@@ -10,6 +10,7 @@ handshake, and do not even send such requests (net/rpc_client.py).
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
@@ -93,6 +94,10 @@ class RpcServer:
     def register_legacy(self, method: Method[A, Any], handler: ConnectedHandler[A]) -> None:
         """A method for client agents of older versions. A current method of the same name is tried first."""
         self._legacy_handlers[method.name] = method, handler
+
+    def wrap(self, method: Method[A, Any], wrapper: Callable[..., None]) -> None:
+        """Calls ``wrapper`` in place of the registered ``ConnectedHandler``: with that, and with its arguments."""
+        self.register_connected(method, partial(wrapper, self._handlers[method.name][1]))
 
     def on_close(self, callback: Callable[[FrameConnection], None]) -> None:
         """``callback`` is called for each connection that closed: its pending replies are no longer needed."""

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
 from pyconsul.errors import (
     CallerError,
+    LeaderRateLimitError,
     NoLeaderError,
     NotLeaderError,
     NotYetError,
@@ -251,6 +253,10 @@ class Consensus:
             except RpcError as error:
                 if error.sent and not repeatable:
                     raise
+            except LeaderRateLimitError:
+                if not await self.held_requests.pause(deadline):
+                    raise
+                continue
             except (NoLeaderError, NotLeaderError):
                 pass  # held below, like any request without a leader
             if not await self.held_requests.pause(deadline):
@@ -418,13 +424,15 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             error = rpc_methods.error_of(failure)
             if isinstance(error, NotLeaderError | NoLeaderError):
                 self._hold()
+            elif isinstance(error, LeaderRateLimitError):
+                self._hold(partial(self._done, error))
             else:
                 self._done(error)
 
-    def _hold(self) -> None:
+    def _hold(self, expired: Callable[[], None] | None = None) -> None:
         if self._deadline == 0.0:
             self._deadline = self._consensus.held_requests.deadline()
-        self._consensus.held_requests.hold(self._deadline, self.route, self._expired)
+        self._consensus.held_requests.hold(self._deadline, self.route, expired or self._expired)
 
     def _expired(self) -> None:
         self._done(self._consensus.health.error())

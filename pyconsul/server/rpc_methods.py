@@ -30,7 +30,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import LegacyAdapter, RpcClient
-from pyconsul.peer_errors import FORWARDED_PREFIX, kind_of
+from pyconsul.peer_errors import FORWARDED_PREFIX, error_with_text
 
 
 class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -125,7 +125,7 @@ def failure_of(error: PyconsulError) -> RpcFailure:
 def error_of(failure: RpcFailure) -> PyconsulError:
     """The exception that a peer's failure stands for, marked as forwarded."""
     kind, status = _KINDS.get(failure.kind), 403 if failure.kind == DENIED else 500
-    error = kind(failure.text) if kind else kind_of(failure.text)(failure.text, status)
+    error = kind(failure.text) if kind else error_with_text(failure.text, status)
     error.forwarded = True
     return error
 

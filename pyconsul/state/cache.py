@@ -24,11 +24,11 @@ SHARE_MAX = 8
 class Cache(Generic[V]):
     """Versioned values by key. Above ``bytes_max``, the oldest are evicted first."""
 
-    __slots__ = ("_bytes", "_bytes_max", "_entries")
+    __slots__ = ("_bytes_max", "_entries", "size")
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self._bytes = 0
+        self.size = 0
         self._entries: OrderedDict[Hashable, tuple[Hashable, V, int]] = OrderedDict()
         """A plain dict would scan over all evicted entries to find its oldest."""
 
@@ -42,10 +42,10 @@ class Cache(Generic[V]):
         size += ENTRY_BYTES
         old = self._entries.pop(key, None)
         if old is not None:
-            self._bytes -= old[2]
+            self.size -= old[2]
         if size > self._bytes_max // SHARE_MAX:
             return
         self._entries[key] = (version, value, size)
-        self._bytes += size
-        while self._bytes > self._bytes_max:
-            self._bytes -= self._entries.popitem(last=False)[1][2]
+        self.size += size
+        while self.size > self._bytes_max:
+            self.size -= self._entries.popitem(last=False)[1][2]

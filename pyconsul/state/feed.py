@@ -207,6 +207,11 @@ class Feed(Generic[T]):
         """The topic of each buffered event, oldest first. Closed topics are skipped."""
         self._bytes = 0
 
+    @property
+    def size(self) -> int:
+        """About how many bytes are buffered."""
+        return self._bytes
+
     def unfollow(self, topic: T, listener: Callable[[], None]) -> None:
         """Removes a listener, and closes the topic after the last."""
         topic.listeners.remove(listener)

@@ -120,6 +120,11 @@ class History:
         """Bytes of all pages."""
         return sum(page.size for page in self.pages)
 
+    @property
+    def unpaged_size(self) -> int:
+        """About how many bytes of changes are not in a page yet."""
+        return self._open_bytes + self._closed_bytes
+
     def begin(self, index: int, at: int, excluded: Sequence[bytes] = ()) -> None:
         """``at``: the time, in milliseconds since 1970."""
         self.clear()

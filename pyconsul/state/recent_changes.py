@@ -119,6 +119,10 @@ class RecentChanges(Feed[Topic]):
         """These three are of the log entry that is being applied."""
         self._prefix_lengths: Counter[int] = Counter()
 
+    @property
+    def size(self) -> int:
+        return super().size + self._record_bytes
+
     def open(self, name: Name) -> Topic:
         """The topic of a prefix or service. The caller must add a listener."""
         topic = self.topics.get(name)

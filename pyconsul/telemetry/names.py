@@ -253,6 +253,11 @@ CLIENT_RPC_FAILED = _declare(
 )
 CLIENT_RPC_EXCEEDED = _counter("client.rpc.exceeded", "Requests that were refused because of limits.rpc_rate.")
 RPC_REQUEST = _counter("rpc.request", "Requests of other agents to this server.")
+RATE_LIMIT_EXCEEDED = _counter(
+    "rpc.rate_limit.exceeded",
+    "Requests above a rate of limits.request_limits. In the mode permissive, they were served all the same.",
+    "limit_type op mode",
+)
 RPC_REQUEST_ERROR = _counter(
     "rpc.request_error", "Requests of other agents to this server with an unknown method or an unreadable argument."
 )

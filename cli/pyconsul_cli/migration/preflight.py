@@ -20,7 +20,6 @@ TESTED_AGENTS = ((1, 7), (1, 8), (1, 16))
 PERMISSIONS = ("acl", "operator", "keyring", "agent", "node", "service", "session")
 MANAGEMENT_POLICY = "00000000-0000-0000-0000-000000000001"
 _ONLY_IN_CONSUL = (
-    ("RequestLimitsMode", 2, "limits.request_limits is not enforced"),
     ("ConnectMeshGatewayWANFederationEnabled", True, "WAN federation through mesh gateways does not work"),
     (
         "ACLEnforceVersion8",

@@ -131,6 +131,8 @@ def _flattened(section: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[s
 def _as_configured(key: Key, shown: Any) -> Any:
     if shown in (None, "", UNLIMITED) or (shown in (0, "0s") and key.name.startswith(_ZERO_IS_DEFAULT)):
         return DEFAULTS[key.name]
+    if key.name == "limits.request_limits.mode":
+        return REQUEST_LIMITS_MODES[shown]
     if key.kind == DURATION and isinstance(shown, int):
         return format_duration(shown)
     return TLS_VERSIONS.get(shown, shown) if key.name.endswith("tls_min_version") else shown

@@ -108,7 +108,8 @@ class StreamQuery:
     async def _pieces(self) -> AsyncGenerator[bytes, None]:
         call, stream, began = self._call, BufferedStream(), False
         assert call.api.subscribe is not None
-        subscription = call.api.subscribe(Subscriber(self._subject, ROWS, call.effective_token, 0, stream, stream.end))
+        subscriber = Subscriber(self._subject, ROWS, call.effective_token, 0, stream, stream.end, label=call.label)
+        subscription = call.api.subscribe(subscriber)
         expire = partial(stream.end, ResetError("the wait time is over"))
         due = call.api.timeouts.start(wait_seconds(call.api, call.options.wait_ns), expire)
         try:

@@ -24,6 +24,7 @@ from pyconsul.api.keys.txn_limits import limit_errors
 from pyconsul.api.keys.txn_permissions import acl_errors, filter_results
 from pyconsul.api.limits import SEE_LIMIT, TXN_OPERATIONS_MAX, txn_body_max
 from pyconsul.api.params import read_options
+from pyconsul.api.request_limits import READ
 from pyconsul.api.schemas import ANY_OBJECT, NUMBER, TEXT, list_of, or_null
 from pyconsul.codec import json
 from pyconsul.codec.fields import BYTES, UNSIGNED, Field, Kind, Reader, a_list, nested
@@ -322,10 +323,16 @@ def _check_sizes(call: Call, ops: list[TxnOp]) -> None:
 
 _ERROR = {"type": "object", "properties": {"OpIndex": NUMBER, "What": TEXT}}
 
+
+class TxnEndpoint(Write):
+    def admit(self, call: Call, limit: str) -> None:
+        super().admit(call, READ if is_read(call.fields["operations"]) else limit)
+
+
 ROUTES = (
     Route(
         "/v1/txn",
-        PUT=Write(
+        PUT=TxnEndpoint(
             transaction,
             f"Carries out up to {TXN_OPERATIONS_MAX} operations, all or nothing",
             "key:read key:write node:read node:write service:read service:write",

@@ -15,9 +15,11 @@ from pyconsul.api.stream import events
 from pyconsul.api.stream.outages import for_client_later
 from pyconsul.api.stream.subscription import LogSubscription, SelectionSubject
 from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
+from pyconsul.api.top.meter import RequestLabel
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.model.top import KEY, SERVICE
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, StreamedResponse
 from pyconsul.net.http.streaming import PIECE_BYTES
@@ -53,10 +55,11 @@ class ChangeStream:
         assert api.subscribe is not None
         index, reset = self._index or 0, events.reset(INTERRUPTED) if self._index == 0 else b""
         timeline = call.query.get("timeline") if "timeline" in call.query else None
+        label = _label(call, subject.selection)
         while not self._is_stopping:
             stream = self._stream = BufferedStream()
             subscriber = Subscriber(
-                subject, events.SSE, call.effective_token, index, stream, stream.end, timeline, call.options.mode
+                subject, events.SSE, call.effective_token, index, stream, stream.end, timeline, call.options.mode, label
             )
             subscription = self._subscription = api.subscribe(subscriber, LogSubscription)
             self._due = api.timeouts.start(HEARTBEAT_SECONDS, self._on_timer)
@@ -94,6 +97,13 @@ def _subject(call: Call) -> SelectionSubject:
     selection = Selection.of(prefixes, call.query.all("service"))
     config = call.api.config
     return SelectionSubject(selection, config.acl.enable_key_list_policy, config.key_history.require_write)
+
+
+def _label(call: Call, selection: Selection) -> RequestLabel:
+    """A stream counts for the first prefix or service that it follows."""
+    if selection.prefixes:
+        return call.label._replace(kind=KEY, name=selection.prefixes[0])
+    return call.label._replace(kind=SERVICE, name=selection.services[0].encode())
 
 
 def _check(call: Call) -> None:

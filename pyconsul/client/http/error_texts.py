@@ -29,7 +29,7 @@ NO_PATH = ErrorText("No path to datacenter")
 DATACENTER_UNREACHABLE = ErrorText(*NO_PATH.words, "Remote DC has no server currently reachable")
 NOTHING_DONE = ErrorText(
     *NO_LEADER.words, *NO_PATH.words, "rpc error getting client:", "node is not the leader",
-    "leadership transfer in progress",
+    "leadership transfer in progress", "rate limit exceeded",
 )  # fmt: skip
 """No server has executed the request."""
 DIVERGED = ErrorText("state differs")

@@ -178,13 +178,12 @@ class CallConnection(asyncio.Protocol):
     def _begin(self, number: int, stream: _Stream) -> None:
         if self._streams.get(number) is not stream:
             return
-        before = stream.reader.waiting_bytes
         try:
             call = stream.reader.next()
         except DecodeError as error:
             self._refuse(number, error)
             return
-        self._waiting_bytes -= before - stream.reader.waiting_bytes
+        self._waiting_bytes -= call.size
         serving = self._dispatcher.begin(call, self._time_slices, partial(self._on_reply, number, stream))
         if stream.is_busy:
             stream.serving = serving

@@ -8,13 +8,16 @@ from functools import partial
 from typing import Any, Protocol
 
 from pyconsul.api.errors import error_response
+from pyconsul.api.request_limits import EXEMPT
+from pyconsul.api.top.meter import MeteredSlices
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.peer_errors import FORWARDED_PREFIX, without_rpc_prefix
+from pyconsul.rpc.consul.accounting import counting, label_of, operation_of
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
 from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of, has_value
-from pyconsul.rpc.consul.handlers import handler_for
+from pyconsul.rpc.consul.handlers import LIMITS, handler_for
 from pyconsul.rpc.consul.large_replies import Fill, LargeReplies
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
 from pyconsul.rpc.consul.reply_encoding import append_forwarded, append_result, encode_result, format_for
@@ -46,9 +49,18 @@ class RpcDispatcher:
         self._large = large or LargeReplies()
         metrics = endpoints.api.metrics
         self._requests, self._errors = metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR)
+        self._meter = endpoints.api.meter
+        endpoints.api.request_limits.operation_of = operation_of
 
     def begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         self._requests.total += 1
+        if not self._meter.is_on:
+            return self._begin(call, time_slices, done)
+        metered = MeteredSlices(time_slices, self._meter, label_of(call, time_slices.address))
+        self._meter.count_request(metered.label, call.size)
+        return metered.run(self._begin, call, metered, counting(done, metered))
+
+    def _begin(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:
         try:
             argument = argument_of(call.argument)
             if call.method in _TOKEN_METHODS and (primary := self._endpoints.api.primary_of_tokens):
@@ -63,6 +75,7 @@ class RpcDispatcher:
                 return self._forward(router, datacenter, call, argument, time_slices, done)
             handler = handler_for(call.method, argument, time_slices)
             if handler is not None:
+                self._endpoints.api.request_limits.admit(LIMITS.get(call.method, EXEMPT), call.method)
                 return reply_later(call, partial(handler, self._endpoints.api, argument), time_slices, done)
             binding = METHODS.serving(call.method, argument)
             request = binding.decode_request(argument)

@@ -11,6 +11,7 @@ from pyconsul.api.blocking import response_of
 from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api
 from pyconsul.api.mesh.connect_ca import check_enabled
+from pyconsul.api.request_limits import READ, WRITE
 from pyconsul.api.stream.handler import StreamRead
 from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation
@@ -99,13 +100,22 @@ async def whole_request(time_slices: TimeSlices, api: Api, argument: Argument) -
 
 REQUEST = "Pyconsul.Request"
 
-_HANDLERS: dict[str, Handler] = {
+HANDLERS: dict[str, Handler] = {
     "Status.Ping": ping,
     "ACL.GetPolicy": get_policy,
     "Internal.EventFire": fire_event,
     "ConnectCA.Sign": sign,
     "ConnectCA.SignIntermediate": sign_intermediate,
 }
+
+
+LIMITS = {
+    "ACL.GetPolicy": READ,
+    "Internal.EventFire": WRITE,
+    "ConnectCA.Sign": WRITE,
+    "ConnectCA.SignIntermediate": WRITE,
+}
+"""The request limits of those methods."""
 
 
 def handler_for(method: str, argument: Argument, time_slices: TimeSlices) -> Handler | None:
@@ -116,4 +126,4 @@ def handler_for(method: str, argument: Argument, time_slices: TimeSlices) -> Han
         return local_keyring
     if method == "Intention.List" and argument.flag("Legacy"):
         return legacy_intentions
-    return _HANDLERS.get(method)
+    return HANDLERS.get(method)

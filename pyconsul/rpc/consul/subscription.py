@@ -6,28 +6,39 @@ from functools import partial
 
 from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.errors import error_response
+from pyconsul.api.request_limits import READ
 from pyconsul.api.subscriber import ResetError, SentAwayError, Subscriber
+from pyconsul.api.top.meter import RPC, RequestLabel
 from pyconsul.codec.utf8 import to_text
+from pyconsul.errors import RateLimitError
+from pyconsul.model.top import SERVICE
 from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of
 from pyconsul.rpc.consul.grpc_stream import GrpcStream, send_in_task
 from pyconsul.rpc.consul.remote_subscription import remote_events
-from pyconsul.rpc.consul.subscription_messages import HEALTH_EVENTS, SERVICE_HEALTH_CONNECT, decode_request
-from pyconsul.rpc.wire.grpc_status import ABORTED, UNAVAILABLE, UNKNOWN, GrpcStatusError
+from pyconsul.rpc.consul.subscription_messages import HEALTH_EVENTS, SERVICE_HEALTH_CONNECT, SUBSCRIBE, decode_request
+from pyconsul.rpc.wire.grpc_status import ABORTED, RESOURCE_EXHAUSTED, UNAVAILABLE, UNKNOWN, GrpcStatusError
 from pyconsul.server.backend import ReadMode
 from pyconsul.system.time_slices import TimeSlices
 
 
 def subscribe(endpoints: RpcEndpoints, time_slices: TimeSlices, request: bytes, stream: GrpcStream) -> None:
     """Raises GrpcStatusError."""
-    asked = decode_request(request)
+    asked, api = decode_request(request), endpoints.api
+    label = RequestLabel(RPC, time_slices.address, "", to_text(asked.secret), "subscription", SERVICE, asked.name)
+    api.meter.count_request(label, len(request))
+    try:
+        api.request_limits.admit(READ, SUBSCRIBE.decode())
+    except RateLimitError as error:
+        api.meter.count_error(label, error.status)
+        raise GrpcStatusError(RESOURCE_EXHAUSTED, str(error)) from error
     if not endpoints.is_local(asked.datacenter):
         send_in_task(stream, remote_events(endpoints, time_slices, asked))
         return
-    if asked.index and (refusal := endpoints.publisher.api.consensus.health.refusal(ReadMode.STALE)):
+    if asked.index and (refusal := api.consensus.health.refusal(ReadMode.STALE)):
         raise GrpcStatusError(UNAVAILABLE, str(refusal))  # its view has outlasted one failure, and may be needed longer
     subject = HealthSubject(asked.name, asked.topic == SERVICE_HEALTH_CONNECT, bool(asked.peer))
     subscription = endpoints.publisher.subscribe(
-        Subscriber(subject, HEALTH_EVENTS, to_text(asked.secret), asked.index, stream, partial(_end, stream))
+        Subscriber(subject, HEALTH_EVENTS, label.secret, asked.index, stream, partial(_end, stream), label=label)
     )
     stream.on_drain, stream.on_close = subscription.drained, subscription.cancel
 

@@ -1,9 +1,10 @@
 """Sends a client agent's requests to the servers, with failover.
 
-All requests go to one server until it fails, has no leader, or is found sick (server_monitor.py). Then the next server
-is tried; after all have failed, there is a backoff. A request fails for good when ``rpc_hold_timeout`` has passed since
-its first failure. Reads and session renewals are always retried. Another write that may have reached the log is never
-retried, because it might be applied twice. A request for a route that the server lacks goes to a newer server.
+All requests go to one server until it fails, has no leader, is at its rate limit, or is found sick (server_monitor.py).
+Then the next server is tried; after all have failed, there is a backoff. A request fails for good when
+``rpc_hold_timeout`` has passed since its first failure. Reads and session renewals are always retried. Another write
+that may have reached the log is never retried, because it might be applied twice. A request for a route that the server
+lacks goes to a newer server.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ import msgspec
 
 from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.api.query import wait_of, with_less_wait
-from pyconsul.errors import DecodeError, NoLeaderError, NoServersError, PyconsulError, RpcError
+from pyconsul.errors import DecodeError, NoLeaderError, NoServersError, PyconsulError, RateLimitError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
@@ -29,7 +30,7 @@ from pyconsul.net.http.response_info import STREAMING, ResponseInfo, parse_head
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import OnRpcResult, RpcClient
-from pyconsul.peer_errors import lacks_endpoint, lacks_leader
+from pyconsul.peer_errors import is_rate_limited, lacks_endpoint, lacks_leader
 from pyconsul.rpc.forwarding.first_release import OLDER
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HTTP_BODY, HTTP_CALL, HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
@@ -258,7 +259,7 @@ class _RetriedRequest:
         """Retries on another server, or fails with the error."""
         if isinstance(failure, RpcFailure):
             error = rpc_methods.error_of(failure)
-            if not (isinstance(error, NoLeaderError) and self.retry_refused()):
+            if not (isinstance(error, NoLeaderError | RateLimitError) and self.retry_refused()):
                 self.fail(error)
             return
         rpc = self.rpc
@@ -272,7 +273,7 @@ class _RetriedRequest:
             self._retry_later()
 
     def retry_refused(self, may_repeat: bool = True) -> bool:
-        """The server has no leader. Returns whether the request is retried: not if it was held for long enough."""
+        """The server has done nothing. Returns whether the request is retried: not if it was held for long enough."""
         self._server_failed()
         retries = may_repeat and self.rpc.clock.monotonic() - self._began < self.rpc.hold_seconds + self._patience
         if retries:
@@ -432,6 +433,8 @@ class HttpExchange(_RetriedRequest):
             self.fail(error)
             return
         if lacks_leader(answer.status, answer.body) and self._retry_without_leader():
+            return
+        if is_rate_limited(answer.status, answer.body) and self.retry_refused(self._body is None):
             return
         if lacks_endpoint(answer.status, answer.body) and self._retry_unknown_route():
             return

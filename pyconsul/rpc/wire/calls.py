@@ -27,6 +27,8 @@ class RpcCall(NamedTuple):
     method: str
     number: int
     argument: Any
+    size: int = 0
+    """In bytes, as it was received."""
 
 
 def _size_tables() -> tuple[list[int], list[int], dict[int, tuple[int, int, int]]]:
@@ -189,11 +191,12 @@ class CallReader(ValueReader):
 
     def next(self) -> RpcCall:
         """Raises DecodeError for a malformed call."""
+        before = self.waiting_bytes
         head, argument = self.take()
         method, number = (head.get("ServiceMethod"), head.get("Seq")) if isinstance(head, dict) else (None, None)
         if not isinstance(method, str) or not isinstance(number, int):
             raise DecodeError("a call without a method or a number")
-        return RpcCall(method, number, argument)
+        return RpcCall(method, number, argument, before - self.waiting_bytes)
 
 
 _packer = msgpack.Packer(use_bin_type=False, unicode_errors="surrogateescape")

@@ -5,7 +5,7 @@ from __future__ import annotations
 GRPC = 8
 """The first byte of a connection."""
 
-OK, UNKNOWN, INVALID, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 0, 2, 3, 10, 12, 14
+OK, UNKNOWN, INVALID, RESOURCE_EXHAUSTED, ABORTED, UNIMPLEMENTED, UNAVAILABLE = 0, 2, 3, 8, 10, 12, 14
 
 INTERNAL_ERROR = "internal error"
 """The message for an unexpected exception, whose own text is only logged."""

@@ -20,7 +20,6 @@ from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.server import DnsServer
 from pyconsul.errors import ConfigError, StorageError
-from pyconsul.telemetry.metrics import Metrics
 
 LOGGER = logging.getLogger("test")
 
@@ -48,7 +47,7 @@ async def listeners(hcl: str, monkeypatch: pytest.MonkeyPatch, error: int = 0) -
     monkeypatch.setattr(DnsServer, "start_tcp", AsyncMock(side_effect=lambda *where: bind("tcp", *where)))
     config = configured(hcl)
     await HttpListeners(Mock(start=AsyncMock(side_effect=start)), LOGGER).open(config)
-    await AgentDns(Mock(), config, Mock(), Mock(), Metrics(), LOGGER).start(config)
+    await AgentDns(Mock(), MemoryAgent(config).api, LOGGER).start(config)
     return opened
 
 

@@ -1,0 +1,63 @@
+"""``limits.request_limits``: how many reads and writes per second a server takes from all its clients together."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Any
+
+from pyconsul.api.limits import RateLimit
+from pyconsul.config.sections import DISABLED, ENFORCING, Limits
+from pyconsul.errors import LeaderRateLimitError, RateLimitError
+from pyconsul.system.clock import Clock
+from pyconsul.system.limits import limit_reached
+from pyconsul.telemetry.metrics import Metrics
+from pyconsul.telemetry.names import RATE_LIMIT_EXCEEDED
+
+READ, WRITE, EXEMPT = "read", "write", ""
+EXEMPT_PATHS = ("/v1/operator/", "/v1/status/", "/v1/snapshot")
+"""An operator needs these most when the limits are exhausted."""
+BURST_SECONDS = 10
+
+
+class RequestLimits:
+    """One token bucket for reads and one for writes."""
+
+    def __init__(self, clock: Clock, metrics: Metrics, is_leader: Callable[[], bool]) -> None:
+        self.is_on = False
+        self.operation_of: Callable[[Any], str] = lambda call: call.access_rules.route
+        """Names a ``Call`` in the metric. A server replaces it by one that knows Consul's RPC methods."""
+        self._clock = clock
+        self._metrics = metrics
+        self._is_leader = is_leader
+        self._mode = DISABLED
+        self._buckets: dict[str, RateLimit] = {}
+
+    def configure(self, limits: Limits) -> None:
+        """A bucket whose rate is unchanged keeps its level."""
+        self._mode = limits.request_mode
+        for kind, rate in ((READ, limits.read_rate), (WRITE, limits.write_rate)):
+            if self._mode == DISABLED or math.isinf(rate):
+                self._buckets.pop(kind, None)
+            elif kind not in self._buckets or self._buckets[kind].per_second != rate:
+                burst = int(rate) * BURST_SECONDS or math.ceil(rate)
+                self._buckets[kind] = RateLimit(rate, burst, self._clock.monotonic())
+        self.is_on = bool(self._buckets)
+
+    def admit(self, kind: str, operation: str | Callable[[], str]) -> None:
+        """Counts a request. Raises RateLimitError or LeaderRateLimitError if it is refused.
+
+        ``operation``: its label in the metric, from a fixed set.
+        """
+        bucket = self._buckets.get(kind)
+        if bucket is None or bucket.take(self._clock.monotonic()):
+            return
+        name = operation if isinstance(operation, str) else operation()
+        self._metrics.count(RATE_LIMIT_EXCEEDED, f"global/{kind}", name, self._mode).total += 1
+        effect = "are refused" if self._mode == ENFORCING else "would be refused in the mode enforcing"
+        limit_reached(
+            f"limits.request_limits.{kind}_rate", bucket.per_second,
+            f"{kind}s such as {name} {effect}; `pyconsul top` shows who sends them",
+        )  # fmt: skip
+        if self._mode == ENFORCING:
+            raise LeaderRateLimitError if kind == WRITE and self._is_leader() else RateLimitError

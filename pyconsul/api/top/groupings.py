@@ -1,0 +1,64 @@
+"""Sums up load by client, token, route and resource, and by all four together."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+from operator import attrgetter
+from os.path import commonprefix
+from typing import Any
+
+from pyconsul.model.top import KEY, Load, LoadResource, LoadRow
+from pyconsul.telemetry.heavy_hitters import HeavyHitters
+
+ROWS_MAX = 20
+"""A report has this many rows for each grouping and measure."""
+NAME_BYTES_MAX = 1024
+"""Longer names are cut, after the reader's permission was checked."""
+
+GROUPINGS = {
+    "All": ("client", "token", "route", "resource"),
+    "Client": ("client",),
+    "Token": ("token",),
+    "Route": ("route",),
+    "Resource": ("resource",),
+}
+_MEASURES: tuple[Callable[[LoadRow], float], ...] = (
+    *map(attrgetter, ("cpu_seconds", "requests", "errors", "watches")),
+    lambda row: row.bytes_in + row.bytes_out,
+)
+
+
+def common_folder(one: str, other: str) -> str:
+    """The longest prefix of both that ends with a slash; the key itself if they are equal."""
+    common = commonprefix((one, other))  # noqa: RUF071 - keys are no paths
+    return one if one == other else common[: common.rfind("/") + 1]
+
+
+class Groupings:
+    """Keys are grouped by their first folder after ``prefix``. A row shows the folder that all of its keys share."""
+
+    def __init__(self, prefix: str) -> None:
+        self._prefix = prefix
+        self._sketches = {name: HeavyHitters[LoadRow](_MEASURES) for name in GROUPINGS}
+
+    def add(self, grouping: str, subject: LoadRow, load: Load) -> None:
+        """Adds the load to the row that agrees with ``subject`` in the fields of the grouping."""
+        fields = {name: getattr(subject, name) for name in GROUPINGS[grouping]}
+        if not any(fields.values()):
+            return
+        sketch, key = self._sketches[grouping], tuple(map(self._group_of, fields.values()))
+        row = sketch.rows.get(key)
+        if row is None:
+            sketch.insert(key, row := LoadRow(**fields))
+        elif row.resource is not None and row.resource != (resource := fields["resource"]):
+            row.resource = LoadResource(KEY, common_folder(row.resource.name or "", resource.name))
+        row.add(load)
+
+    def _group_of(self, value: Any) -> Hashable:
+        if not (isinstance(value, LoadResource) and value.kind == KEY and value.name):
+            return (value,)
+        key = value.name
+        return key[: key.find("/", len(self._prefix) if key.startswith(self._prefix) else 0) + 1] or key
+
+    def heaviest(self) -> dict[str, list[LoadRow]]:
+        return {name: sketch.heaviest(ROWS_MAX) for name, sketch in self._sketches.items()}

@@ -1,0 +1,94 @@
+"""The endpoint: measures one server or all of them at the same time, and merges their reports."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from types import MappingProxyType
+
+import msgspec
+
+from pyconsul.api.call import Call
+from pyconsul.api.endpoint import Read, Route
+from pyconsul.api.schemas import ANY_OBJECT, TEXT
+from pyconsul.api.top.groupings import GROUPINGS, Groupings
+from pyconsul.api.top.measurement import measure
+from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.codec.quote import quote
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.model.top import ServerLoad, TopOptions, TopReport
+from pyconsul.net.http.response import Response, json_response
+
+SECONDS_MAX = 30
+
+
+async def top(call: Call) -> Response:
+    api, seconds, prefix = call.api, _seconds(call), call.query.get("prefix")
+    servers = await _servers(call)
+
+    async def report_of(node: str, address: str) -> TopReport:
+        options = TopOptions(seconds, prefix, with_state=(node, address) == servers[0])
+        try:
+            if not address:
+                return await measure(api, call.effective_token, options)
+            assert api.measure_server is not None
+            return await api.measure_server(address, call.effective_token, options)
+        except PyconsulError as error:
+            return TopReport(seconds, [ServerLoad(node, str(error))])
+
+    reports = await asyncio.gather(*(report_of(*server) for server in servers))
+    call.authorize()  # the token may have been revoked meanwhile
+    return json_response(msgspec.to_builtins(_merged(reports, prefix)))
+
+
+def _seconds(call: Call) -> float:
+    text = call.query.get("duration") or "1s"
+    with suppress(DecodeError):
+        if 0.01 <= (seconds := parse_duration(text) / SECOND) <= SECONDS_MAX:
+            return seconds
+    raise CallerError(f"Invalid duration {quote(text)}: give one from 10ms to {SECONDS_MAX}s, such as 3s")
+
+
+async def _servers(call: Call) -> list[tuple[str, str]]:
+    """Names and addresses of the servers to measure. This one comes first, without an address."""
+    backend, wanted = call.api.backend, call.query.get("server")
+    peers, _ = await call.api.consensus.raft_configuration(True)
+    known = [(backend.node_name, ""), *((peer.node, peer.address) for peer in peers if peer.id != backend.node_id)]
+    found = [server for server in known if wanted.lower() in ("", server[0].lower())]
+    if not found:
+        raise CallerError(f"Unknown server {quote(wanted)}: give one of {', '.join(sorted(dict(known)))}")
+    return found
+
+
+def _merged(reports: list[TopReport], prefix: str) -> TopReport:
+    groupings = Groupings(prefix)
+    for report in reports:
+        for grouping in GROUPINGS:
+            for row in report.by.get(grouping, ()):
+                groupings.add(grouping, row, row)
+    servers = sorted((server for report in reports for server in report.servers), key=lambda server: server.node)
+    return msgspec.structs.replace(reports[0], servers=servers, by=groupings.heaviest())
+
+
+class TopRead(Read):
+    own_parameters = MappingProxyType(
+        {
+            "duration": (TEXT, f"How long to measure: 1s by default, at most {SECONDS_MAX}s"),
+            "prefix": (TEXT, "Group keys by the folder that follows this prefix"),
+            "server": (TEXT, "Node name of the server to measure; all by default"),
+        }
+    )
+
+
+ROUTES = (
+    Route(
+        "/v1/operator/top",
+        GET=TopRead(
+            top,
+            "Who loads the servers, and what takes their memory",
+            "operator:read",
+            "duration prefix server",
+            ANY_OBJECT,
+        ),
+    ),
+)

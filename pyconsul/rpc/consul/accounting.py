@@ -1,0 +1,65 @@
+"""Names the calls of Consul's RPC for the load meter and for the request limits."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+import msgpack
+
+from pyconsul.api.call import Call
+from pyconsul.api.top.meter import RPC, UNKNOWN_ROUTE, MeteredSlices, RequestLabel
+from pyconsul.errors import CallerError, DecodeError
+from pyconsul.peer_errors import remote_error
+from pyconsul.rpc.consul.config_entries import argument_of
+from pyconsul.rpc.consul.endpoints import ENDPOINTS
+from pyconsul.rpc.consul.handlers import HANDLERS, REQUEST
+from pyconsul.rpc.consul.methods import METHODS, RpcBinding
+from pyconsul.rpc.wire.calls import RpcCall
+
+_METHOD_OF = {
+    row.served_by: row.method for rows in METHODS.by_method.values() for row in rows if isinstance(row, RpcBinding)
+}
+_HEAD_BYTES_MAX = 4096
+
+
+def operation_of(call: Call) -> str:
+    """The RPC method that Consul has for a call; its route if there is none."""
+    route = call.access_rules.route
+    with suppress(CallerError):  # the handler would reject it
+        for binding in METHODS.by_endpoint.get(route, ()):
+            if binding.forwards(call):
+                return binding.method
+    return _METHOD_OF.get(route, route)
+
+
+def label_of(call: RpcCall, address: str) -> RequestLabel:
+    """A call counts for the HTTP route that serves it, as the same request of a pyconsul agent does."""
+    secret = ""
+    try:
+        argument = argument_of(call.argument)
+        secret = argument.token
+        if call.method == REQUEST and (endpoint := ENDPOINTS.get(argument.text("Endpoint"))):
+            name = argument.data("Argument")
+        else:
+            request = METHODS.serving(call.method, argument).decode_request(argument)
+            endpoint, name = ENDPOINTS[request.endpoint], request.argument
+    except (CallerError, DecodeError, RecursionError):
+        return RequestLabel(RPC, address, "", secret, call.method if call.method in HANDLERS else UNKNOWN_ROUTE)
+    return endpoint.label(RPC, address, "", secret, name)
+
+
+def counting(
+    done: Callable[[bytes | bytearray], None], time_slices: MeteredSlices
+) -> Callable[[bytes | bytearray], None]:
+    """Counts the encoded reply, and passes it to ``done``."""
+
+    def count(reply: bytes | bytearray) -> None:
+        time_slices.count_sent(len(reply))
+        head = msgpack.Unpacker(read_size=_HEAD_BYTES_MAX, unicode_errors="replace")
+        head.feed(reply[:_HEAD_BYTES_MAX])
+        if error := next(head, {"Error": "too long to read"})["Error"]:
+            time_slices.meter.count_error(time_slices.label, remote_error(error).status)
+        done(reply)
+
+    return count

@@ -1,0 +1,43 @@
+"""The RPC method by which one server has another measure its load."""
+
+from __future__ import annotations
+
+import msgspec
+
+from pyconsul.api.context import Api
+from pyconsul.api.top.measurement import measure
+from pyconsul.formats import FORMAT_5
+from pyconsul.model.top import TopOptions, TopReport
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import RpcServer
+from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.server.rpc_replies import ReplyTasks
+
+MEASURE = Method[tuple[str, str], str]("operator.top", FORMAT_5)
+"""Argument: token secret, ``TopOptions`` as JSON. Result: ``TopReport`` as JSON."""
+
+PATIENCE_SECONDS, PATIENCE_WITH_STATE_SECONDS = 3.0, 20.0
+"""How much longer than the measurement a server may take."""
+
+
+class TopHandlers:
+    """Registers the method on a server, and lets its API call it at others."""
+
+    def __init__(self, rpc: RpcServer, pool: RpcPool, api: Api) -> None:
+        self._pool = pool
+        self._api = api
+        replies = ReplyTasks()
+        self.stop = replies.stop
+        rpc.register(MEASURE, lambda argument, reply: replies.start(self._measure(*argument), reply))
+        api.measure_server = self._ask
+
+    async def _measure(self, secret: str, options: str) -> str:
+        report = await measure(self._api, secret, msgspec.json.decode(options, type=TopOptions))
+        return msgspec.json.encode(report).decode()
+
+    async def _ask(self, address: str, secret: str, options: TopOptions) -> TopReport:
+        seconds_max = options.seconds + (PATIENCE_WITH_STATE_SECONDS if options.with_state else PATIENCE_SECONDS)
+        argument = secret, msgspec.json.encode(options).decode()
+        return msgspec.json.decode(
+            await self._pool.client(address).invoke(MEASURE, argument, seconds_max), type=TopReport
+        )
