@@ -22,12 +22,12 @@ from pyconsul.api.cross_site import CrossSiteRules, allowed_hosts
 from pyconsul.api.endpoint import STREAM, Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import RateLimit, blocked_paths, body_max, may_write, parse_networks
+from pyconsul.api.load_meter import UNKNOWN_ROUTE, MeteredSlices, RequestLabel
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, QueryCache
 from pyconsul.api.request_metrics import RequestMetrics
 from pyconsul.api.request_settings import RequestSettings
 from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
-from pyconsul.api.top.meter import UNKNOWN_ROUTE, MeteredSlices, RequestLabel
 from pyconsul.api.top.responses import metered
 from pyconsul.codec.percent import PERCENT, unescape
 from pyconsul.codec.utf8 import to_text

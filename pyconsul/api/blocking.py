@@ -13,7 +13,7 @@ from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.errors import error_response
 from pyconsul.api.limits import BLOCKING_JITTER_FRACTION
-from pyconsul.api.top.meter import RequestLabel
+from pyconsul.api.load_meter import RequestLabel
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse

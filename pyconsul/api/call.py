@@ -17,9 +17,9 @@ from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response
+from pyconsul.api.load_meter import RequestLabel
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
-from pyconsul.api.top.meter import RequestLabel
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response

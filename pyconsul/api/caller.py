@@ -12,8 +12,8 @@ from pyconsul.acl.agent_tokens import recovery_access
 from pyconsul.acl.authorizer import ALLOW_ALL, MANAGE_ALL
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, ResolvedToken
 from pyconsul.api.context import Api, AsyncStep
+from pyconsul.api.load_meter import HTTP, RPC
 from pyconsul.api.request_settings import ALREADY_APPLIED, RequestSettings
-from pyconsul.api.top.meter import HTTP, RPC
 from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.system.time_slices import TimeSlices

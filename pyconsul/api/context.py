@@ -11,10 +11,10 @@ from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.api.cached import ResponseCache, SeenRequests
 from pyconsul.api.history_queue import HistoryQueue
 from pyconsul.api.limits import OTHER_BODY_MAX
+from pyconsul.api.load_meter import LoadMeter
 from pyconsul.api.request_limits import RequestLimits
 from pyconsul.api.shared_results import SharedResults
 from pyconsul.api.timeouts import Timeouts
-from pyconsul.api.top.meter import LoadMeter
 from pyconsul.api.warnings import WarnOnce
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import NoPathError

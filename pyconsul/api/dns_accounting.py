@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pyconsul.api.context import Api
+from pyconsul.api.load_meter import DNS, UNKNOWN_ROUTE, RequestLabel
 from pyconsul.api.request_limits import READ, RequestLimits
-from pyconsul.api.top.meter import DNS, UNKNOWN_ROUTE, RequestLabel
 from pyconsul.dns import names, wire
 from pyconsul.dns.backend import DnsBackend, DnsRequest, OnLookup
 from pyconsul.dns.responder import Responder, Send

@@ -19,9 +19,9 @@ from pyconsul.api.call import UNCHECKED
 from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.event_encoder import Encoded, EventEncoder
+from pyconsul.api.load_meter import RequestLabel
 from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
 from pyconsul.api.subscription_health import SubscriptionHealth
-from pyconsul.api.top.meter import RequestLabel
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL

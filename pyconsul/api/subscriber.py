@@ -10,7 +10,7 @@ import msgspec
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
-from pyconsul.api.top.meter import UNKNOWN_ROUTE, RequestLabel
+from pyconsul.api.load_meter import UNKNOWN_ROUTE, RequestLabel
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.feed import Source

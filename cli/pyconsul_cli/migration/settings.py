@@ -16,6 +16,7 @@ from pyconsul.codec.redact import HIDDEN
 from pyconsul.config.deprecated import TLS_VERSIONS
 from pyconsul.config.keys import CONFIG, keys_with_effect
 from pyconsul.config.schema import BOOL, DURATION, DURATIONS, MAP, STRING, STRINGS, Key
+from pyconsul.config.sections import REQUEST_LIMITS_MODES
 
 Values = dict[str, Any]
 """By configuration key. A setting that a server does not show is missing."""

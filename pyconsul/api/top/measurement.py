@@ -7,8 +7,8 @@ import asyncio
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import UNCHECKED
 from pyconsul.api.context import Api
+from pyconsul.api.load_meter import RequestLabel
 from pyconsul.api.top.groupings import GROUPINGS, NAME_BYTES_MAX, Groupings
-from pyconsul.api.top.meter import RequestLabel
 from pyconsul.api.top.sizes import prefix_sizes, table_sizes
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError

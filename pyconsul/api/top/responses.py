@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Any
 
-from pyconsul.api.top.meter import MeteredSlices
+from pyconsul.api.load_meter import MeteredSlices
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.net.http.response_info import STREAMING
 

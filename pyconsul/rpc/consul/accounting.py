@@ -8,7 +8,7 @@ from contextlib import suppress
 import msgpack
 
 from pyconsul.api.call import Call
-from pyconsul.api.top.meter import RPC, UNKNOWN_ROUTE, MeteredSlices, RequestLabel
+from pyconsul.api.load_meter import RPC, UNKNOWN_ROUTE, MeteredSlices, RequestLabel
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.peer_errors import remote_error
 from pyconsul.rpc.consul.config_entries import argument_of

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from pyconsul.api.errors import error_response
+from pyconsul.api.load_meter import MeteredSlices
 from pyconsul.api.request_limits import EXEMPT
-from pyconsul.api.top.meter import MeteredSlices
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES

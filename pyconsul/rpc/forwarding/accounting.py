@@ -10,8 +10,8 @@ import msgspec
 
 from pyconsul.api.context import Api
 from pyconsul.api.dns_accounting import subject_of_question
+from pyconsul.api.load_meter import RPC, LoadMeter, RequestLabel
 from pyconsul.api.request_limits import EXEMPT, READ, WRITE, RequestLimits
-from pyconsul.api.top.meter import RPC, LoadMeter, RequestLabel
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.method import Method

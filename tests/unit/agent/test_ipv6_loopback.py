@@ -20,6 +20,7 @@ from pyconsul.config.interface_address import InterfaceAddress
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.server import DnsServer
 from pyconsul.errors import ConfigError, StorageError
+from tests.kit.memory import MemoryAgent
 
 LOGGER = logging.getLogger("test")
 
