@@ -196,7 +196,7 @@ def _chains_to(api: Api, target: str) -> Iterator[str]:
             chain = compile_chain(entries.fields, CompileRequest(name, api.backend.datacenter, "consul"))
         except ChainError:
             continue  # it leads nowhere; a read of the chain tells why
-        if any(each["Service"] == target for each in chain["Targets"].values()):
+        if any(each.get("Service") == target for each in chain["Targets"].values()):
             yield name
 
 
