@@ -12,7 +12,6 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from itertools import product
-from pathlib import Path
 from time import thread_time
 from typing import TYPE_CHECKING
 
@@ -26,6 +25,7 @@ from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
 from pyconsul.model.config_fields import KINDS
 from pyconsul.model.verification import DIFFERS, UNVERIFIED
+from pyconsul.system.memory import memory_bytes
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import Metric
@@ -34,7 +34,6 @@ from pyconsul.version import CONSUL_API_VERSION
 if TYPE_CHECKING:
     from pyconsul.server.consensus_server import ConsensusServer  # client agents have none
 
-PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 KIBIBYTE = 1024
 SATURATION_SECONDS_MIN = 1.0
 """Over a shorter time, as at the start, any server looks saturated."""
@@ -86,7 +85,7 @@ class ProcessGauges:
             metrics.set(names.LOOP_BLOCKS, stalls.count)
             metrics.set(names.LOOP_BLOCKED_MAX, round(stalls.longest_seconds * 1000))
         try:
-            virtual, resident = (int(pages) * PAGE_BYTES for pages in Path("/proc/self/statm").read_text().split()[:2])
+            virtual, resident = memory_bytes()
             files = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - a Path for each of thousands is slow
         except OSError:
             return  # no /proc, or no descriptor is left

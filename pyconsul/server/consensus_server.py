@@ -166,6 +166,9 @@ class ConsensusServer:
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
         raft.on_tick = self.health.tick
+        handlers = ConsensusHandlers(consensus, self._expiry)
+        for part in (handlers, self.operators, self.verifier, self.ca, peers):
+            part.register(self.connections.rpc)
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
         files = QuarantineFiles(self._storage.path, self._storage.files)
@@ -178,9 +181,6 @@ class ConsensusServer:
         """Opens the server port and starts consensus. Raises ConfigError if the port is not available."""
         core, connections = self.raft.core, self.connections
         founds = await self.bootstrap.should_bootstrap_alone(discover)
-        handlers = ConsensusHandlers(self.consensus, self._expiry)
-        for part in (handlers, self.operators, self.verifier, self.ca, self._peer_health):
-            part.register(connections.rpc)
         await connections.listen()
         self._writer.start()
         if founds:

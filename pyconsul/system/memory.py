@@ -6,9 +6,7 @@ import mmap
 from pathlib import Path
 
 
-def resident_bytes() -> int:
-    """The resident set size. 0 if there is no /proc, or no descriptor is left."""
-    try:
-        return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
-    except OSError:
-        return 0
+def memory_bytes() -> tuple[int, int]:
+    """The virtual size and the resident set size. Raises OSError if there is no /proc, or no descriptor is left."""
+    virtual, resident = Path("/proc/self/statm").read_text().split()[:2]
+    return int(virtual) * mmap.PAGESIZE, int(resident) * mmap.PAGESIZE

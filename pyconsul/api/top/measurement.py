@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import UNCHECKED
@@ -24,7 +25,7 @@ from pyconsul.model.top import (
     TopReport,
 )
 from pyconsul.server.backend import resolve_token
-from pyconsul.system.memory import resident_bytes
+from pyconsul.system.memory import memory_bytes
 from pyconsul.system.time_slices import in_steps
 
 ALIVE = 1
@@ -49,7 +50,9 @@ async def measure(api: Api, secret: str, options: TopOptions) -> TopReport:
             keys = keys_before.within(readable), store.kv.under(prefix).within(readable)
     async for watch in in_steps(list(api.meter.watches)):
         counts.add({watch.label: Load(watches=1)})
-    server.total, server.resident_bytes = counts.total, resident_bytes()
+    server.total = counts.total
+    with suppress(OSError):  # it stays 0
+        _, server.resident_bytes = memory_bytes()
     server.buffers = {
         "key-history": store.history.size + store.history.unpaged_size,
         "change-feed": store.watches.feed.size + store.watches.recent.size,
