@@ -23,6 +23,7 @@ from pyconsul.api.load_meter import RequestLabel
 from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
 from pyconsul.api.subscription_health import SubscriptionHealth
 from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.formats import FORMAT_5
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL
 from pyconsul.state.feed import BUFFER_BYTES_MAX, Event, Feed, ItemTopic, Topic
@@ -109,6 +110,7 @@ class Publisher:
         self.health = SubscriptionHealth(api, self._all.wake)
         self._audiences: dict[Topic, _Audience] = {}
         self._acl_watch: Handle | None = None
+        self._outdated_watch: Handle | None = None
         self._due: dict[Subscription, float] = {}
         self._tick: asyncio.TimerHandle | None = None
 
@@ -123,6 +125,8 @@ class Publisher:
             self.health.start()
             self.api.metrics.watchers.add(self._report)
         self._all.members[subscription] = None
+        if len(self) == 1:
+            self._wake_outdated()
         self.api.meter.watches.add(subscription)
         self._report()
         subscription.wake()
@@ -139,6 +143,17 @@ class Publisher:
         self.acl_changes += 1
         self._watch_acls()
         self._all.wake()
+
+    def _wake_outdated(self) -> None:
+        """Wakes topic by topic, so that an event reaches all its subscribers before those of other topics evict it."""
+        if not self._all.members or (self._outdated_watch is not None and self._outdated_watch.active):
+            return
+        watches = self.api.consensus.store.watches
+        self._outdated_watch = watches.outdated_topics(partial(self._time_slices.later, self._wake_outdated))
+        for topic, audience in self._audiences.items():
+            if isinstance(topic, ItemTopic) and watches.feed.is_outdated(topic):
+                for member in audience.members:
+                    member.wake()
 
     # For subscriptions
 
@@ -187,7 +202,7 @@ class Publisher:
         if not self._all.members:
             self.health.stop()
             self.api.metrics.watchers.discard(self._report)
-            for handle in (self._acl_watch, self._tick):
+            for handle in (self._acl_watch, self._outdated_watch, self._tick):
                 if handle is not None:
                     handle.cancel()
             self._acl_watch = self._tick = None
@@ -396,18 +411,19 @@ class Subscription(ABC):
 class ItemSubscription(Subscription):
     """Follows the items of one topic, for a client agent's view. Its subject is an ``ItemSubject``."""
 
-    __slots__ = ("_position", "_topic")
+    __slots__ = ("_feed", "_position", "_topic")
 
     def _open_topics(self, store: Store) -> tuple[Feed[Any], tuple[Topic, ...]]:
-        feed = store.watches.feed
+        feed = self._feed = store.watches.feed
         self._topic: ItemTopic = feed.open(cast(ItemSubject, self._subscriber.subject).source(store))
         self._position = 0
         return feed, (self._topic,)
 
     def _is_behind(self) -> bool:
-        return self._position != self._topic.head
+        return self._position != self._topic.head or self._feed.is_outdated(self._topic)
 
     def _deliver(self) -> None:
+        self._feed.refresh(self._topic)
         if self._opening is None and self._position < self._topic.first:
             limit_reached("subscription_bytes", BUFFER_BYTES_MAX, "a subscriber that is this far behind is reset")
             raise ResetError(TOO_SLOW)
@@ -432,8 +448,13 @@ class ItemSubscription(Subscription):
         publisher, topic, wire, index = self._publisher, self._topic, self._subscriber.format, self._subscriber.index
         while not topic.load():
             yield b""
-        floor = self._floor()
+        floor, store = self._floor(), publisher.api.consensus.store
         position = topic.position_of(index, floor) if index > 1 and self._has_logged_permissions() else None
+        # The agent's readers notice another view only by a larger index.
+        if store.format < FORMAT_5 and topic.source.gateway_keys():  # up to 0.3.0, the same index had no gateways
+            position, floor = None, store.state_index
+        elif position is None and index > topic.index:  # an outdated topic misses a change that is soon undone
+            floor = max(floor, topic.source.index())
         if position is not None and self._scope is not True:
             missed = [topic.event(each) for each in range(position, topic.head)]
             for event, of_snapshot in [*((each, False) for each in missed), *((each, True) for each in self._parts())]:

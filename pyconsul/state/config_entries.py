@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+from itertools import islice
 from typing import Any
 
 import msgspec
@@ -13,6 +16,9 @@ from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 
 CONFIG = "config"
+
+TOUCHED_TOPICS_MAX = 64
+"""A gateway that lists more services outdates all Connect topics, as one with a wildcard does."""
 
 
 class ConfigEntries:
@@ -44,12 +50,17 @@ class ConfigEntries:
         """The entries of this kind of gateway that list exactly this name, which may be the wildcard."""
         return self.table.find("listed", (kind, service.lower()))
 
-    def connect_topics(self, entry: ConfigEntry) -> list[str]:
-        """The services whose Connect instances depend on the entry. For a wildcard: all that somebody follows."""
-        if entry.kind != TERMINATING:
-            return [entry.name.lower()] if is_destination(entry) else []
-        names = [name.lower() for name, _ in listed_services(entry)]
-        return self._watches.followed(CONNECT) if WILDCARD in names else names
+    def touch_connect_topics(self, entry: ConfigEntry, touch: Callable[[str], None]) -> None:
+        """Calls ``touch`` with each service whose Connect instances depend on the entry, if these are few."""
+        if is_destination(entry):
+            touch(entry.name.lower())
+        elif entry.kind == TERMINATING:
+            names = [name.lower() for name, _ in islice(listed_services(entry), TOUCHED_TOPICS_MAX + 1)]
+            if WILDCARD in names or len(names) > TOUCHED_TOPICS_MAX:
+                self._watches.touch_all_connect()
+            else:
+                for name in names:
+                    touch(name)
 
     def of_kind(self, kind: str) -> list[ConfigEntry]:
         """All entries of a kind, sorted by name."""
@@ -80,8 +91,8 @@ class ConfigEntries:
     def _changed(self, index: int, *versions: ConfigEntry | None) -> None:
         self._index_table.set(CONFIG, index)
         self._watches.touch("table", CONFIG)
-        for name in dict.fromkeys(name for entry in versions if entry for name in self.connect_topics(entry)):
-            self._watches.touch_members(CONNECT, name)
+        for entry in filter(None, versions):
+            self.touch_connect_topics(entry, partial(self._watches.touch_members, CONNECT))
 
 
 def _matches(old: ConfigEntry | None, cas_index: int) -> bool:

@@ -38,6 +38,9 @@ class Source(Protocol):
     def keys(self) -> list[Any]:
         """The keys of all items, in a new list."""
 
+    def gateway_keys(self) -> list[Any]:
+        """The keys of those items that are terminating gateways."""
+
     def read(self, key: Any) -> Any:
         """The item, which must be immutable; None if the topic has none with this key."""
 
@@ -118,13 +121,14 @@ class Topic:
 
 
 class ItemTopic(Topic):
-    """A topic that also has its current items."""
+    """A topic that also has its current items. ``generation``: that of the feed when its gateways were last read."""
 
-    __slots__ = ("_items", "_snapshot", "_unloaded", "source")
+    __slots__ = ("_items", "_snapshot", "_unloaded", "generation", "source")
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: Source, generation: int) -> None:
         super().__init__(source.name, source.index())
         self.source = source
+        self.generation = generation
         self._items: dict[Hashable, FeedChange] = {}
         self._unloaded = source.keys()
         self._snapshot: list[Event] | None = None
@@ -253,13 +257,24 @@ class ChangeFeed(Feed[ItemTopic]):
     def __init__(self) -> None:
         super().__init__()
         self._touched: dict[ItemTopic, dict[Hashable, None]] = {}
+        self.generation = 0
+        """Counts the changes of gateways that are in too many Connect topics to mark them there."""
 
     def open(self, source: Source) -> ItemTopic:
         """The source's topic. The caller must add a listener."""
         topic = self.topics.get(source.name)
         if topic is None:
-            topic = self.topics[source.name] = ItemTopic(source)
+            topic = self.topics[source.name] = ItemTopic(source, self.generation)
         return topic
+
+    def is_outdated(self, topic: ItemTopic) -> bool:
+        return topic.generation != self.generation and topic.source.name[0] == CONNECT
+
+    def refresh(self, topic: ItemTopic) -> None:
+        """Brings an outdated topic up to date. Readers of Connect topics call it before each of their steps."""
+        if self.is_outdated(topic):
+            self._evict()
+            self._read_again(topic, {})
 
     # For ``Watches``
 
@@ -280,6 +295,12 @@ class ChangeFeed(Feed[ItemTopic]):
         touched, self._touched = self._touched, {}
         self._evict()
         for topic, keys in touched.items():
-            event = topic.read_again(keys)
-            if event is not None:
-                self._add(topic, event)
+            self._read_again(topic, keys)
+
+    def _read_again(self, topic: ItemTopic, keys: dict[Hashable, None]) -> None:
+        if self.is_outdated(topic):  # the index of an event stands for all changes up to it
+            topic.generation = self.generation
+            keys |= dict.fromkeys(topic.added_or_removed() + topic.source.gateway_keys())
+        event = topic.read_again(keys)
+        if event is not None:
+            self._add(topic, event)

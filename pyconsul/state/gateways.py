@@ -124,8 +124,7 @@ class Gateways:
         """An instance, its node or one of its checks changed. It may be a gateway, or have been one."""
         entry = self._entries.table.get((TERMINATING, name))
         if entry is not None:
-            for service in self._entries.connect_topics(entry):
-                self._touch(service, key)
+            self._entries.touch_connect_topics(entry, lambda service: self._touch(service, key))
 
     def instances_changed(self, name: str) -> None:
         """An instance was written or removed, so wildcards may have gained or lost its service."""

@@ -21,11 +21,12 @@ class ServiceHealth:
         self._catalog = store.catalog
 
     def keys(self) -> list[InstanceKey]:
-        table = self._catalog.service_table
-        if not self._connect:
-            return table.keys_with("name", self._service)
-        gateways = self._catalog.gateway_instances(TERMINATING, self._service)
-        return [*table.keys_with("connect", self._service), *map(table.key_of, gateways)]
+        own = self._catalog.service_table.keys_with("connect" if self._connect else "name", self._service)
+        return own + self.gateway_keys()
+
+    def gateway_keys(self) -> list[InstanceKey]:
+        gateways = self._catalog.gateway_instances(TERMINATING, self._service) if self._connect else ()
+        return list(map(self._catalog.service_table.key_of, gateways))
 
     def read(self, key: InstanceKey) -> Health | None:
         return self._catalog.health(key, self._service, connect=self._connect)

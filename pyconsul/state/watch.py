@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.feed import ChangeFeed
+from pyconsul.state.feed import CONNECT, ChangeFeed
 from pyconsul.state.recent_changes import RecentChanges, Record
 from pyconsul.state.sorted_map import Slice
 
@@ -128,7 +128,7 @@ class Watches:
         self._touched_slices: list[Slice[Any]] = []
         self._touched_topics: dict[tuple[str, ...], None] = {}
         self._touched_absent: dict[str, Callable[[str], bool]] = {}
-        self.pending = False
+        self._touched_all_connect = self.pending = False
         self.feed = ChangeFeed()
         self.recent = RecentChanges()
 
@@ -174,6 +174,10 @@ class Watches:
         """Fires when this service's Connect instances may have changed, its terminating gateways included."""
         return self._topics.add(("connect", name.lower()), wake)
 
+    def outdated_topics(self, wake: Wake) -> Handle:
+        """Fires when topics of the feed need ``ChangeFeed.refresh``."""
+        return self._topics.add(("outdated",), wake)
+
     def __len__(self) -> int:
         """The number of registered callbacks."""
         return self._keys.count() + self._prefixes.count() + self._topics.count()
@@ -210,10 +214,11 @@ class Watches:
         for key in () if topic is None else topic.added_or_removed():
             self.touch_item(kind, name, key)
 
-    def followed(self, kind: str) -> list[str]:
-        """The names of the topics of this kind that have a watch or a subscriber."""
-        topics = (*self._topics, *(topic.source.name for topic in self.feed.topics.values()))
-        return list(dict.fromkeys(topic[1] for topic in topics if topic[0] == kind))
+    def touch_all_connect(self) -> None:
+        """The terminating gateways of any service may have changed. This outdates the feed's Connect topics."""
+        self.feed.generation += 1
+        self.touch("outdated")
+        self._touched_all_connect = self.pending = True
 
     def touch(self, *topic: str) -> None:
         if topic in self._topics:
@@ -236,7 +241,7 @@ class Watches:
         self._touched_absent.clear()
         self.feed.discard()
         self.recent.discard()
-        self.pending = False
+        self._touched_all_connect = self.pending = False
 
     def fire(self) -> None:
         """Wakes all watches that are affected by the changes since the last call, each once."""
@@ -247,6 +252,9 @@ class Watches:
             self._take_key(key, fired)
         for each in self._touched_slices:
             self._take_slice(each, fired)
+        if self._touched_all_connect:
+            for topic in [topic for topic in self._topics if topic[0] == CONNECT]:
+                self._topics.take(topic, fired)
         if self._touched_absent:
             for topic in self._topics:
                 exists = self._touched_absent.get(topic[0])

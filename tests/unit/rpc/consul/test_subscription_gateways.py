@@ -1,0 +1,82 @@
+"""Subscriptions to Connect instances that include a terminating gateway."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from pyconsul.formats import FORMAT_4, FORMAT_5
+from pyconsul.model.catalog import Node, Service
+from pyconsul.model.config_entry import TERMINATING, ConfigEntry
+from pyconsul.state import feed
+from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet, Register
+from pyconsul.state.topics import ServiceHealth
+from pyconsul.telemetry.names import FEED_RESUMED
+from tests.support.feed_subscribers import Agent, FeedServer
+
+NAMES = [f"s{number}" for number in range(200)]
+
+
+def register(name: str, kind: str = "", port: int = 1) -> Register:
+    return Register(Node("", name, "10.0.0.1", "dc1"), Service("", name, name, kind=kind, port=port))
+
+
+def link(*names: str) -> ConfigEntrySet:
+    return ConfigEntrySet(ConfigEntry(TERMINATING, "egress", {"Services": [{"Name": name} for name in names]}))
+
+
+def server_with(*names: str) -> FeedServer:
+    server = FeedServer(None)
+    for command in (register("egress", TERMINATING), *map(register, names)):
+        server.apply(command)
+    return server
+
+
+@pytest.mark.parametrize("listed", [["*"], NAMES], ids=["wildcard", "names"])
+async def test_a_gateway_of_many_services_reaches_their_subscribers_in_steps_and_resets_none(
+    listed: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(feed, "BUFFER_BYTES_MAX", 8 * feed.ITEM_BYTES)
+    server, reads, read = server_with(*NAMES), [], ServiceHealth.read
+    agents = [Agent(name, connect=True).subscribe(server) for name in NAMES * 2]
+    await server.settle()
+    monkeypatch.setattr(ServiceHealth, "read", lambda source, key: reads.append(key) or read(source, key))
+    for change in (link(*listed), register("egress", TERMINATING, port=2), ConfigEntryDelete(TERMINATING, "egress")):
+        reads.clear()
+        server.apply(change)
+        while not reads:
+            await asyncio.sleep(0)
+        assert len(reads) < len(NAMES)
+        await server.settle()
+        view = await server.plain_read(agents[0])
+        assert len(reads) == len(NAMES)
+        assert all((agent.status, agent.view) == (None, view) for agent in agents)
+
+
+async def test_a_view_of_a_state_that_this_server_skipped_is_replaced_at_a_larger_index() -> None:
+    servers = first, second = server_with("web"), server_with("web")
+    agent, _ = (Agent("web", connect=True).subscribe(server) for server in servers)
+    await second.settle()
+    first.apply(link("*"))
+    await first.settle()
+    index = agent.index
+    second.apply(link("*"))
+    second.apply(link())
+    agent.subscribe(second)
+    await second.settle()
+    assert not agent.view and agent.index > index
+
+
+@pytest.mark.parametrize("number", [FORMAT_4, FORMAT_5])
+async def test_a_view_that_may_come_from_a_server_without_gateways_is_not_resumed(number: int) -> None:
+    server, agent = server_with("web"), Agent("web", connect=True)
+    server.consensus.store.use_format(number)
+    server.apply(link("web"))
+    server.apply(Register(Node("", "n", "10.0.0.1", "dc1"), Service("", "web", "web", connect={"Native": True})))
+    agent.index = index = server.consensus.store.catalog.connect_index("web")
+    server.apply(register("other"))
+    agent.subscribe(server)
+    await server.settle()
+    assert server.count(FEED_RESUMED) == (number == FORMAT_5)
+    assert number == FORMAT_5 or (agent.view == await server.plain_read(agent) and agent.index > index)
