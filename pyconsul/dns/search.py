@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
+from pyconsul.acl.authorizer import Authorizer
 from pyconsul.dns import names
 from pyconsul.model.catalog import CRITICAL, WARNING, Check, Health, Service
-from pyconsul.model.config_entry import INGRESS
+from pyconsul.model.config_entry import INGRESS, TERMINATING
 from pyconsul.state.cache import Cache
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.store import Store
@@ -65,15 +66,18 @@ class InstanceCache:
                 self._cache.put(key, version, found, len(found) * INSTANCE_BYTES)
             return found
 
-        return search(_services(catalog, wanted), lambda part: _healthy(catalog, part, wanted.tag, only_passing), keep)
+        return search(_services(store, wanted), lambda part: _healthy(catalog, part, wanted.tag, only_passing), keep)
 
 
-def _services(catalog: Catalog, wanted: names.ParsedName) -> list[Service]:
+def _services(store: Store, wanted: names.ParsedName) -> list[Service]:
+    catalog, name = store.catalog, wanted.name
     if wanted.kind == names.SERVICE:
-        return catalog.instances(wanted.name)
-    if wanted.kind == names.INGRESS:
-        return catalog.gateway_instances(INGRESS, wanted.name)
-    return catalog.connect_instances(wanted.name)
+        return catalog.instances(name)
+    is_ingress = wanted.kind == names.INGRESS
+    found = catalog.gateway_instances(INGRESS, name) if is_ingress else catalog.connect_instances(name)
+    if isinstance(store.viewer, Authorizer) and not store.viewer.allows("service:read", name):
+        return [each for each in found if each.kind not in (INGRESS, TERMINATING)]  # they would reveal the service
+    return found
 
 
 def is_healthy(checks: Iterable[Check], only_passing: bool) -> bool:

@@ -30,6 +30,7 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.filters import Filters
 from pyconsul.model.catalog import INSTANCE, NODE, SERVICE, Instance, Node, Service
+from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS
 
@@ -141,6 +142,7 @@ def connect(call: Call) -> CatalogQuery:
     return _instances(
         call,
         rows=lambda store: store.catalog.connect_instances(name),
+        matches=lambda instance: instance.kind != TERMINATING or call.access.allows("service:read", name),
         index=lambda store: store.catalog.connect_index(name),
         watch=lambda store, wake: store.watches.connect(name, wake),
     )

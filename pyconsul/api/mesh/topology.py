@@ -118,7 +118,9 @@ def _summaries(neighbours: Neighbours, datacenter: str) -> Generator[bytes, None
 
 
 def _find(api: Api, store: Store, name: str, kind: str) -> Generator[bytes, None, Topology]:
-    own = [] if kind else store.catalog.connect_instances(name)
+    """The connections are derived from all registrations. ACLs filter the neighbours."""
+    whole = store.unfiltered if isinstance(store, FilteredStore) else store
+    own = [] if kind else whole.catalog.connect_instances(name)
     links = yield from links_of(api, store, name)
     upstreams = {link["Service"]["Name"] for link in links if link["GatewayKind"] == INGRESS}
     upstreams.update(destination for proxy in own for destination in _destinations(proxy))
@@ -139,7 +141,7 @@ def _find(api: Api, store: Store, name: str, kind: str) -> Generator[bytes, None
             if _dials_any(each):
                 dialing_any.add(service)
 
-    yield from scan(store, lambda store: store.catalog.services(), add)
+    yield from scan(whole, lambda store: store.catalog.services(), add)
     routed = {entry.name for rule in RULES for entry in store.config_entries.of_kind(rule)}
     reachable = plain | proxied | routed if any(map(_dials_any, own)) else set()
     never = {name, CONSUL_SERVICE}

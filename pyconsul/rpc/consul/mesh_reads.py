@@ -14,7 +14,7 @@ from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.catalog.ui import GatewayQuery, UiQuery, with_health
 from pyconsul.api.chunked_json import Chunks, encode_rows
-from pyconsul.api.endpoint import BlockingRead, Read, Route
+from pyconsul.api.endpoint import BlockingRead, Read, Route, require_argument
 from pyconsul.api.guards import argument
 from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.api.mesh.gateways import Link
@@ -155,27 +155,53 @@ VIRTUAL_ADDRESS = "/virtual-address/{service}"
 FROM_PEERS = "/from-peers"
 FOR_PEERS = "/for-peers"
 
+_HAS_SERVICE = require_argument("Must provide a service name")
+_HAS_GATEWAY = require_argument("Must provide gateway name")
+
 ROUTES = (
     Route(SERVICE_NAMES, GET=BlockingRead(service_names, "The names of all services", "service:read")),
     Route(
         BEHIND_GATEWAY,
-        GET=BlockingRead(gateway_service_dump, "The instances behind a gateway", "service:read", resource=argument),
+        GET=BlockingRead(
+            gateway_service_dump,
+            "The instances behind a gateway",
+            "service:read",
+            resource=argument,
+            check=_HAS_GATEWAY,
+        ),
     ),
     Route(
         GATEWAYS_OF,
         GET=BlockingRead(
-            service_gateways, "The gateways that lead to a service", "service:read", "kind", resource=argument
+            service_gateways,
+            "The gateways that lead to a service",
+            "service:read",
+            "kind",
+            resource=argument,
+            check=_HAS_GATEWAY,
         ),
     ),
-    Route(UPSTREAMS, GET=BlockingRead(_by_intentions(_services), "What a service may connect to", "service:read")),
+    Route(
+        UPSTREAMS,
+        GET=BlockingRead(
+            _by_intentions(_services), "What a service may connect to", "service:read", check=_HAS_SERVICE
+        ),
+    ),
     Route(
         DESTINATIONS,
-        GET=BlockingRead(_by_intentions(_destinations), "What a service may connect to outside", "service:read"),
+        GET=BlockingRead(
+            _by_intentions(_destinations), "What a service may connect to outside", "service:read", check=_HAS_SERVICE
+        ),
     ),
     Route(
         TOPOLOGY,
         GET=BlockingRead(
-            topology, "The instances that a service is connected with", "service:read", "kind", resource=argument
+            topology,
+            "The instances that a service is connected with",
+            "service:read",
+            "kind",
+            resource=argument,
+            check=_HAS_SERVICE,
         ),
     ),
     Route(

@@ -8,6 +8,9 @@ from typing import Any
 import pytest
 
 from pyconsul.api import warnings
+from pyconsul.api.acl_filter import acl_filtered
+from pyconsul.dns.names import ParsedName
+from pyconsul.dns.search import InstanceCache
 from pyconsul.formats import FORMAT
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import INGRESS, TERMINATING, ConfigEntry
@@ -138,6 +141,12 @@ async def test_a_token_sees_only_the_gateways_and_services_that_it_may_read() ->
         assert await links(agent, gateway, token=gateways) == []
         assert await links(agent, gateway, token=both) == [("web",)], "also without access to the sidecar"
         assert names(await agent.ask("GET", path, token=both)) == [gateway]
+    for token, count in ((gateways, 0), (both, 1)):
+        assert len(await agent.ask("GET", "/v1/catalog/connect/web", token=token)) == count
+        assert agent.api.resolver is not None
+        store = acl_filtered(agent.api.resolver.resolve(token), agent.store)
+        for label in ("connect", "ingress"):
+            assert bool(InstanceCache().healthy(store, ParsedName(label, name="web"), False)) == bool(count)
     topology = await agent.call("Internal.ServiceTopology", ServiceName="web", Token=service)
     assert topology.result["ServiceTopology"]["DownstreamDecisions"] == {}
 
@@ -190,3 +199,28 @@ async def test_the_service_dump_for_the_web_ui_of_consuls_agents_has_the_links(m
         register(agent, f"s{number}")
     dump = (await agent.call("Internal.ServiceDump")).result
     assert (len(dump["Nodes"]), len(dump["Gateways"])) == (len(agent.store.catalog.services()), 4 + more)
+
+
+@pytest.mark.parametrize(
+    ("method", "missing"),
+    [
+        ("ServiceTopology", "a service name"),
+        ("IntentionUpstreams", "a service name"),
+        ("IntentionUpstreamsDestination", "a service name"),
+        ("GatewayServiceDump", "gateway name"),
+        ("ServiceGateways", "gateway name"),
+    ],
+)
+async def test_a_call_without_a_name_is_refused_as_by_consul(method: str, missing: str) -> None:
+    assert (await mesh().call(f"Internal.{method}", ServiceName="")).error == f"Must provide {missing}"
+
+
+async def test_the_topology_has_the_connections_of_sidecars_that_the_token_may_not_read() -> None:
+    agent = await mesh().with_acls()
+    proxy = {"DestinationServiceName": "web", "Upstreams": [{"DestinationName": name} for name in ("db", "legacy")]}
+    register(agent, "web-proxy", kind="connect-proxy", proxy=proxy)
+    rules = 'service "web" { policy = "read" } service "db" { policy = "read" } node "n1" { policy = "read" }'
+    token = (await agent.create_token(rules))["SecretID"]
+    for name, end, other in (("web", "Upstream", "db"), ("db", "Downstream", "web")):
+        found = (await agent.call("Internal.ServiceTopology", ServiceName=name, Token=token)).result["ServiceTopology"]
+        assert names(found[f"{end}s"] or ()) == [*found[f"{end}Decisions"]] == [*found[f"{end}Sources"]] == [other]
