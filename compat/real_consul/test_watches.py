@@ -66,6 +66,8 @@ OWN = r'"(?:(?:Create|Modify)Index|LTime)": ?\d+|"ID": ?"[0-9a-f-]{36}"|"Meta": 
 """What differs between any two agents."""
 VIRTUAL = r'"TaggedAddresses":\{"consul-virtual":\{[^}]*\}\},|"consul-virtual":\{[^}]*\},'
 """Only Consul gives virtual addresses to the services of a mesh."""
+IN_MESH = r'"Kind":"connect-proxy"|"Native":true'
+"""At a random time, Consul's agent copies their virtual addresses from the catalog, which changes their hashes."""
 
 
 def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
@@ -88,6 +90,8 @@ def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
 
 def last_input(agent: AgentProcess, file: Path) -> str:
     line = re.sub(VIRTUAL, "", file.read_text().rstrip().rpartition("\n")[2])
+    if re.search(IN_MESH, line):
+        line = re.sub(r'"ContentHash":"\w+"', '"ContentHash":…', line)
     return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
 
 
