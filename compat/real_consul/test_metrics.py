@@ -44,6 +44,6 @@ def test_each_metric_of_consul_has_the_same_kind_and_labels_or_is_listed_as_abse
             assert ours[name].of_process or PROMETHEUS_KINDS[ours[name].kind] == kind, name
             for labels in re.findall(rf"(?m)^{full_name}(?:_count)?{{(.*)}} ", text):
                 assert set(re.findall(r'(\w+)="', labels)) - {"quantile"} in (set(), set(ours[name].labels)), name
-        elif not name.startswith("rpc_rate_limit") and not any(fnmatchcase(name, each) for each in absent):
+        elif not any(fnmatchcase(name, each) for each in absent):
             unlisted.append(name)
     assert unlisted == []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -15,8 +16,8 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RATE_LIMIT_EXCEEDED
 
 READ, WRITE, EXEMPT = "read", "write", ""
-EXEMPT_PATHS = ("/v1/operator/", "/v1/status/", "/v1/snapshot")
-"""An operator needs these most when the limits are exhausted."""
+EXEMPT_PATHS = ("/v1/operator/", "/v1/status/", "/v1/snapshot", "/v1/agent/")
+"""An operator needs these most when the limits are exhausted, and Connect services ask the last for each connection."""
 BURST_SECONDS = 10
 
 
@@ -40,7 +41,7 @@ class RequestLimits:
             if self._mode == DISABLED or math.isinf(rate):
                 self._buckets.pop(kind, None)
             elif kind not in self._buckets or self._buckets[kind].per_second != rate:
-                burst = int(rate) * BURST_SECONDS or math.ceil(rate)
+                burst = min(int(rate) * BURST_SECONDS, sys.maxsize) or math.ceil(rate)
                 self._buckets[kind] = RateLimit(rate, burst, self._clock.monotonic())
         self.is_on = bool(self._buckets)
 
@@ -55,9 +56,10 @@ class RequestLimits:
         name = operation if isinstance(operation, str) else operation()
         self._metrics.count(RATE_LIMIT_EXCEEDED, f"global/{kind}", name, self._mode).total += 1
         effect = "are refused" if self._mode == ENFORCING else "would be refused in the mode enforcing"
-        limit_reached(
-            f"limits.request_limits.{kind}_rate", bucket.per_second,
-            f"{kind}s such as {name} {effect}; `pyconsul top` shows who sends them",
-        )  # fmt: skip
+        effect = f"{kind}s such as {name} {effect}; `pyconsul top` shows who sends them"
+        if kind == READ:
+            limit_reached("limits.request_limits.read_rate", bucket.per_second, effect)
+        else:
+            limit_reached("limits.request_limits.write_rate", bucket.per_second, effect)
         if self._mode == ENFORCING:
             raise LeaderRateLimitError if kind == WRITE and self._is_leader() else RateLimitError

@@ -26,6 +26,7 @@ from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sections import (
+    DISABLED,
     REQUEST_LIMITS_MODES,
     SIZE_LIMITS,
     AclConfig,
@@ -265,6 +266,7 @@ class _Builder:
         return self._values.build(
             Limits,
             rpc_rate=rate("rpc_rate"),
+            request_mode=self._values.text("limits.request_limits.mode") or DISABLED,
             read_rate=rate("request_limits.read_rate"),
             write_rate=rate("request_limits.write_rate"),
             explicit_sizes=explicit,
@@ -441,7 +443,7 @@ class _Builder:
         if any(is_any(recursor) for recursor in values.hosts("recursors", split=True)):
             raise ConfigError(f"DNS recursor address cannot be {checks.ANY_ADDRESS}")
         mode, strategy = values.text("limits.request_limits.mode"), values.text("dns_config.recursor_strategy")
-        if mode not in REQUEST_LIMITS_MODES:
+        if mode and mode not in REQUEST_LIMITS_MODES:
             values.errors.append(f"limits.request_limits.mode: invalid mode: {quote(mode)}")
         if strategy not in ("", "sequential", "random"):
             values.errors.append(f"dns_config.recursor_strategy: invalid strategy: {quote(strategy)}")

@@ -242,7 +242,7 @@ class Consensus:
         Raises the leader's errors, NoLeaderError after the hold timeout, and RpcError if the connection to the leader
         was lost, unless the request is ``repeatable``.
         """
-        deadline = self.held_requests.deadline()
+        deadline, refusals = self.held_requests.deadline(), 0
         while True:
             address = self.leader_address()
             try:
@@ -254,7 +254,8 @@ class Consensus:
                 if error.sent and not repeatable:
                     raise
             except LeaderRateLimitError:
-                if not await self.held_requests.pause(deadline):
+                refusals += 1
+                if not await self.held_requests.pause(deadline, refusals):
                     raise
                 continue
             except (NoLeaderError, NotLeaderError):
@@ -385,6 +386,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
     _done: Callable[[R | PyconsulError], None]
     _deadline: float = 0.0
     """Set when it is first held."""
+    _refusals: int = 0
 
     def route(self) -> None:
         consensus = self._consensus
@@ -425,14 +427,15 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             if isinstance(error, NotLeaderError | NoLeaderError):
                 self._hold()
             elif isinstance(error, LeaderRateLimitError):
-                self._hold(partial(self._done, error))
+                self._refusals += 1
+                self._hold(partial(self._done, error), self._refusals)
             else:
                 self._done(error)
 
-    def _hold(self, expired: Callable[[], None] | None = None) -> None:
+    def _hold(self, expired: Callable[[], None] | None = None, refusals: int = 0) -> None:
         if self._deadline == 0.0:
             self._deadline = self._consensus.held_requests.deadline()
-        self._consensus.held_requests.hold(self._deadline, self.route, expired or self._expired)
+        self._consensus.held_requests.hold(self._deadline, self.route, expired or self._expired, refusals)
 
     def _expired(self) -> None:
         self._done(self._consensus.health.error())

@@ -12,6 +12,8 @@ from pyconsul.system.retry import RetryPolicy
 
 RETRY = RetryPolicy(0.1)
 """The delay before retrying a leader that was unreachable, or replied that it is not the leader."""
+RATE_LIMIT_RETRY = RetryPolicy(0.25, 4.0, jitter=0.5)
+"""The delay after a refusal by ``limits.request_limits``. It grows, so that retries do not multiply a flood."""
 
 JITTER = 1 / 16
 HELD_MAX = 65536
@@ -34,8 +36,11 @@ class HeldRequests:
         """The deadline of a request that begins now, with jitter."""
         return self._clock.monotonic() + self._hold_seconds * (1 + JITTER * self._random.random())
 
-    def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None]) -> None:
-        """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline."""
+    def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None], refusals: int = 0) -> None:
+        """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline.
+
+        ``refusals``: if the leader's rate limit has just refused the request, how often it has done so.
+        """
         now = self._clock.monotonic()
         if is_full := len(self._held) >= HELD_MAX:
             limit_reached("requests_without_leader", HELD_MAX, "further requests fail at once")
@@ -44,11 +49,13 @@ class HeldRequests:
             return
         # Without a known leader, only a leader change (or the deadline) helps; a known one is retried.
         pause = RETRY.delay() if self._leader_known() else deadline - now
+        if refusals:
+            pause = min(RATE_LIMIT_RETRY.delay(refusals, self._random), deadline - now)
         held = _HeldRequest(self._held, retry)
         held.timer = self._loop.call_later(pause, held.wake)
         self._held[held] = None
 
-    async def pause(self, deadline: float) -> bool:
+    async def pause(self, deadline: float, refusals: int = 0) -> bool:
         """Waits until there may be a leader. Returns False after the deadline."""
         future: asyncio.Future[bool] = self._loop.create_future()
 
@@ -56,7 +63,7 @@ class HeldRequests:
             if not future.done():
                 future.set_result(in_time)
 
-        self.hold(deadline, lambda: resolve(True), lambda: resolve(False))
+        self.hold(deadline, lambda: resolve(True), lambda: resolve(False), refusals)
         return await future
 
     def wake(self) -> None:

@@ -38,6 +38,7 @@ ABSENT = {
     "raft.boltdb.* raft.wal.* raft.logstore.*": (
         "The log has its own storage engine. See `raft.leader.dispatchLog` and `raft.verification.*`."
     ),
+    "rpc.rate_limit.log_dropped": "A request limit is logged once in 10 s, and not for each request.",
     "go_* runtime.malloc_count runtime.free_count": "They describe Go's runtime.",
     "*peering* *federation* xds.* leader.replication.namespaces.* *billable_service_instances": (
         "Cluster peering, federation states, xDS, namespaces and licences do not exist here."

@@ -23,6 +23,7 @@ def settings(reference: str) -> dict[str, bool]:
     rows = re.findall(r"^\| `([^`]+)` \|(.*)$", reference, re.MULTILINE)
     found = {name.replace("[]", ""): "*Not served.*" not in row for name, row in rows if not name.startswith("-")}
     without = reference.partition("\n## Not served\n")[2].partition("\n## ")[0]
+    without = re.sub(r"(?m)^\|[^|]*", "", without)  # the first column has the reason, which may name other settings
     return found | {name.replace("[]", ""): False for name in re.findall("`([^`]+)`", without)}
 
 

@@ -26,6 +26,7 @@ _NOT_IN_OLD_CONSUL = (
     "dns_config.recursor_strategy",
     "http_config.max_header_bytes",
     "http_config.use_cache",
+    "limits.request_limits.",
     "limits.rpc_client_timeout",
     "tls.",
     "ui_config.",

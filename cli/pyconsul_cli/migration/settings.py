@@ -24,6 +24,7 @@ Values = dict[str, Any]
 RPC_TLS = "tls.internal_rpc."
 AUTO_CONFIG = "auto_config.authorization."
 KEY_HISTORY = "key_history."
+REQUEST_LIMITS = "limits.request_limits."
 
 ONLY_IN_PYCONSUL = (KEY_HISTORY, "raft_verification.", "http_config.allow_pages_from")
 """The beginnings of the settings with which Consul does not start."""
@@ -132,7 +133,7 @@ def _flattened(section: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[s
 def _as_configured(key: Key, shown: Any) -> Any:
     if shown in (None, "", UNLIMITED) or (shown in (0, "0s") and key.name.startswith(_ZERO_IS_DEFAULT)):
         return DEFAULTS[key.name]
-    if key.name == "limits.request_limits.mode":
+    if key.name == f"{REQUEST_LIMITS}mode" and shown in range(len(REQUEST_LIMITS_MODES)):
         return REQUEST_LIMITS_MODES[shown]
     if key.kind == DURATION and isinstance(shown, int):
         return format_duration(shown)

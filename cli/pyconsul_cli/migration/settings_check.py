@@ -8,8 +8,18 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from pyconsul.codec.duration import parse_duration
+from pyconsul.config.sections import ENFORCING
 from pyconsul_cli.migration.cluster import ClusterView
-from pyconsul_cli.migration.settings import AUTO_CONFIG, DEFAULTS, KEY_HISTORY, RPC_TLS, Values, is_hidden, is_in_force
+from pyconsul_cli.migration.settings import (
+    AUTO_CONFIG,
+    DEFAULTS,
+    KEY_HISTORY,
+    REQUEST_LIMITS,
+    RPC_TLS,
+    Values,
+    is_hidden,
+    is_in_force,
+)
 from pyconsul_cli.migration.verdict import Verdict
 
 Rules = Mapping[str, Callable[[Any, Any], bool]]
@@ -54,6 +64,8 @@ _BLOCKING: Rules = {
     "connect.enabled": _also,
 }
 """If one of these fails, agents are cut off or ACLs are weakened."""
+_NO_REQUEST_LIMITS = {key: value for key, value in DEFAULTS.items() if key.startswith(REQUEST_LIMITS)}
+"""What holds for a version that does not show them."""
 _COMPARED: Rules = {
     **_BLOCKING,
     "primary_datacenter": _same,
@@ -72,13 +84,19 @@ _COMPARED: Rules = {
 }
 
 
+def _rules_for(*servers: Values) -> Rules:
+    """Request limits matter only if one of the servers enforces them."""
+    is_enforced = any(each.get(f"{REQUEST_LIMITS}mode") == ENFORCING for each in servers)
+    return {**_COMPARED, **dict.fromkeys(_NO_REQUEST_LIMITS, _same)} if is_enforced else _COMPARED
+
+
 def compared_values(values: Values) -> tuple[str, ...]:
-    return tuple(json.dumps(values.get(key)) for key in _COMPARED)
+    return tuple(json.dumps(values.get(key)) for key in _rules_for(values))
 
 
 def compare_settings(old: Values, new: Values, name: str, old_name: str = OLD_SERVERS) -> Verdict:
     """``name``: of the new server."""
-    return _compare(_COMPARED, old, new, name, old_name)
+    return _compare(_rules_for(old, new), _NO_REQUEST_LIMITS | old, _NO_REQUEST_LIMITS | new, name, old_name)
 
 
 def compare_key_history(old: ClusterView, new: ClusterView) -> Verdict:

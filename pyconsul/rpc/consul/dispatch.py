@@ -9,15 +9,14 @@ from typing import Any, Protocol
 
 from pyconsul.api.errors import error_response
 from pyconsul.api.load_meter import MeteredSlices
-from pyconsul.api.request_limits import EXEMPT
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.peer_errors import FORWARDED_PREFIX, without_rpc_prefix
-from pyconsul.rpc.consul.accounting import counting, label_of, operation_of
+from pyconsul.rpc.consul.accounting import counting, label_of, limit_of, operation_of
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
 from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of, has_value
-from pyconsul.rpc.consul.handlers import LIMITS, handler_for
+from pyconsul.rpc.consul.handlers import handler_for
 from pyconsul.rpc.consul.large_replies import Fill, LargeReplies
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
 from pyconsul.rpc.consul.reply_encoding import append_forwarded, append_result, encode_result, format_for
@@ -72,10 +71,11 @@ class RpcDispatcher:
             if call.method == "ACL.TokenList" and self._endpoints.api.primary_of_tokens not in ("", datacenter):
                 datacenter = ""  # the endpoint forwards to the primary, whichever datacenter is named
             if router is not None and datacenter not in ("", router.datacenter):
+                self._admit(call.method)
                 return self._forward(router, datacenter, call, argument, time_slices, done)
             handler = handler_for(call.method, argument, time_slices)
             if handler is not None:
-                self._endpoints.api.request_limits.admit(LIMITS.get(call.method, EXEMPT), call.method)
+                self._admit(call.method)
                 return reply_later(call, partial(handler, self._endpoints.api, argument), time_slices, done)
             binding = METHODS.serving(call.method, argument)
             request = binding.decode_request(argument)
@@ -99,6 +99,11 @@ class RpcDispatcher:
 
         pending.then(on_response)
         return pending
+
+    def _admit(self, method: str) -> None:
+        """Raises CallerError if the call exceeds its request limit."""
+        if (limits := self._endpoints.api.request_limits).is_on:
+            limits.admit(limit_of(method), method)
 
     def _reply(
         self, call: RpcCall, binding: RpcBinding, response: Response, time_slices: TimeSlices, done: OnReply

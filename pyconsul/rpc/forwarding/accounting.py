@@ -35,13 +35,15 @@ _EXEMPT_COMMANDS = (commands.AutopilotConfigSet, commands.RestorePiece, commands
 
 
 def account_for_calls(rpc: RpcServer, api: Api) -> None:
-    """Call it after the methods were registered. Writes that a follower forwards are metered there."""
+    """Call it after the methods were registered. Writes that a follower forwards are metered there.
+
+    Token resolution has no limit: without it, a client agent would refuse the heartbeats of its TTL checks.
+    """
     limited: dict[Method[Any, Any], Callable[[Any], tuple[str, str]]] = {
         APPLY: _limit_of_command,
         RENEW_SESSION: lambda _: (WRITE, "Session.Renew"),
         CLIENT_APPLY: lambda argument: _limit_of_command(argument[1]),
         CLIENT_CATALOG: lambda _: (READ, "Catalog.NodeServiceList"),
-        CLIENT_TOKEN: lambda _: (READ, "ACL.TokenRead"),
         CLIENT_CERTIFY: lambda _: (WRITE, "ConnectCA.Sign"),
     }
     for method, limit_of in limited.items():

@@ -37,6 +37,7 @@ from pyconsul.rpc.forwarding.response_body import ResponseBody, send_end
 from pyconsul.rpc.forwarding.server_list import ALL_FAILED_RETRY, ServerList
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
+from pyconsul.server.held_requests import RATE_LIMIT_RETRY
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller
@@ -259,7 +260,8 @@ class _RetriedRequest:
         """Retries on another server, or fails with the error."""
         if isinstance(failure, RpcFailure):
             error = rpc_methods.error_of(failure)
-            if not (isinstance(error, NoLeaderError | RateLimitError) and self.retry_refused()):
+            is_limited = isinstance(error, RateLimitError)
+            if not ((is_limited or isinstance(error, NoLeaderError)) and self.retry_refused(is_limited=is_limited)):
                 self.fail(error)
             return
         rpc = self.rpc
@@ -272,12 +274,12 @@ class _RetriedRequest:
         else:
             self._retry_later()
 
-    def retry_refused(self, may_repeat: bool = True) -> bool:
+    def retry_refused(self, may_repeat: bool = True, *, is_limited: bool = False) -> bool:
         """The server has done nothing. Returns whether the request is retried: not if it was held for long enough."""
         self._server_failed()
         retries = may_repeat and self.rpc.clock.monotonic() - self._began < self.rpc.hold_seconds + self._patience
         if retries:
-            self._retry_later()
+            self._retry_later(is_limited)
         return retries
 
     def retry_at_newer_server(self) -> bool:
@@ -293,9 +295,18 @@ class _RetriedRequest:
         self.withdraw()
         self.rpc.servers.failed(self.address)
 
-    def _retry_later(self) -> None:
+    def _retry_later(self, is_limited: bool = False) -> None:
+        """``is_limited``: the last server was at its rate limit."""
         self._tried += 1
-        delay = 0.0 if self._tried % max(1, len(self.rpc.servers)) else self.rpc.pause()
+        rpc = self.rpc
+        rounds, in_round = divmod(self._tried, max(1, len(rpc.servers)))
+        if in_round:
+            delay = 0.0
+        elif is_limited:
+            left = self._began + rpc.hold_seconds + self._patience - rpc.clock.monotonic()
+            delay = min(RATE_LIMIT_RETRY.delay(rounds), left)
+        else:
+            delay = rpc.pause()
         self._timer = asyncio.get_running_loop().call_later(delay, self._retry)
 
     def _retry(self) -> None:
@@ -434,11 +445,12 @@ class HttpExchange(_RetriedRequest):
             return
         if lacks_leader(answer.status, answer.body) and self._retry_without_leader():
             return
-        if is_rate_limited(answer.status, answer.body) and self.retry_refused(self._body is None):
+        is_limited = is_rate_limited(answer.status, answer.body)
+        if is_limited and self.retry_refused(self._body is None, is_limited=True):
             return
         if lacks_endpoint(answer.status, answer.body) and self._retry_unknown_route():
             return
-        if answer.status >= 500 or answer.status == 403:  # in Consul, these are errors of the RPC
+        if answer.status >= 500 or answer.status == 403 or is_limited:  # in Consul, these are errors of the RPC
             self.count_failure()
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None

@@ -140,6 +140,7 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
         ("tls.internal_rpc.verify_incoming", True, True),
         ("tls.internal_rpc.verify_outgoing", True, True),
         ("tls.internal_rpc.verify_server_hostname", True, True),
+        ("limits.request_limits.mode", "enforcing", False),
         ("limits.rpc_max_conns_per_client", 0, False),
         ("limits.txn_max_req_len", 600_000, False),
         ("session_ttl_min", "1s", False),

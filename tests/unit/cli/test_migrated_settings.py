@@ -100,6 +100,12 @@ def _a_second_more(duration: str) -> str:
     return format_duration(parse_duration(duration) + SECOND)
 
 
+def test_request_limits_are_printed_as_comments_because_old_versions_refuse_them(run: Run) -> None:
+    out, err = printed(run, limits={"request_limits": {"mode": "enforcing", "read_rate": 2.5}})
+    assert '# mode = "enforcing"' in out and "# read_rate = 2.5" in out and "write_rate" not in out
+    assert "limits" not in parse_hcl(out) and "limits.request_limits.mode" in err
+
+
 def test_keys_that_consul_refuses_are_comments_with_a_warning(run: Run) -> None:
     out, err = printed(run, key_history=PROTECTED, ui_config={"enabled": True}, cache={"entry_fetch_rate": 2})
     assert {"key_history", "ui_config", "cache", "ui"} & set(parse_hcl(out)) == {"ui"}

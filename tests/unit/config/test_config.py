@@ -5,7 +5,6 @@ from __future__ import annotations
 import ipaddress
 import json
 import math
-import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -271,16 +270,9 @@ def test_an_unsupported_setting_causes_a_warning() -> None:
     )  # fmt: skip
 
 
-@pytest.mark.parametrize(
-    ("given", "name"),
-    [
-        ("auto_config { enabled = true }", "auto_config.enabled"),
-        ('limits { request_limits { mode = "enforcing" read_rate = 5 } }', "limits.request_limits.mode"),
-    ],
-)
-def test_an_unsupported_security_setting_prevents_the_start(given: str, name: str) -> None:
-    config = agent("-server", "-hcl", given)
-    with pytest.raises(ConfigError, match=rf"^{re.escape(name)}: this version does not support this protection"):
+def test_an_unsupported_security_setting_prevents_the_start() -> None:
+    config = agent("-server", "-hcl", "auto_config { enabled = true }")
+    with pytest.raises(ConfigError, match=r"^auto_config\.enabled: this version does not support this protection"):
         check_protection(config)
 
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from pyconsul.api.cached import FILLS_CACHE
-from pyconsul.errors import NoServersError, PyconsulError, RpcError
+from pyconsul.errors import NoServersError, PyconsulError, RateLimitError, RpcError
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer
 from pyconsul.rpc.forwarding.http_service import Chunks
@@ -51,6 +51,17 @@ async def test_a_request_arrives_as_it_is(start: Start) -> None:
     assert (call.node, call.method, call.target, call.body, call.announced) == (
         "node1", b"PUT", b"/now?x=%20", b"body", 4,
     )  # fmt: skip
+    client.pool.close()
+
+
+@pytest.mark.virtual_time
+async def test_a_write_above_the_rate_limit_is_offered_to_all_servers_with_a_growing_delay(start: Start) -> None:
+    servers = await start("a"), await start("b")
+    for server in servers:
+        server.status, server.body = 429, str(RateLimitError()).encode()
+    client = client_of(*(info(each.name, each.port) for each in servers), hold_seconds=7)
+    assert (await client.request("n", b"PUT", b"/now")).status == 429
+    assert all(4 <= len(each.calls) <= 10 for each in servers)
     client.pool.close()
 
 

@@ -1,0 +1,82 @@
+"""``limits.request_limits`` refuses the same requests as Consul 1.16.1, with the same statuses, texts and labels."""
+
+from __future__ import annotations
+
+import re
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from compat.real_consul.conftest import Start
+from compat.real_consul.fleet import client_agent
+from pyconsul.rpc.consul.accounting import limit_of
+from pyconsul.rpc.consul.handlers import HANDLERS
+from pyconsul.rpc.consul.methods import METHODS, RpcBinding
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, wait_for
+from tests.support.permissions_table import IDS, TABLE, with_ids
+from tests.support.request_limits import enforce, limit_flags, refusals
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+
+NOT_COMPARED = ("/v1/agent/", "/debug/", "/v1/peerings")
+"""The first two are about one agent. Consul retries the last for many seconds."""
+DIFFERENT = {
+    *(f"{method} /v1/operator/keyring" for method in ("GET", "POST", "PUT", "DELETE")),
+    "GET /v1/operator/usage",
+    "PUT /v1/acl/bootstrap",
+    "PUT /v1/event/fire/{name}",
+    "POST /v1/internal/acl/authorize",  # Consul answers the empty list of this request without an RPC
+}
+"""docs/reference/limits.md, "Differences from Consul"."""
+
+
+def test_each_rpc_method_has_the_limit_that_it_has_in_consul(consul_source: Path) -> None:
+    table = (consul_source / "agent/rpc/middleware/rate_limit_mappings.go").read_text()
+    theirs = dict(re.findall(r'"(\S+)": +{Type: rate.OperationType(\w+)', table))
+    served = [method for method, rows in METHODS.by_method.items() if isinstance(rows[0], RpcBinding)]
+    ours = {method: limit_of(method) or "exempt" for method in theirs.keys() & {*served, *HANDLERS}}
+    differing = {method: limit for method, limit in ours.items() if limit != theirs[method].lower()}
+    assert differing == {
+        "ACL.BootstrapTokens": "write",
+        "ACL.TokenClone": "write",
+        "Internal.KeyringOperation": "exempt",
+    }
+
+
+def outcome(agent: AgentProcess, method: str, target: str, body: bytes = b"") -> tuple[int, bytes]:
+    response = agent.request(method, target, body)
+    return response.status, response.body
+
+
+def test_servers_and_their_client_agents_refuse_alike(start: Start, consul: str, tmp_path: Path) -> None:
+    flags = limit_flags(tmp_path)
+    theirs, ours = start(*flags, real=True), start(*flags)
+    with ExitStack() as stack:
+        clients = [
+            client_agent(
+                stack, program, tmp_path, f"client{number}", MANAGEMENT, retry_join=[server.address],
+                performance={"rpc_hold_timeout": "100ms"},
+            )
+            for number, (program, server) in enumerate((([consul], theirs), ([consul], ours), (PYCONSUL, ours)))
+        ]  # fmt: skip
+        enforce(theirs, ours, read_rate=0, write_rate=0)
+        for method, status in (("GET", 429), ("PUT", 503)):
+            wait_for("Consul has the new rate", lambda: outcome(theirs, method, "/v1/kv/a")[0] == status)  # noqa: B023
+            expected, *found = (outcome(each, method, "/v1/kv/a") for each in clients)
+            assert found == [expected] * 2 and expected[0] == status
+
+    differing = {}
+    for route, asked in TABLE.items():
+        if asked.upsets or asked.endless or asked.target.startswith(NOT_COMPARED):
+            continue
+        request = route.split()[0], with_ids(asked.target, dict.fromkeys(IDS, MANAGEMENT)), asked.data
+        before = refusals(theirs), refusals(ours)
+        expected, got = outcome(theirs, *request), outcome(ours, *request)
+        if expected[0] in (404, 405) or b"rate limit" not in expected[1] + got[1]:  # only ours, or exempt in both
+            continue
+        their_labels, our_labels = refusals(theirs) - before[0], refusals(ours) - before[1]
+        if got != expected or not our_labels & their_labels:  # Consul also counts its agent's own requests
+            differing[route] = expected, got, their_labels, our_labels
+    assert set(differing) == DIFFERENT, differing
+    assert len(refusals(ours)) > 50
