@@ -154,8 +154,8 @@ class TimeSlices:
         fair, others = parent._fair_seconds, len(parent._waiting) + len(parent._expensive)
         if others:
             self._used_seconds = min(max(self._used_seconds, fair - SLICE_SECONDS) + seconds, fair + SLICE_SECONDS)
-        # Only half of an equal share, so that those who are always busy do get into debt.
-        parent._fair_seconds += seconds / (2 * others + 2)
+        # Well below an equal share, so that those who are always busy do get into debt.
+        parent._fair_seconds += seconds / (4 * others + 2)
         parent.charge(seconds)
 
     def end(self) -> None:
@@ -220,6 +220,8 @@ class TimeSlices:
                     waiting.popleft()()
                 elif expensive:
                     virtual_seconds, _, work = heappop(expensive)
+                    if waiting:  # out of turn: a jump of the virtual time would renew the credit of all who wait
+                        virtual_seconds = min(virtual_seconds, self._fair_seconds + FREE_SECONDS / len(waiting))
                     self._fair_seconds, self._passed_over = max(self._fair_seconds, virtual_seconds), False
                     work()
                 else:

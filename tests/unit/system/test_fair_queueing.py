@@ -1,0 +1,126 @@
+"""Connections share the time slices by the time that they have used. Work moves a clock that otherwise stands still."""
+
+import asyncio
+from random import Random
+
+import pytest
+
+from pyconsul.system.time_slices import SLICE_SECONDS, TimeSlices
+from pyconsul.testing.clocks import SetClock
+
+CHEAP_SECONDS, EXPENSIVE_SECONDS = 0.00005, 0.004
+
+
+class Port:
+    def __init__(self):
+        self.clock = SetClock(0.0)
+        self.slices = TimeSlices(self.clock)
+        self.is_open = True
+        self.tasks = []
+
+    def flood(self, seconds, *, in_large_steps=False):
+        """A connection that always has work. Returns a list that gets the duration of each step."""
+        connection, steps = self.slices.child(), []
+
+        def step():
+            self.clock.now += seconds
+            steps.append(seconds)
+
+        def request():
+            step()
+            if self.is_open:
+                asyncio.get_running_loop().call_soon(connection.later, request)
+
+        async def long_response():
+            while self.is_open:
+                await connection.next()
+                step()
+
+        if in_large_steps:
+            self.tasks.append(asyncio.create_task(connection.charged(long_response())))
+        else:
+            connection.later(request)
+        return steps
+
+    async def run_for(self, seconds):
+        end = self.clock.now + seconds
+        while self.clock.now < end:
+            await asyncio.sleep(0)
+
+    async def latency(self, connection):
+        began, served = self.clock.now, asyncio.get_running_loop().create_future()
+        connection.later(lambda: served.set_result(self.clock.now))
+        return await served - began
+
+
+@pytest.fixture
+async def port():
+    yield (port := Port())
+    port.is_open = False
+    await asyncio.gather(*port.tasks)
+
+
+@pytest.mark.parametrize("in_large_steps", [False, True])
+@pytest.mark.parametrize("connections", [10, 100])
+async def test_a_quiet_connection_does_not_wait_behind_a_flood(port, connections, in_large_steps):
+    for _ in range(connections):
+        port.flood(EXPENSIVE_SECONDS, in_large_steps=in_large_steps)
+    await port.run_for(4 * connections * EXPENSIVE_SECONDS)
+    quiet = port.slices.child()
+    for _ in range(20):
+        assert await port.latency(quiet) <= 2 * SLICE_SECONDS
+        assert await port.latency(port.slices.child()) <= 2 * SLICE_SECONDS
+        await port.run_for(0.03)
+
+
+async def test_busy_connections_get_equal_time_whatever_their_requests_cost(port):
+    floods = [port.flood(seconds) for seconds in (0.001, 0.002, 0.004) * 10]
+    await port.run_for(6)
+    assert [sum(steps) for steps in floods] == pytest.approx([0.2] * 30, rel=0.25)
+
+
+@pytest.mark.parametrize("in_large_steps", [False, True])
+async def test_cheap_requests_do_not_starve_expensive_ones(port, in_large_steps):
+    for _ in range(300):
+        port.flood(CHEAP_SECONDS)
+    steps = port.flood(EXPENSIVE_SECONDS, in_large_steps=in_large_steps)
+    await port.run_for(0.2)
+    steps.clear()
+    await port.run_for(0.2)
+    assert len(steps) >= 5
+
+
+async def test_one_slow_step_does_not_delay_the_next_request_of_its_connection(port):
+    for _ in range(50):
+        port.flood(EXPENSIVE_SECONDS)
+    await port.run_for(1)
+    unlucky = port.slices.child()
+    unlucky.charge(0.5)
+    assert await port.latency(unlucky) <= 2 * SLICE_SECONDS
+
+
+@pytest.mark.parametrize("seed", range(10))
+async def test_all_work_of_a_connection_runs_once_and_in_order(port, seed):
+    random, queues = Random(seed), [port.slices]
+    for _ in range(8):
+        queues.append(random.choice(queues).child())
+    given, done = ({queue: [] for queue in queues} for _ in range(2))
+
+    def work(queue, number):
+        port.clock.now += random.choice((CHEAP_SECONDS, EXPENSIVE_SECONDS, 0.02))
+        done[queue].append(number)
+
+    for number in range(300):
+        queue = random.choice(queues)
+        given[queue].append(number)
+        queue.later(lambda queue=queue, number=number: work(queue, number))
+        random.choice((TimeSlices.hold, TimeSlices.release, TimeSlices.release))(random.choice(queues))
+        if random.random() < 0.2:
+            port.tasks.append(asyncio.create_task(queue.next()))
+            await asyncio.sleep(0)
+    for queue in queues:
+        queue.release()
+    for _ in range(1000):
+        await asyncio.sleep(0)
+    assert done == given
+    assert all(task.done() for task in port.tasks)
