@@ -64,7 +64,7 @@ class ServerPort:
             self._certificates,
             TokenHandlers(rpc, server.consensus, resolver),
             ReadinessHandlers(rpc, server),
-            TopHandlers(rpc, connections.pool, app.api),
+            TopHandlers(rpc, connections.dialer, app.api),
         )
         register_dns_handler(rpc, directory, lambda: app.api.config.translate_wan_addrs)
         account_for_calls(rpc, app.api)

@@ -12,7 +12,7 @@ class TopOptions(msgspec.Struct, frozen=True):
     """``prefix``: keys are grouped by the folder that follows it. ``with_state``: also measure tables and prefixes."""
 
     seconds: float
-    prefix: str = ""
+    prefix: bytes = b""
     with_state: bool = True
 
 

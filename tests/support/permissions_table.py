@@ -265,6 +265,7 @@ TABLE: dict[str, Asked] = {
     "PUT /v1/operator/autopilot/configuration": Asked("/v1/operator/autopilot/configuration", {}),
     "GET /v1/operator/autopilot/health": Asked("/v1/operator/autopilot/health"),
     "GET /v1/operator/autopilot/state": Asked("/v1/operator/autopilot/state"),
+    "GET /v1/operator/top": Asked("/v1/operator/top?duration=10ms"),
     "GET /v1/operator/usage": Asked("/v1/operator/usage"),
     "GET /debug/pprof/profile": Asked("/debug/pprof/profile"),
     "GET /debug/pprof/heap": Asked("/debug/pprof/heap"),

@@ -7,6 +7,7 @@ from operator import attrgetter
 from os.path import commonprefix
 from typing import Any
 
+from pyconsul.codec.utf8 import to_text
 from pyconsul.model.top import KEY, Load, LoadResource, LoadRow
 from pyconsul.telemetry.heavy_hitters import HeavyHitters
 
@@ -37,8 +38,8 @@ def common_folder(one: str, other: str) -> str:
 class Groupings:
     """Keys are grouped by their first folder after ``prefix``. A row shows the folder that all of its keys share."""
 
-    def __init__(self, prefix: str) -> None:
-        self._prefix = prefix
+    def __init__(self, prefix: bytes) -> None:
+        self._prefix = to_text(prefix)
         self._sketches = {name: HeavyHitters[LoadRow](_MEASURES) for name in GROUPINGS}
 
     def add(self, grouping: str, subject: LoadRow, load: Load) -> None:

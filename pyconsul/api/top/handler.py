@@ -23,7 +23,7 @@ SECONDS_MAX = 30
 
 
 async def top(call: Call) -> Response:
-    api, seconds, prefix = call.api, _seconds(call), call.query.get("prefix")
+    api, seconds, prefix = call.api, _seconds(call), call.query.raw("prefix")
     servers = await _servers(call)
 
     async def report_of(node: str, address: str) -> TopReport:
@@ -60,7 +60,7 @@ async def _servers(call: Call) -> list[tuple[str, str]]:
     return found
 
 
-def _merged(reports: list[TopReport], prefix: str) -> TopReport:
+def _merged(reports: list[TopReport], prefix: bytes) -> TopReport:
     groupings = Groupings(prefix)
     for report in reports:
         for grouping in GROUPINGS:

@@ -28,7 +28,6 @@ from pyconsul.server.backend import resolve_token
 from pyconsul.system.memory import memory_bytes
 from pyconsul.system.time_slices import in_steps
 
-ALIVE = 1
 NO_MEMBER = ("", "")
 
 
@@ -37,7 +36,7 @@ async def measure(api: Api, secret: str, options: TopOptions) -> TopReport:
     access = UNCHECKED if api.resolver is None else await resolve_token(api.resolver, secret)
     access.require("operator:read")
     counts = _LoadCounts(api, access, await _members_by_address(api), options.prefix)
-    prefix, clock = options.prefix.encode(), api.clock
+    prefix, clock = options.prefix, api.clock
     with api.meter.reading(counts.add):
         keys_before = api.consensus.store.kv.under(prefix) if options.with_state else None
         began, cpu_before = clock.monotonic(), clock.cpu()
@@ -71,7 +70,7 @@ async def _members_by_address(api: Api) -> dict[str, tuple[str, str]]:
     for wan in (False, True):
         async for member in in_steps(api.backend.agent.members(wan)):
             remote = member.tags.get("dc", own) if wan else ""
-            if remote != own and member.status == ALIVE:
+            if remote != own and member.alive:
                 node = member.name.removesuffix(f".{remote}") if wan else member.name
                 found[member.address] = NO_MEMBER if member.address in found else (node, remote)
     return found
@@ -80,7 +79,7 @@ async def _members_by_address(api: Api) -> dict[str, tuple[str, str]]:
 class _LoadCounts:
     """Turns labels into what the reader may see, before they are grouped."""
 
-    def __init__(self, api: Api, reader: ResolvedToken, members: dict[str, tuple[str, str]], prefix: str) -> None:
+    def __init__(self, api: Api, reader: ResolvedToken, members: dict[str, tuple[str, str]], prefix: bytes) -> None:
         self.total = Load()
         self.groupings = Groupings(prefix)
         self.key_permission = "key:list" if api.config.acl.enable_key_list_policy else "key:read"

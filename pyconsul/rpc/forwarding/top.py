@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import msgspec
 
 from pyconsul.api.context import Api
 from pyconsul.api.top.measurement import measure
 from pyconsul.formats import FORMAT_5
 from pyconsul.model.top import TopOptions, TopReport
+from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
-from pyconsul.server.rpc_methods import RpcPool
+from pyconsul.net.rpc_client import RpcClient
 from pyconsul.server.rpc_replies import ReplyTasks
 
 MEASURE = Method[tuple[str, str], str]("operator.top", FORMAT_5)
@@ -23,8 +26,8 @@ PATIENCE_SECONDS, PATIENCE_WITH_STATE_SECONDS = 3.0, 20.0
 class TopHandlers:
     """Registers the method on a server, and lets its API call it at others."""
 
-    def __init__(self, rpc: RpcServer, pool: RpcPool, api: Api) -> None:
-        self._pool = pool
+    def __init__(self, rpc: RpcServer, dialer: Dialer, api: Api) -> None:
+        self._dialer = dialer
         self._api = api
         replies = ReplyTasks()
         self.stop = replies.stop
@@ -38,6 +41,6 @@ class TopHandlers:
     async def _ask(self, address: str, secret: str, options: TopOptions) -> TopReport:
         seconds_max = options.seconds + (PATIENCE_WITH_STATE_SECONDS if options.with_state else PATIENCE_SECONDS)
         argument = secret, msgspec.json.encode(options).decode()
-        return msgspec.json.decode(
-            await self._pool.client(address).invoke(MEASURE, argument, seconds_max), type=TopReport
-        )
+        # Not from the server's pool: an election closes those connections, and overload causes elections.
+        with closing(RpcClient(address, self._dialer)) as client:
+            return msgspec.json.decode(await client.invoke(MEASURE, argument, seconds_max), type=TopReport)

@@ -48,7 +48,7 @@ def test_the_commands_are_listed_if_none_is_given(run: Run) -> None:
         found = re.fullmatch(r" {4}(\S+) +(?=\S)(.*)", row)
         assert found is not None and row.index(found[2]) == 4 + len("docker-network") + 4, row
         names.append(found[1])
-    ours = {"cluster", "docker", "docker-network", "doctor", "health", "migrate", "ready", "secure", "systemd"}
+    ours = {"cluster", "docker", "docker-network", "doctor", "health", "migrate", "ready", "secure", "systemd", "top"}
     assert names == sorted({*CONSULS_COMMANDS.split(), *ours})
     for line, expected in ((["-h"], 0), (["--help"], 0), (["nosuch"], 127), (["nosuch", "-h"], 127), (["-foo"], 127)):
         code, stdout, stderr_again = run(*line)

@@ -22,6 +22,7 @@ from tests.support.permissions_table import with_ids
 _VOLATILE = re.compile(
     r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\d{4}-\d\d-\d\dT[\d:.]+Z|(?<="Hash":")[^"]+|([0-9a-f]{2}:){19}..'
     r"|-----BEGIN[^\"]+|(?<=Number\":)\d+"
+    r'|(?<=Seconds":)[\d.e-]+|(?<="ResidentBytes":)\d+|(?<="Buffers":){.*?}'
 )
 _OF_PYCONSUL = re.compile('"DataFormat":.*?,"PyconsulVersion":".*?",')
 """What Consul's methods do not report of servers."""
@@ -53,9 +54,11 @@ async def forwarding_to(remote: MemoryAgent) -> AsyncIterator[FederatedAgent]:
         router = WanRouter("dc1", "server.{}.consul".format, Dialer(), seeded_random(1))
         router.update([ServerInfo("s.dc2", "", "dc2", "127.0.0.1", port.number, 0, False, False, "3", "1.16.1", ALIVE)])
         server = await FederatedAgent("dc2", wan_router=router).with_acls()
-        yield server
-        await router.stop()
-        server.close()
+        try:
+            yield server
+        finally:
+            await router.stop()
+            server.close()
 
 
 def body_for(target: str, body: Any) -> bytes:

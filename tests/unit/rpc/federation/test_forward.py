@@ -25,8 +25,8 @@ from tests.kit.virtual_time import until
 from tests.support.permissions_table import ACCESSOR, IDS, SITE, TABLE
 from tests.unit.rpc.federation.servers import FederatedAgent, body_for, comparable, forwarding_to, server_of_dc2
 
-_NOT_ALIKE = ("GET /v1/snapshot", "PUT /v1/snapshot")
-"""Snapshots have times in them."""
+_NOT_ALIKE = ("GET /v1/snapshot", "PUT /v1/snapshot", "GET /v1/operator/top")
+"""Snapshots have times in them, and the sizes of tables depend on random keys."""
 _OF_NO_DATACENTER = {
     f"{method.decode()} {route.template}"
     for route in ROUTES

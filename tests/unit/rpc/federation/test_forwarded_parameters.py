@@ -102,6 +102,7 @@ REQUESTS = {
     "GET /v1/internal/ui/service-topology/{service}": Request("/v1/internal/ui/service-topology/entry"),
     "GET /v1/catalog/node-services/{node}": Request("/v1/catalog/node-services/n2"),
     "GET /v1/query/{name}/execute": Request("/v1/query/find-web/execute?near=n1"),
+    "GET /v1/operator/top": Request("/v1/operator/top?duration=10ms"),
     "PUT /v1/config": Request(
         "/v1/config", {"Kind": "service-defaults", "Name": "web", "Protocol": "http", "Meta": {"a": "b"}}, _ENTRY
     ),
@@ -126,6 +127,7 @@ EXAMPLES: dict[str, tuple[str, ...]] = {
     "connect": ("connect=true", "connect=false", "connect=", "connect=x"),
     "deleted": ("recurse&latest&deleted",),
     "destination": _PAIRS,
+    "duration": ("duration=1h",),
     "expanded": ("expanded",),
     "facts": ("recurse&facts",),
     "filter": ("filter=Nothing", "filter=("),
@@ -157,6 +159,7 @@ EXAMPLES: dict[str, tuple[str, ...]] = {
     "segment": ("segment=other", "segment="),
     "separator": ("keys&separator=/", "separator=/", "keys&separator=%ff"),
     "seperator": ("keys&seperator=/", "keys&seperator=/&separator="),
+    "server": ("server=nobody",),
     "service": ("service=web",),
     "source": _PAIRS,
     "tag": ("tag=blue", "tag=blue&tag=green", "tag="),

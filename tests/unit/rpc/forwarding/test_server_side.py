@@ -36,6 +36,7 @@ class Connection:
     """The part of a FrameConnection that this needs."""
 
     time_slices: TimeSlices | None = None
+    address = "10.0.0.1"
 
 
 async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection() -> None:

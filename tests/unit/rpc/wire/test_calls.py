@@ -35,7 +35,7 @@ def test_calls_are_read_as_they_were_written(given_: list[Any], size: int, old: 
         reader.feed(data[begin : begin + size])
         while reader.is_complete():
             found.append(reader.next())
-    assert found == calls
+    assert found == [call._replace(size=len(packed(call, old=old))) for call in calls]
     assert reader.waiting_bytes == 0
 
 

@@ -1,0 +1,117 @@
+"""``pyconsul top`` with real agents: it finds the cause of an incident by every route, also without a leader."""
+
+import itertools
+import json
+import re
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import dns.message
+import dns.query
+import pytest
+
+from tests.kit.processes import agent_at, call_api, command_output, run_command, wait_for, wan_members, whole_cluster
+
+pytestmark = pytest.mark.slow
+
+DURATION = "-duration=500ms"
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    """The three servers of dc1, a client agent, and a server of dc2."""
+    folder = tmp_path_factory.mktemp("top")
+    with whole_cluster(folder) as cluster:
+        servers, client = list(cluster.agents), cluster.new_client(4, name="worker")
+        flags = "-server", "-bootstrap", "-datacenter=dc2", f"-retry-join-wan={servers[0].address}"
+        remote = cluster.add(agent_at("far", cluster.block.address(5), folder, *flags))
+        for agent in (client, remote):
+            agent.start()
+            agent.wait_for_leader()
+        for server in servers:
+            wait_for("all have joined", lambda at=server: len(wan_members(at)) == len(at.members()) == 4)
+        yield servers, client, remote
+
+
+@contextmanager
+def repeating(request):
+    """Calls ``request`` with 0, 1, 2 and so on during the block."""
+    stop = threading.Event()
+
+    def repeat():
+        for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
+            request(number)
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            stop.set()
+        running.result()
+
+
+def report_of(agent, *flags):
+    return json.loads(command_output(agent, "top", "-format=json", DURATION, *flags))
+
+
+def busiest(report):
+    return max(report["By"]["All"], key=lambda row: row["Requests"])
+
+
+def test_a_retry_loop_behind_a_client_agent_is_the_first_row(fleet):
+    servers, client, _ = fleet
+    with repeating(lambda _: client.request("PUT", "/v1/kv/locks/db?acquire=expired", b"")):
+        output = command_output(client, "top", DURATION, "-sort=errors")
+    of_servers, of_requests, *_ = (table.splitlines()[1:] for table in output.split("\n\n"))
+    assert [line.split()[0] for line in of_servers] == [server.name for server in servers]
+    assert re.search(rf"\(500\) .* rpc {client.address} \(worker\) +PUT /v1/kv/{{key}} +key locks/db$", of_requests[0])
+
+
+def test_a_growing_prefix_is_shown_although_others_are_larger(fleet):
+    (first, second, _), *_ = fleet
+    for number in range(8):
+        first.kv_put(f"large{number}/a", b"x" * 400_000)
+    with repeating(lambda number: second.kv_put(f"jobs/queue/{number}", b"x")):
+        output = command_output(first, "top", DURATION)
+    assert re.findall(r"(?m)^\S+ +\+\S+ +\S+ +(\S+)$", output) == ["jobs/queue/"], output
+
+
+def test_requests_from_another_datacenter_show_with_its_name_also_from_there(fleet):
+    *_, remote = fleet
+    with repeating(lambda _: call_api(remote, "GET", "/v1/health/service/web?dc=dc1")):
+        row = busiest(report_of(remote, "-datacenter=dc1"))
+    assert row["Client"] == {"Protocol": "rpc", "Address": remote.address, "Node": "far", "Datacenter": "dc2"}
+    assert row["Resource"] == {"Kind": "service", "Name": "web"}
+
+
+def test_dns_counts_at_a_server_and_through_a_client_agent(fleet):
+    servers, client, _ = fleet
+
+    def ask(number):
+        dns.query.udp(dns.message.make_query("db.node.consul", "A"), (servers[1], client)[number % 2].address, 30, 8600)
+
+    with repeating(ask):
+        rows = [row for row in report_of(servers[0])["By"]["All"] if row["Route"] == "DNS node"]
+    assert {(row["Client"]["Protocol"], row["Resource"]["Name"]) for row in rows} == {("dns", "db"), ("rpc", "db")}
+
+
+def test_one_server_is_measured_alone(fleet):
+    (first, second, third), *_ = fleet
+    with repeating(lambda _: third.kv_get("only-there", "stale")):
+        quiet, busy = (report_of(first, f"-server={server.name}") for server in (second, third))
+    assert [server["Node"] for server in quiet["Servers"]] == [second.name]
+    assert quiet["Tables"] and "only-there" not in json.dumps(quiet)
+    assert busiest(busy)["Resource"]["Name"] == "only-there"
+
+
+def test_without_a_quorum_the_last_server_is_measured_and_the_others_are_named(three_servers):
+    dead, (last, frozen) = three_servers.leader(), three_servers.followers()
+    frozen.pause()
+    dead.kill9()
+    done = run_command("top", DURATION, address=last.address)
+    frozen.kill9()
+    assert done.returncode == 2, done
+    assert re.search(rf"(?m)^{last.name} +follower", done.stdout)
+    assert set(re.findall(r"(\S+) was not measured: \S", done.stderr)) == {dead.name, frozen.name}
