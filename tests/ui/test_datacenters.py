@@ -78,6 +78,9 @@ def test_another_datacenter_is_chosen_shown_and_changed(browser: Any, tmp_path: 
 
             page.get_by_role("link", name="Nodes").click()
             expect(page.get_by_role("table", name="Nodes")).to_contain_text(west.address)
+            page.get_by_role("link", name="Load").click()
+            page.get_by_role("link", name="Memory").click()
+            expect(page.get_by_role("table", name="Prefixes")).to_contain_text("app/stays")
             page.get_by_role("link", name="Overview").click()
             expect(page.locator(".card.leader")).to_contain_text(west.address)
             others = page.get_by_role("region", name="Datacenters")

@@ -30,6 +30,8 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** Seconds that the agent may wait for a change before it answers. */
   wait?: number;
+  /** How long the endpoint itself takes, which is no sign of a stuck agent. */
+  takesSeconds?: number;
   /** Statuses besides 2xx whose body is data. */
   accept?: number[];
   /** Instead of the one that the web UI uses. */
@@ -99,7 +101,7 @@ async function send(
     .join("&");
   const abort = new AbortController();
   const stop = () => abort.abort();
-  const timer = method === "GET" ? setTimeout(stop, ANSWER_MS + 1000 * (options.wait ?? 0)) : 0;
+  const timer = method === "GET" ? setTimeout(stop, ANSWER_MS + 1000 * (options.wait ?? options.takesSeconds ?? 0)) : 0;
   options.signal?.addEventListener("abort", stop);
   try {
     options.signal?.throwIfAborted();

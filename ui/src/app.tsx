@@ -23,6 +23,7 @@ import { FolderPage } from "./pages/kv-folder";
 import { GuessPage, KeyPage } from "./pages/kv-key";
 import { parentOf } from "./pages/kv-bulk";
 import { WithTree } from "./pages/kv-tree";
+import { LoadPage } from "./pages/load";
 import { AccountButton, LoginDialog } from "./pages/login";
 import { NodePage, NodesPage } from "./pages/nodes";
 import { OverviewPage } from "./pages/overview";
@@ -41,6 +42,7 @@ const MENU: [string, IconName, (dc: string) => string, string[]][] = [
   ["Intentions", "intentions", paths.intentions, ["intentions"]],
   ["Sessions", "session", paths.sessions, ["sessions"]],
   ["Events", "event", paths.events, ["events"]],
+  ["Load", "load", paths.load, ["load"]],
   ["Access", "lock", paths.acls, ["acls"]],
   ["Settings", "settings", paths.settings, ["settings"]],
 ];
@@ -160,6 +162,7 @@ function Page({ route }: { route: Route }): JSX.Element {
     case "service": return <ServicePage key={route.name} {...route} />;
     case "intentions": return route.id === undefined ? <IntentionsPage dc={route.dc} /> : <IntentionPage key={`${route.service} ${route.id}`} {...route} id={route.id} />;
     case "events": return <EventsPage />;
+    case "load": return <LoadPage />;
     case "search": return <SearchPage dc={route.dc} />;
     case "settings": return <SettingsPage />;
     case "acls": return <AclPage {...route} />;
@@ -259,7 +262,7 @@ const SHORTCUTS: [string, string][] = [
   ["?", "this list"],
   ["/", "to the search field of the page"],
   ["Ctrl K", "search everything"],
-  ["g then o, v, n, k, d, i, s, e", "overview, services, nodes, keys, Docker, intentions, sessions, events"],
+  ["g then o, v, n, k, d, i, s, e, l", "overview, services, nodes, keys, Docker, intentions, sessions, events, load"],
   ["j, k or arrows", "next and previous row"],
   ["Enter", "open the row"],
   ["u", "up one folder"],

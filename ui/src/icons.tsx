@@ -12,6 +12,7 @@ const PATHS = {
   overview: "M4 13h6V4H4zM14 20h6v-9h-6zM14 8h6V4h-6zM4 20h6v-4H4z",
   session: "M12 21a9 9 0 1 0 0-18 9 9 0 0 0 0 18zM12 7v5l3.5 2",
   event: "M13 3 5 13.5h6L11 21l8-10.5h-6z",
+  load: "M3 12h4l3-7 4 14 3-7h4",
   settings: "M4 7h10M18 7h2M4 17h2M10 17h10M14 4.5v5M8 14.5v5",
   ok: "M5 12.5l4.5 4.5L19 7.5",
   warn: "M12 4 2.5 20h19zM12 10v4.5M12 17.3v.2",

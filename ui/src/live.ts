@@ -25,6 +25,8 @@ export interface LiveOptions<T = unknown> {
   every?: number;
   query?: Record<string, string | number | undefined>;
   accept?: number[];
+  /** Of a measurement: how long it takes. A paused page never starts one. */
+  takesSeconds?: number;
   /** Without it nothing is asked. */
   permission?: Permission;
   /** Makes the data from the last data and a response. Without it, the response is the data. */
@@ -86,7 +88,7 @@ class Watch<T> implements Live<T> {
     this.stopping = effect(() => {
       if (this.secret !== token.value) this.forget();
       // Also a paused page shows what was written from here.
-      const run = visible.value && (!paused.value || this.at.peek() < lastWriteAt.value);
+      const run = visible.value && (!paused.value || (!this.options.takesSeconds && this.at.peek() < lastWriteAt.value));
       this.halt();
       this.index = 0;
       if (allowed.value === false) this.refuse();
@@ -149,6 +151,7 @@ class Watch<T> implements Live<T> {
         const answer = await call<T>("GET", this.path, {
           query: { stale: "", ...this.options.query, cursor: this.cursor(blocking), ...(blocking ? { index: this.index } : {}) },
           wait: blocking ? WAIT_S : undefined,
+          takesSeconds: this.options.takesSeconds,
           signal: abort.signal,
           accept: [404, ...(this.options.accept ?? [])],
         });

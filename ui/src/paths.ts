@@ -18,6 +18,7 @@ export type Route =
   | { page: "create"; dc: string; prefix: string }
   | { page: "sessions"; dc: string }
   | { page: "events"; dc: string }
+  | { page: "load"; dc: string }
   | { page: "search"; dc: string }
   | { page: "acls"; dc: string; kind: AclTab; id?: string }
   | { page: "settings" }
@@ -113,6 +114,7 @@ export const paths = {
   node: (dc: string, name: string, tab = "health-checks") => join(dc, "nodes", name, tab),
   sessions: (dc: string) => join(dc, "sessions"),
   events: (dc: string) => join(dc, "events"),
+  load: (dc: string) => join(dc, "load"),
   search: (dc: string, text: string) => `${join(dc, "search")}?q=${encodeURIComponent(text)}`,
   acls: (dc: string, kind: AclTab = "tokens", id?: string) => join(dc, "acls", kind, ...(id === undefined ? [] : [id])),
   settings: () => "settings",
@@ -128,6 +130,7 @@ export function placeIn(dc: string, route: Route): string {
     case "acls": return paths.acls(dc, route.kind);
     case "docker":
     case "intentions":
+    case "load":
     case "nodes":
     case "services":
     case "sessions":
@@ -179,6 +182,7 @@ export function findRoute(path: string, query: URLSearchParams, hash: string): F
       break;
     case "sessions":
     case "events":
+    case "load":
     case "search":
       if (name === undefined) return { route: { page: area, dc } };
       break;

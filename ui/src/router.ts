@@ -96,14 +96,20 @@ export function setQuery(name: string, value: string): void {
 }
 
 export function setQueries(values: Record<string, string>): void {
+  const search = queryWith(values);
+  history.replaceState(history.state, "", window.location.pathname + search);
+  location_.value = { ...location_.value, query: new URLSearchParams(search) };
+}
+
+/** The current query string with these parameters changed, and without the empty ones among them. */
+export function queryWith(values: Record<string, string>): string {
   const query = new URLSearchParams(window.location.search);
   for (const [name, value] of Object.entries(values)) {
     if (value) query.set(name, value);
     else query.delete(name);
   }
   const text = query.toString();
-  history.replaceState(history.state, "", window.location.pathname + (text ? `?${text}` : ""));
-  location_.value = { ...location_.value, query };
+  return text && `?${text}`;
 }
 
 function saveScroll(): void {

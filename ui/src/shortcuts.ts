@@ -26,7 +26,7 @@ export function startShortcuts(): void {
     if (event.timeStamp < pendingUntil) {
       pendingUntil = 0;
       const to: Record<string, string> = {
-        o: paths.overview(dc), d: paths.docker(dc), k: folderPath(dc, ""), n: paths.nodes(dc), s: paths.sessions(dc), v: paths.services(dc), e: paths.events(dc), i: paths.intentions(dc),
+        o: paths.overview(dc), d: paths.docker(dc), k: folderPath(dc, ""), n: paths.nodes(dc), s: paths.sessions(dc), v: paths.services(dc), e: paths.events(dc), i: paths.intentions(dc), l: paths.load(dc),
       };
       if (to[event.key]) {
         event.preventDefault();

@@ -9,6 +9,8 @@ export interface Column<Row> {
   title: string;
   render: (row: Row) => ComponentChildren;
   sort?: (a: Row, b: Row) => number;
+  /** The first click on the heading sorts in descending order. */
+  largestFirst?: boolean;
   /** A track of a CSS grid; "minmax(0, 1fr)" when missing. */
   width?: string;
   numeric?: boolean;
@@ -75,7 +77,7 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
             return (
               <div key={column.id} role="columnheader" class={cellClass(column)} aria-sort={column.sort ? (own ? (direction === "desc" ? "descending" : "ascending") : "none") : undefined}>
                 {column.sort ? (
-                  <button type="button" class="sort" onClick={() => setQuery(sortParameter, `${column.id}:${own && direction !== "desc" ? "desc" : "asc"}`)}>
+                  <button type="button" class="sort" onClick={() => setQuery(sortParameter, `${column.id}:${(own ? direction !== "desc" : column.largestFirst) ? "desc" : "asc"}`)}>
                     {column.title}
                     <span aria-hidden="true">{own ? (direction === "desc" ? " ↓" : " ↑") : ""}</span>
                   </button>

@@ -79,6 +79,15 @@ export function Button({ icon, children, onClick, kind = "plain", iconOnly, writ
   );
 }
 
+/** A row of buttons, of which one is pressed. */
+export function Segmented<T extends string>({ label, choices, current, onChoose }: { label: string; choices: readonly T[]; current: T; onChoose: (choice: T) => void }): JSX.Element {
+  return (
+    <div class="segmented" role="group" aria-label={label}>
+      {choices.map((each) => <button key={each} type="button" aria-pressed={each === current} onClick={() => onChoose(each)}>{each}</button>)}
+    </div>
+  );
+}
+
 // Status in colour, drawing and word
 
 export type Level = "ok" | "warn" | "bad" | "none";

@@ -11,7 +11,7 @@ import { formatJson, jsonProblem } from "../json";
 import { type RawEntry, VALUE_BYTES_MAX, flagsName, isOwn, putKey, readKey } from "../kv";
 import { leaving, setGuard } from "../router";
 import { wrap } from "../settings";
-import { Button, Notice, toast } from "../ui";
+import { Button, Notice, Segmented, toast } from "../ui";
 import { DiffSide, readable } from "./kv-diff";
 
 const UNSAVED = "The changes to this value are not saved. What you typed stays in this tab as a draft until it is closed.";
@@ -95,11 +95,7 @@ export function ValueField({ initial, label, isJson, onChange, focus }: FieldPro
   return (
     <div class="editor">
       <div class="value-head">
-        <div class="segmented" role="group" aria-label="Edit as">
-          {(["Text", "Base64"] as const).map((each) => (
-            <button key={each} type="button" aria-pressed={each === mode} onClick={() => switchTo(each)}>{each}</button>
-          ))}
-        </div>
+        <Segmented label="Edit as" choices={["Text", "Base64"] as const} current={mode} onChoose={switchTo} />
         {mode === "Text" && ends === "CR LF" && <span class="hint">Line ends are CR LF and stay so.</span>}
         {ends === null && mode === "Base64" && <span class="hint">This value is no text, so it is edited as base64.</span>}
         {ends === "mixed" && mode === "Base64" && <span class="hint">Its line ends are mixed, which only base64 keeps.</span>}

@@ -39,17 +39,17 @@ const DETAILS_AT_ONCE = 3;
 const DETAILS_BYTES_PER_MS = 50;
 const DETAILS_PAUSE_MAX_MS = 15_000;
 
-export function Crumbs({ dc, path, last = false }: { dc: string; path: string; last?: boolean }): JSX.Element {
+export function Crumbs({ dc, path, last = false, to = (prefix) => folderPath(dc, prefix) }: { dc: string; path: string; last?: boolean; to?: (prefix: string) => string }): JSX.Element {
   const segments = path.split("/");
   const name = segments.pop() ?? "";
   let prefix = "";
   return (
     <nav class="crumbs" aria-label="Folders">
       <ol>
-        <li><Link to={folderPath(dc, "")}>KV</Link></li>
+        <li><Link to={to("")}>KV</Link></li>
         {segments.map((segment) => {
           prefix += `${segment}/`;
-          return <li key={prefix}><Link to={folderPath(dc, prefix)} title={segment}>{segment || "∅"}</Link></li>;
+          return <li key={prefix}><Link to={to(prefix)} title={segment}>{segment || "∅"}</Link></li>;
         })}
         {last && name !== "" && <li><span title={name}>{name}</span></li>}
       </ol>

@@ -11,7 +11,7 @@ import { createPath, folderPath, keyPath } from "../paths";
 import { visited } from "../places";
 import { datacenter, go, href, isElsewhere, location_ } from "../router";
 import { token } from "../settings";
-import { Button, CopyButton, Empty, Facts, Link, Loading, Notice, PageHead, Tabs, Waiting, copy } from "../ui";
+import { Button, CopyButton, Empty, Facts, Link, Loading, Notice, PageHead, Segmented, Tabs, Waiting, copy } from "../ui";
 import { BulkDialog, type Job, parentOf } from "./kv-bulk";
 import { DiffText, readable } from "./kv-diff";
 import { Editor } from "./kv-editor";
@@ -176,11 +176,7 @@ function Value({ entry }: { entry: RawEntry }): JSX.Element {
   return (
     <section class="value" aria-label="Value">
       <div class="value-head">
-        <div class="segmented" role="group" aria-label="Show the value as">
-          {views.map((each) => (
-            <button key={each} type="button" aria-pressed={each === view} onClick={() => setChosen(each)}>{each}</button>
-          ))}
-        </div>
+        <Segmented label="Show the value as" choices={views} current={view} onChoose={(each) => setChosen(each)} />
         <span class="hint">{formatBytes(bytes.length)}{imageType(bytes) && `, ${imageType(bytes)}`}{text === null && !imageType(bytes) && ", not text"}</span>
         {text !== null && bytes.length > 0 && <CopyButton text={text} what="the value" />}
       </div>
