@@ -90,6 +90,7 @@ def configured(start: Start, folder: Path, real: bool) -> AgentProcess:
 
 def last_input(agent: AgentProcess, file: Path) -> str:
     line = re.sub(VIRTUAL, "", file.read_text().rstrip().rpartition("\n")[2])
+    line = line.replace('"web":["b","a"]', '"web":["a","b"]')  # Consul's list of services has tags in random order
     if re.search(IN_MESH, line):
         line = re.sub(r'"ContentHash":"\w+"', '"ContentHash":…', line)
     return re.sub(rf"{OWN}|{agent.name}|{re.escape(agent.address)}", "…", line)
