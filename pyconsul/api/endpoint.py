@@ -108,6 +108,9 @@ class Endpoint(AccessRules):
     metric_labels = ("", "")
     """The method and the path, as labels of metrics."""
 
+    is_abortable = False
+    """A long read that ends when its client half-closes, which is how a browser aborts a request."""
+
     request_limit = READ
     """Which rate of ``limits.request_limits`` applies. ``Route`` sets it."""
 

@@ -8,7 +8,10 @@ KEY, SERVICE, NODE = "key", "service", "node"
 """The kinds of names in a report. They are also the resources of the ACL rules that protect those."""
 
 
-class TopOptions(msgspec.Struct, frozen=True):
+SECONDS_MIN, SECONDS_MAX = 0.01, 30
+
+
+class TopOptions(msgspec.Struct, array_like=True, frozen=True):
     """``prefix``: keys are grouped by the folder that follows it. ``with_state``: also measure tables and prefixes."""
 
     seconds: float

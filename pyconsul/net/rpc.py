@@ -59,10 +59,10 @@ REDIAL = _encode(RpcReply(0, None, b""))
 """An unsolicited reply: the server wants the peer to replace this connection."""
 
 Reply = Callable[[RpcFailure | None, bytes], None]
-Handler = Callable[[A, Reply], None]
+Handler = Callable[[A, Reply], object]
 """Gets the argument and calls ``reply`` once, now or later."""
 
-ConnectedHandler = Callable[[FrameConnection, A, Reply], None]
+ConnectedHandler = Callable[[FrameConnection, A, Reply], object]
 """A Handler with state per connection."""
 
 

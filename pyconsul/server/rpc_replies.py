@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import weakref
 from collections.abc import Coroutine
 from typing import Any
@@ -31,7 +32,7 @@ class ReplyTasks:
         self._tasks = Tasks(reported_as("an RPC reply"))
         self.stop = self._tasks.stop
 
-    def start(self, work: Coroutine[Any, Any, object], reply: Reply) -> None:
+    def start(self, work: Coroutine[Any, Any, object], reply: Reply) -> asyncio.Task[None]:
         async def run() -> None:
             try:
                 result = await work
@@ -41,4 +42,4 @@ class ReplyTasks:
 
         running = run()
         weakref.finalize(running, work.close)  # the task may be cancelled before its first step
-        self._tasks.start(running)
+        return self._tasks.start(running)

@@ -3,15 +3,26 @@
 import itertools
 import json
 import re
+import select
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import dns.message
 import dns.query
 import pytest
 
-from tests.kit.processes import agent_at, call_api, command_output, run_command, wait_for, wan_members, whole_cluster
+from tests.kit.processes import (
+    HTTP_PORT,
+    agent_at,
+    call_api,
+    command_output,
+    run_command,
+    wait_for,
+    wan_members,
+    whole_cluster,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -104,6 +115,27 @@ def test_one_server_is_measured_alone(fleet):
     assert [server["Node"] for server in quiet["Servers"]] == [second.name]
     assert quiet["Tables"] and "only-there" not in json.dumps(quiet)
     assert busiest(busy)["Resource"]["Name"] == "only-there"
+
+
+@pytest.mark.parametrize("route", ["server", "client agent", "other datacenter"])
+def test_a_measurement_ends_at_all_servers_when_its_client_leaves(fleet, route):
+    (first, *_), client, remote = fleet
+    agent = {"server": first, "client agent": client, "other datacenter": remote}[route]
+
+    def refusals():
+        return [bool(each["Error"]) for each in call_api(first, "GET", "/v1/operator/top?duration=10ms")["Servers"]]
+
+    with ExitStack() as stack:
+        sockets = []
+
+        def is_one_answered():
+            sockets.append(stack.enter_context(socket.create_connection((agent.address, HTTP_PORT))))
+            sockets[-1].sendall(b"GET /v1/operator/top?duration=30s&dc=dc1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            return select.select(sockets, [], [], 0)[0]
+
+        wait_for("all servers refuse a further measurement", is_one_answered)
+        assert all(refusals())
+    wait_for("they measure again, long before 30 s are over", lambda: not any(refusals()), 15)
 
 
 def test_without_a_quorum_the_last_server_is_measured_and_the_others_are_named(three_servers):

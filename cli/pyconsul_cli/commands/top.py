@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pyconsul.client.http import error_texts
 from pyconsul.codec.go_flags import INT, STRING, Flag
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, failing
 from pyconsul_cli.output import to_json
@@ -69,7 +68,7 @@ def _measure(context: Context, client: Client) -> Row:
     query = [(name, value) for name in ("duration", "prefix", "server") if (value := context.flags.string(name))]
     with failing("Error measuring the load"):
         response = client.request("GET", "/v1/operator/top", [*query, ("stale", "")])
-        if error_texts.NO_ENDPOINT.matches(response.body):
+        if response.status in (404, 501):
             raise CommandError(
                 "Error measuring the load: this agent or its servers are Consul, or pyconsul before 0.4.0. "
                 "Give -http-addr the address of a newer pyconsul server"

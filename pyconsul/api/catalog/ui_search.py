@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from pyconsul.api.acl_filter import AclFilter
-from pyconsul.api.blocking import in_task
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route, UiRead
 from pyconsul.api.guards import filtered
@@ -18,7 +17,7 @@ from pyconsul.api.state_query import read_info
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Service
-from pyconsul.net.http.response import Deferred, Response, json_response
+from pyconsul.net.http.response import Response, json_response
 from pyconsul.system.time_slices import in_batches
 
 INSTANCE_SEARCH = "/v1/internal/ui/instance-search"
@@ -43,30 +42,13 @@ def _rank(word: str, service_id: str, host: str, address: str) -> int:
     return 1 if service_id.startswith(word) else 2
 
 
-class _RunningSearch(Deferred):
-    """Ends as a blocking query does when its client half-closes, which is how a browser aborts a request."""
-
-    __slots__ = ()
-
-    @property
-    def waits_for_news(self) -> bool:
-        return True
-
-
 def _check_words(call: Call) -> None:
     count = len(call.query.all("has")) + len(call.query.all("lacks"))
     if count > WORDS_MAX:
         raise CallerError(f"Too many words: {count}. Search for at most {WORDS_MAX}")
 
 
-def search(call: Call) -> Deferred:
-    call.caller.time_slices.end()  # the task starts in the next time slice
-    running = _RunningSearch()
-    running.follow(in_task(call.charged(_search(call))))
-    return running
-
-
-async def _search(call: Call) -> Response:
+async def search(call: Call) -> Response:
     """Matches ID, address with port, and tags, ignoring case."""
     wanted, unwanted = ([word.lower() for word in call.query.all(name)] for name in ("has", "lacks"))
     meta = await call.read()
@@ -100,10 +82,14 @@ async def _search(call: Call) -> Response:
     return json_response({"Total": total, "Instances": instances}, info=info)
 
 
+class SearchRead(UiRead):
+    is_abortable = True
+
+
 ROUTES = (
     Route(
         INSTANCE_SEARCH,
-        GET=UiRead(
+        GET=SearchRead(
             search,
             "Finds service instances by ID, address or tag, for the web UI",
             "node:read service:read",

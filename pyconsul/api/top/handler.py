@@ -16,10 +16,8 @@ from pyconsul.api.top.measurement import measure
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
-from pyconsul.model.top import ServerLoad, TopOptions, TopReport
+from pyconsul.model.top import SECONDS_MAX, SECONDS_MIN, ServerLoad, TopOptions, TopReport
 from pyconsul.net.http.response import Response, json_response
-
-SECONDS_MAX = 30
 
 
 async def top(call: Call) -> Response:
@@ -44,7 +42,7 @@ async def top(call: Call) -> Response:
 def _seconds(call: Call) -> float:
     text = call.query.get("duration") or "1s"
     with suppress(DecodeError):
-        if 0.01 <= (seconds := parse_duration(text) / SECOND) <= SECONDS_MAX:
+        if SECONDS_MIN <= (seconds := parse_duration(text) / SECOND) <= SECONDS_MAX:
             return seconds
     raise CallerError(f"Invalid duration {quote(text)}: give one from 10ms to {SECONDS_MAX}s, such as 3s")
 
@@ -71,6 +69,7 @@ def _merged(reports: list[TopReport], prefix: bytes) -> TopReport:
 
 
 class TopRead(Read):
+    is_abortable = True
     own_parameters = MappingProxyType(
         {
             "duration": (TEXT, f"How long to measure: 1s by default, at most {SECONDS_MAX}s"),

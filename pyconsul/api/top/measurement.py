@@ -15,6 +15,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.model.top import (
     KEY,
+    SECONDS_MAX,
     Load,
     LoadClient,
     LoadResource,
@@ -40,7 +41,7 @@ async def measure(api: Api, secret: str, options: TopOptions) -> TopReport:
     with api.meter.reading(counts.add):
         keys_before = api.consensus.store.kv.under(prefix) if options.with_state else None
         began, cpu_before = clock.monotonic(), clock.cpu()
-        await asyncio.sleep(options.seconds)
+        await asyncio.sleep(min(SECONDS_MAX, options.seconds))
         store = api.consensus.store
         server = ServerLoad(api.backend.node_name, "", api.consensus.is_leader, clock.cpu() - cpu_before)
         report = TopReport(clock.monotonic() - began, [server])

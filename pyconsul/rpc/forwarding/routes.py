@@ -12,7 +12,6 @@ from pyconsul.api.blocking import buffered, in_task
 from pyconsul.api.cached_connect import FROM_CACHE
 from pyconsul.api.call import Call, token_of
 from pyconsul.api.caller import Caller
-from pyconsul.api.catalog.ui_search import INSTANCE_SEARCH
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
 from pyconsul.api.query import Query
@@ -26,8 +25,6 @@ from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.event_relay import EventRelay, asks_for_events
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
 from pyconsul.rpc.forwarding.response_body import ResponseBody
-
-_SEARCH = INSTANCE_SEARCH.encode()
 
 
 class ForwardedResponse(Deferred):
@@ -74,7 +71,7 @@ class ForwardedResponse(Deferred):
 
 
 class ForwardedBlockingQuery(ForwardedResponse):
-    """A forwarded blocking query or search, which ends when its client half-closes."""
+    """A forwarded blocking query, which ends when its client half-closes."""
 
     __slots__ = ()
 
@@ -99,6 +96,7 @@ class ForwardedEndpoint(Endpoint):
         self.error_info = endpoint.error_info
         self.media_type = endpoint.media_type
         self.body = endpoint.body
+        self.is_abortable = endpoint.is_abortable
         self.parameters = endpoint.parameters
         self.bounds_staleness = False
         self.from_cache = FROM_CACHE.get(path)
@@ -119,7 +117,7 @@ def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Que
         request.headers[b"x-consul-token"] = default.encode()
     if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
         request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
-    blocks = request.method == b"GET" and (query.get("index") not in ("", "0") or request.target.startswith(_SEARCH))
+    blocks = request.method == b"GET" and query.get("index") not in ("", "0")
     return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, caller.node, request)
 
 

@@ -20,8 +20,8 @@ async def test_a_search_with_too_many_words_is_refused() -> None:
 async def test_a_search_ends_with_its_client_at_a_server_and_at_a_client_agent() -> None:
     async with connected() as pair:
         for app in (MemoryAgent().app, pair.app):
-            search = app.handle(Request(b"GET", INSTANCE_SEARCH.encode(), {}))
-            assert isinstance(search, Deferred) and search.waits_for_news
+            search = app.handle(request := Request(b"GET", INSTANCE_SEARCH.encode(), {}))
+            assert isinstance(search, Deferred) and app.is_abortable(request)
             search.cancel()
 
 

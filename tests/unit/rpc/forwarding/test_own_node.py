@@ -42,6 +42,7 @@ class Connection:
     """The part of a FrameConnection that this needs."""
 
     from_server = closed = False
+    address = "10.0.0.1"
     time_slices: TimeSlices | None = None
 
 
