@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from compat.bench import load
+from compat.bench.fairness import FLOODS, fairness
 from compat.bench.frequent import frequent
 from compat.bench.peers import Guarded, Peer, Pyconsul
 from compat.bench.services import few_nodes, many_nodes
@@ -171,6 +172,7 @@ GROUPS: dict[str, Callable[[Peer, Settings], Values | Iterator[Values]]] = {
     "https": encrypted,
     "services": few_nodes,
     "many-services": many_nodes,
+    "fairness": fairness,
     "failover": failover,
     "growth": growth,
 }
@@ -253,6 +255,15 @@ ROWS = (
     Row("growth PUT p99", "… p99 latency, while snapshots are taken", "ms"),
     Row("growth GET", "GET throughput at 1,000,000 keys ÷ at 1,000", ""),
     Row("growth start", "start with 1,000,000 keys after kill -9 to the next write", "s"),
+    *(
+        row
+        for flood in FLOODS
+        for row in (
+            Row(f"{flood} rate", f"flood: {flood}", "/s"),
+            Row(f"{flood} read", "… median latency of a quiet client's read", "ms"),
+            Row(f"{flood} write", "… of its write", "ms"),
+        )
+    ),
 )
 
 
