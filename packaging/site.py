@@ -42,6 +42,7 @@ SECTIONS = {
     "Operation": (
         "reference/operator.md",
         "reference/repair.md",
+        "reference/top.md",
         "reference/access-control.md",
         "reference/systemd.md",
         "reference/process.md",
