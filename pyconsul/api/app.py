@@ -179,9 +179,6 @@ class App:
         endpoint = found[0].endpoints.get(request.method) if found is not None else None
         return endpoint is not None and endpoint.body is STREAM
 
-    def is_abortable(self, request: Request) -> bool:
-        return isinstance(request.subject, Endpoint) and request.subject.is_abortable
-
     def _begin_metering(self, request: Request, caller: Caller) -> MeteredSlices:
         path, _, raw_query = request.target.partition(b"?")
         found, query = None, NO_QUERY

@@ -13,6 +13,7 @@ from typing import Any, Literal
 import pytest
 
 import pyconsul
+from pyconsul.net.http.server import Application
 from pyconsul.released_modules import MOVED
 from tests.releases import interfaces, python_types
 from tests.support.paths import ROOT
@@ -103,6 +104,11 @@ def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pyt
     *_, line = [each for each in interfaces.read("exceptions") if each.startswith("pyconsul InUseError(")]
     monkeypatch.setattr(pyconsul, "InUseError", type("InUseError", (base, pyconsul.ClientError), {}), raising=False)
     assert not interfaces.has("exceptions", line)
+
+
+def test_an_application_that_a_release_served_needs_no_further_member():
+    members = {name for name in (*vars(Application), *Application.__annotations__) if not name.startswith("_")}
+    assert members == {"clock", "settings", "time_slices", "handle", "measure"}
 
 
 @pytest.mark.parametrize(

@@ -49,9 +49,6 @@ class Application(ConnectionSettings, Protocol):
     def handle(self, request: Request) -> Response | Deferred:
         """Handles a request. Must not raise."""
 
-    def is_abortable(self, request: Request) -> bool:
-        """Whether a request in progress ends when its client half-closes, although it is no blocking query."""
-
     def measure(self, finished: FinishedRequests, now: float) -> None:
         """Records metrics for requests whose responses were sent ``now``, in monotonic seconds."""
 
@@ -186,7 +183,7 @@ class HttpProtocol(asyncio.Protocol):
         deferred, stream = self._deferred, self._stream
         if stream is not None:
             return stream.hurry is not None
-        return deferred is not None and (deferred.waits_for_news or self._app.is_abortable(self._http.request))
+        return deferred is not None and (deferred.waits_for_news or self._http.request.is_abortable)
 
     def pause_writing(self) -> None:
         self._full = True

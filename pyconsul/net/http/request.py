@@ -43,6 +43,11 @@ class Request(msgspec.Struct, eq=False):
     subject: object = None
     time_slices: TimeSlices | None = None
 
+    @property
+    def is_abortable(self) -> bool:
+        """Whether it ends when its client half-closes, although it is no blocking query. Its subject may say so."""
+        return getattr(self.subject, "is_abortable", False)
+
 
 def without_token(target: bytes) -> str:
     """The target as it may appear in logs: without a token, which is a secret."""

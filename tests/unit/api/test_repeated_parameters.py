@@ -21,7 +21,7 @@ async def test_a_search_ends_with_its_client_at_a_server_and_at_a_client_agent()
     async with connected() as pair:
         for app in (MemoryAgent().app, pair.app):
             search = app.handle(request := Request(b"GET", INSTANCE_SEARCH.encode(), {}))
-            assert isinstance(search, Deferred) and app.is_abortable(request)
+            assert isinstance(search, Deferred) and request.is_abortable
             search.cancel()
 
 
