@@ -26,6 +26,8 @@ SLICE_SECONDS = 0.005
 by chance, for example because of a garbage collection, puts nobody in debt."""
 FREE_SECONDS = 0.0001
 """Shorter work need not be charged."""
+EARLY_STEPS = 8
+"""A response of up to this many large steps does not wait for longer ones."""
 
 BATCH_ROWS = 256
 """How many records are scanned or serialized in one step."""
@@ -64,8 +66,9 @@ class TimeSlices:
     """
 
     __slots__ = (
-        "_clock", "_deadline", "_expensive", "_fair_seconds", "_now", "_parent", "_passed_over", "_paused", "_root",
-        "_scheduled", "_used_seconds", "_waiting", "_working", "address", "began_seconds",
+        "_clock", "_deadline", "_expensive", "_fair_seconds", "_large_steps", "_now", "_parent", "_passed_over",
+        "_paused", "_root", "_scheduled", "_step_seconds", "_used_seconds", "_waiting", "_working", "address",
+        "began_seconds",
     )  # fmt: skip
 
     def __init__(self, clock: Clock, parent: TimeSlices | None = None) -> None:
@@ -89,6 +92,8 @@ class TimeSlices:
         self._fair_seconds = 0.0
         """The virtual time. A child is in debt while its ``_used_seconds`` exceeds it."""
         self._used_seconds = -SLICE_SECONDS
+        self._large_steps, self._step_seconds = 0, 0.0
+        """The number of large steps since it last had none for a round, and the virtual time of the latest."""
 
     def child(self) -> TimeSlices:
         """A new queue with this one as its parent."""
@@ -192,9 +197,20 @@ class TimeSlices:
         elif self._waiting:
             parent.later_for(self, self._work)
         else:
-            self._used_seconds = max(self._used_seconds, parent._fair_seconds - SLICE_SECONDS) + FREE_SECONDS
-            parent._later_at(self._used_seconds, self._work)
+            parent._later_at(self._time_of_large_step(parent._fair_seconds), self._work)
         self._scheduled = True
+
+    def _time_of_large_step(self, fair: float) -> float:
+        """The first steps after a pause go ahead. Later ones go round-robin, and count as a whole slice.
+
+        Ordered by their exact times, similar requests would fall out of step, and lose a quarter to CPU cache misses.
+        """
+        self._large_steps = 1 if fair - self._step_seconds > SLICE_SECONDS else self._large_steps + 1
+        if self._large_steps <= EARLY_STEPS:
+            self._step_seconds = fair
+            return fair - SLICE_SECONDS
+        self._step_seconds = self._used_seconds = fair + SLICE_SECONDS
+        return self._step_seconds
 
     def _work(self) -> None:
         if self._paused or not (self._waiting or self._expensive):

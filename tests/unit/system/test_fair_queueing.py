@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from pyconsul.system.time_slices import SLICE_SECONDS, TimeSlices
+from pyconsul.system.time_slices import EARLY_STEPS, SLICE_SECONDS, TimeSlices
 from pyconsul.testing.clocks import SetClock
 
 CHEAP_SECONDS, EXPENSIVE_SECONDS = 0.00005, 0.004
@@ -71,6 +71,18 @@ async def test_a_quiet_connection_does_not_wait_behind_a_flood(port, connections
         assert await port.latency(quiet) <= 2 * SLICE_SECONDS
         assert await port.latency(port.slices.child()) <= 2 * SLICE_SECONDS
         await port.run_for(0.03)
+
+
+async def test_a_short_list_does_not_wait_for_long_ones(port):
+    for _ in range(50):
+        port.flood(0.001, in_large_steps=True)
+    quiet = port.slices.child()
+    for _ in range(3):
+        await port.run_for(1)
+        began = port.clock.now
+        for _ in range(EARLY_STEPS):
+            await quiet.next()
+        assert port.clock.now - began <= EARLY_STEPS * 0.003
 
 
 async def test_busy_connections_get_equal_time_whatever_their_requests_cost(port):
