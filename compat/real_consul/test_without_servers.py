@@ -30,7 +30,7 @@ NAMES = [
     if route.template.startswith("/v1/agent/")
     for method in route.endpoints
 ]
-AUTHORIZE, LEAVE = "POST /v1/agent/connect/authorize", "PUT /v1/agent/leave"
+AUTHORIZE, LEAVE, RELOAD = "POST /v1/agent/connect/authorize", "PUT /v1/agent/leave", "PUT /v1/agent/reload"
 COLUMNS = ("no quorum", "no servers, a token that only reads", "no servers, `deny`", "no servers")
 ACL = {"enabled": True, "default_policy": "deny", "token_ttl": "1ms", "policy_ttl": "1ms"}
 PERFORMANCE = {"raft_multiplier": 1, "rpc_hold_timeout": "100ms"}
@@ -114,9 +114,12 @@ class Datacenter:
             return connection.getresponse().status
 
     def statuses(self, agent: AgentProcess, token: str) -> dict[str, Future[int]]:
-        """Of all routes but ``leave``. Reads come first, and what removes the service last. It is registered again."""
+        """Of all routes but ``leave``. Reads come first, and what removes the service last. It is registered again.
+
+        Consul's reload removes all services for a moment.
+        """
         reads = [name for name in NAMES if name.startswith("GET")]
-        writes = [name for name in NAMES if name not in reads and not TABLE[name].upsets]
+        writes = [name for name in NAMES if name not in (*reads, RELOAD) and not TABLE[name].upsets]
         removals = [[name] for name in sorted(set(NAMES) - {*reads, *writes, LEAVE})]
         found = {}
         for names in (reads, writes, *removals):
