@@ -19,6 +19,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Answer, Deferred, Response, StreamedResponse
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.net.http.streaming import join_json
+from pyconsul.system.gil import next_step
 from pyconsul.system.time_slices import TimeSlices
 
 Wake = Callable[[], None]
@@ -208,7 +209,7 @@ async def buffered(response: Response) -> Response:
     async with aclosing(response.pieces) as pieces:
         async for chunk in join_json(pieces, indented=False) if response.is_json else pieces:
             chunks.append(chunk)
-            await asyncio.sleep(0)
+            await next_step()
     body = await asyncio.to_thread(b"".join, chunks)
     return Response(response.status, body, response.head, response.is_json, response.info)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
 from pyconsul.acl.authorizer import Authorizer
@@ -12,6 +11,7 @@ from pyconsul.model.config_entry import INGRESS, TERMINATING
 from pyconsul.state.cache import Cache
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.store import Store
+from pyconsul.system.gil import next_step
 from pyconsul.system.time_slices import in_batches
 
 CACHE_BYTES_MAX = 48 * 1024 * 1024
@@ -37,7 +37,7 @@ def search(
 
     async def rest() -> list[Health]:
         for _ in steps:
-            await asyncio.sleep(0)
+            await next_step()
         return finish(found)
 
     return rest

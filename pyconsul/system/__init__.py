@@ -3,7 +3,7 @@
 Each module is its own interface:
 
 - Scheduling: ``clock`` (injected time and randomness), ``tasks``, ``time_slices``, ``fair_timers``, ``work_thread``,
-  ``lazy_import``.
+  ``gil``, ``lazy_import``.
 - The operating system: ``descriptors``, ``processes``, ``oserrors``, ``text_files``, ``pem``.
 - Diagnostics: ``log`` (key-value pairs), ``invariant``.
 """

@@ -18,6 +18,7 @@ from itertools import count
 from typing import Any, TypeVar
 
 from pyconsul.system.clock import Clock, SystemClock
+from pyconsul.system.gil import next_step, share_gil
 
 T = TypeVar("T")
 
@@ -52,7 +53,7 @@ async def in_steps(rows: Iterable[T]) -> AsyncIterator[T]:
     for number, row in enumerate(rows, 1):
         yield row
         if number % BATCH_ROWS == 0 or (number % _CLOCK_EVERY_ROWS == 0 and SystemClock.monotonic() >= deadline):
-            await asyncio.sleep(0)
+            await next_step()
             deadline = SystemClock.monotonic() + SLICE_SECONDS
 
 
@@ -156,16 +157,21 @@ class TimeSlices:
         if parent is None or self._working:  # its whole turn is charged
             return
         seconds = min(seconds, SLICE_SECONDS)
-        fair, others = parent._fair_seconds, len(parent._waiting) + len(parent._expensive)
-        if others:
+        fair = parent._fair_seconds
+        if parent._waiting or parent._expensive:
             self._used_seconds = min(max(self._used_seconds, fair - SLICE_SECONDS) + seconds, fair + SLICE_SECONDS)
-        # Well below an equal share, so that those who are always busy do get into debt.
-        parent._fair_seconds += seconds / (4 * others + 2)
+        parent._advance(seconds)
         parent.charge(seconds)
+
+    def _advance(self, seconds: float) -> None:
+        """Advances the virtual time by well below an equal share, so that those who are always busy get into debt."""
+        self._fair_seconds += seconds / (4 * (len(self._waiting) + len(self._expensive)) + 2)
 
     def end(self) -> None:
         """Ends this iteration's time slice early, for work that was just started and continues in the next one."""
         (self._root or self)._deadline = 0.0
+        self.charge(FREE_SECONDS)  # for the further iteration
+        share_gil()
 
     def hold(self) -> None:
         """Backpressure: pauses all work until ``release``."""
@@ -187,27 +193,33 @@ class TimeSlices:
             granted.set_result(None)
             self.end()
 
-    def _schedule(self) -> None:
+    def _begin_slice(self) -> None:
+        self.began_seconds = self._now()
+        self._deadline = self.began_seconds + SLICE_SECONDS
+
+    def _schedule(self, begins_slice: bool = True) -> None:
         self._scheduled = False  # if this raises, the next work tries again
         parent = self._parent
         if parent is None:
-            self.began_seconds = self._now()
-            self._deadline = self.began_seconds + SLICE_SECONDS
+            if begins_slice:
+                self._begin_slice()
             asyncio.get_running_loop().call_soon(self._work)
         elif self._waiting:
             parent.later_for(self, self._work)
         else:
-            parent._later_at(self._time_of_large_step(parent._fair_seconds), self._work)
+            parent._later_at(self._time_of_large_step(parent), self._work)
         self._scheduled = True
 
-    def _time_of_large_step(self, fair: float) -> float:
+    def _time_of_large_step(self, parent: TimeSlices) -> float:
         """The first steps after a pause go ahead. Later ones go round-robin, and count as a whole slice.
 
         Ordered by their exact times, similar requests would fall out of step, and lose a quarter to CPU cache misses.
         """
+        fair = parent._fair_seconds
         self._large_steps = 1 if fair - self._step_seconds > SLICE_SECONDS else self._large_steps + 1
         if self._large_steps <= EARLY_STEPS:
             self._step_seconds = fair
+            parent._advance(SLICE_SECONDS)  # or a flood of new connections would starve the later steps
             return fair - SLICE_SECONDS
         self._step_seconds = self._used_seconds = fair + SLICE_SECONDS
         return self._step_seconds
@@ -216,8 +228,11 @@ class TimeSlices:
         if self._paused or not (self._waiting or self._expensive):
             self._scheduled = False
         elif self._root is None:
-            self._schedule()
-            self._work_until_over(self)
+            self._begin_slice()
+            try:
+                self._work_until_over(self)
+            finally:  # only now, so that the responses of this slice are sent before the next one begins
+                self._schedule(begins_slice=False)
         else:
             try:
                 self.run(self._work_until_over, self._root)
@@ -229,16 +244,17 @@ class TimeSlices:
     def _work_until_over(self, root: TimeSlices) -> None:
         waiting, expensive = self._waiting, self._expensive
         expensive_first, self._passed_over = self._passed_over, bool(expensive)
+        only_cheap = bool(waiting) and not expensive_first  # so that its responses do not wait for expensive work
         self._working = True
         try:
             while not self._paused:
                 if waiting and not (expensive_first and expensive):
                     waiting.popleft()()
-                elif expensive:
+                elif expensive and not only_cheap:
                     virtual_seconds, _, work = heappop(expensive)
-                    if waiting:  # out of turn: a jump of the virtual time would renew the credit of all who wait
-                        virtual_seconds = min(virtual_seconds, self._fair_seconds + FREE_SECONDS / len(waiting))
-                    self._fair_seconds, self._passed_over = max(self._fair_seconds, virtual_seconds), False
+                    if not waiting:  # out of turn, any advance would renew the credit of all who wait
+                        self._fair_seconds = max(self._fair_seconds, virtual_seconds)
+                    self._passed_over = False
                     work()
                 else:
                     return

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from functools import partial
 from itertools import groupby, islice
@@ -18,6 +17,7 @@ from pyconsul.state.fsm.digests import TABLES
 from pyconsul.state.sorted_map import Block, Slice
 from pyconsul.state.store import HISTORY, KEYS, Store
 from pyconsul.state.table import Table
+from pyconsul.system.gil import next_step
 from pyconsul.system.time_slices import in_steps
 from pyconsul.telemetry.heavy_hitters import HeavyHitters
 
@@ -35,7 +35,7 @@ async def table_sizes(store: Store) -> list[SizeRow]:
     for kind, part in store.parts.items():
         if kind in (KEYS, HISTORY):
             continue
-        await asyncio.sleep(0)
+        await next_step()
         rows = part.unsorted_values() if isinstance(part, Table) else part.freeze()
         sample = rows[:: len(rows) // SAMPLE_ROWS or 1] if isinstance(rows, list) else list(islice(rows, SAMPLE_ROWS))
         size = sum([len(msgspec.msgpack.encode(row)) async for row in in_steps(sample)])

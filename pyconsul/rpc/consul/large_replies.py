@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack
 
 from pyconsul.errors import CallerError
 from pyconsul.net.buffer_budget import BYTES_MAX
+from pyconsul.system.gil import next_step
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
@@ -42,7 +43,7 @@ class LargeReplies:
             nonlocal is_queued
             self._check(len(reply))
             if is_queued:
-                await asyncio.sleep(0)  # a connection's time slices are paused under backpressure
+                await next_step()  # a connection's time slices are paused under backpressure
             elif len(reply) < QUEUED_FROM_BYTES:
                 await time_slices.next()
             else:

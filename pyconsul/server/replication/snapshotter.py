@@ -22,6 +22,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import Clock
+from pyconsul.system.gil import next_step
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
@@ -362,7 +363,7 @@ class Snapshotter:
             await asyncio.gather(self._taking, return_exceptions=True)
         store.history.clear()
         for _ in store.kv.dismantle():
-            await asyncio.sleep(0)
+            await next_step()
 
     async def stop(self) -> None:
         await self._tasks.stop()

@@ -24,6 +24,7 @@ from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.verification.messages import READ_SNAPSHOT, SnapshotPart, SnapshotRequest, ask
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.system.clock import Clock
+from pyconsul.system.gil import next_step
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, poll_until
 
@@ -167,7 +168,7 @@ class Repair:
             try:
                 for piece in write_state(store.freeze(), index):
                     yield piece
-                    await asyncio.sleep(0)
+                    await next_step()
             except Exception as error:  # this state is known to be wrong, and may be so in any way
                 raise StorageError(f"the state cannot be saved: {describe(error)}") from None
 

@@ -1,6 +1,7 @@
 """Connections share the time slices by the time that they have used. Work moves a clock that otherwise stands still."""
 
 import asyncio
+from functools import partial
 from random import Random
 
 import pytest
@@ -71,6 +72,48 @@ async def test_a_quiet_connection_does_not_wait_behind_a_flood(port, connections
         assert await port.latency(quiet) <= 2 * SLICE_SECONDS
         assert await port.latency(port.slices.child()) <= 2 * SLICE_SECONDS
         await port.run_for(0.03)
+
+
+@pytest.mark.parametrize("seconds", [0.00015, 0.00025, 0.0005, 0.001])
+async def test_a_quiet_response_is_sent_within_a_slice_under_a_flood_of_moderate_requests(port, seconds):
+    for _ in range(64):
+        port.flood(seconds)
+    await port.run_for(2)
+    quiet, loop = port.slices.child(), asyncio.get_running_loop()
+    for _ in range(20):
+        began, sent = port.clock.now, loop.create_future()
+        quiet.later(partial(loop.call_soon, lambda sent=sent: sent.set_result(port.clock.now)))
+        assert await sent - began <= SLICE_SECONDS + seconds
+        await port.run_for(0.03)
+
+
+async def test_cheap_requests_that_each_end_a_slice_do_not_delay_a_quiet_connection(port):
+    def request(connection):
+        connection.end()
+        port.clock.now += CHEAP_SECONDS
+        if port.is_open:
+            asyncio.get_running_loop().call_soon(port.slices.later_for, connection, partial(request, connection))
+
+    for _ in range(64):
+        request(port.slices.child())
+    await port.run_for(0.5)
+    assert await port.latency(port.slices.child()) <= 3 * CHEAP_SECONDS
+
+
+async def test_short_lists_on_new_connections_do_not_starve_a_long_one(port):
+    async def short_lists():
+        while port.is_open:
+            connection = port.slices.child()
+            for _ in range(EARLY_STEPS):
+                await connection.next()
+                port.clock.now += 0.0005
+
+    port.tasks += [asyncio.create_task(short_lists()) for _ in range(50)]
+    steps = port.flood(0.0005, in_large_steps=True)
+    await port.run_for(0.5)
+    steps.clear()
+    await port.run_for(2)
+    assert sum(steps) >= 2 / 51 / 5, "a fifth of an equal share"
 
 
 async def test_a_short_list_does_not_wait_for_long_ones(port):
