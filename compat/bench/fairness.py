@@ -14,16 +14,21 @@ from typing import TYPE_CHECKING
 
 from compat.bench import load
 from compat.bench.peers import Peer, PeerProcess
+from pyconsul.model.top import SECONDS_MAX
 
 if TYPE_CHECKING:
     from compat.bench.rows import Settings, Values
 
+SMALL_READ = 'wrk.format("GET", "/v1/kv/all/0000001")'
+WITH_TOP = "small reads, while `top` measures"
 FLOODS = {
-    "small reads": 'wrk.format("GET", "/v1/kv/all/0000001")',
+    "small reads": SMALL_READ,
+    WITH_TOP: SMALL_READ,
     "all keys, while they change": (
         'n % 8 > 0 and wrk.format("GET", "/v1/kv/all/?recurse") or wrk.format("PUT", "/v1/kv/all/0", nil, tostring(n))'
     ),
     "filters that differ": 'wrk.format("GET", "/v1/health/service/web?filter=Service.ID!%3Did" .. n)',
+    "filters that match nothing": 'wrk.format("GET", "/v1/health/service/web?filter=Service.ID%3D%3Did" .. n)',
     "writes of 400 KB": 'wrk.format("PUT", "/v1/kv/large/" .. n % 20, nil, n .. large)',
 }
 """The request number ``n`` of each, in Lua."""
@@ -34,14 +39,21 @@ PAUSE_SECONDS = 0.1
 def fairness(peer: Peer, settings: Settings) -> Iterator[Values]:
     if peer.name == "etcd":
         return
-    with peer.running(1) as (server,), ThreadPoolExecutor(1) as pool:
+    with peer.running(1) as (server,), ThreadPoolExecutor(2) as pool:
         asyncio.run(load.fill(peer, server, "all/", settings.each_keys, b"v" * 100))
         asyncio.run(load.put_all(server, settings.each_keys // 10, _registration))
         yield {}  # the others start
         for name, request in FLOODS.items():
-            script = SCRIPT.format(request)
-            flood = pool.submit(load.http_rate, server, "/", settings.connections, settings.seconds, script)
+            if name == WITH_TOP and peer.name != "pyconsul":
+                yield {}
+                continue
+            script, seconds = SCRIPT.format(request), min(settings.seconds, SECONDS_MAX)
+            path = f"/v1/operator/top?duration={seconds}s"
+            top = pool.submit(server.request, "GET", path, timeout=2 * SECONDS_MAX) if name == WITH_TOP else None
+            flood = pool.submit(load.http_rate, server, "/", settings.connections, seconds, script)
             write, read = _median_latencies(server, flood)
+            if top is not None and top.result()[0] != 200:
+                raise RuntimeError(f"top failed: {top.result()}")
             _wait_until_idle(server)
             yield {f"{name} rate": flood.result().per_second, f"{name} read": read, f"{name} write": write}
 

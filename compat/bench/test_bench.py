@@ -75,6 +75,7 @@ def test_all_groups_of_requests_are_measured(bench, tmp_path):
         "three servers, PUT at a follower",
         "wakes 1,000 blocking queries",
         "A of a node",
+        "while `top` measures",
         "start with 1,000,000 keys",
     ):
         assert any(title in row for row in rows)
