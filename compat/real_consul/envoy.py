@@ -6,6 +6,7 @@ import platform
 import subprocess
 import threading
 from contextlib import ExitStack, closing
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
@@ -81,7 +82,8 @@ class MeshHost:
             rules = 'service_prefix "" { policy = "read" } node_prefix "" { policy = "read" } '
             rules += " ".join(f'service "{each}" {{ policy = "write" }}' for each in (name, acts_for) if each)
             token = new_token(self.agent, name, rules + (' mesh = "write"' if kind == "mesh-gateway" else ""))
-            wait_for(f"the token of {name} is replicated", lambda: self._knows(token, name))
+            for datacenter in call_api(self.agent, "GET", "/v1/catalog/datacenters"):
+                wait_for(f"{datacenter} has the token of {name}", partial(self._knows, datacenter, token, name))
         self.register(name, new_port(), token, Kind=kind, **fields)
         command = [
             self._consul, "connect", "envoy", "-bootstrap", "-ignore-envoy-compatibility", f"-proxy-id={name}",
@@ -102,10 +104,12 @@ class MeshHost:
         ]
         self._stack.enter_context(running(envoy, self._folder / f"{name}.log"))
 
-    def _knows(self, secret: str, policy: str) -> bool:
+    def _knows(self, datacenter: str, secret: str, policy: str) -> bool:
         """Does not use the token, because agents would cache that it is unknown."""
-        secrets = [each["SecretID"] for each in call_api(self.agent, "GET", "/v1/acl/tokens")]
-        return secret in secrets and json_or_none(self.agent, f"/v1/acl/policy/name/{policy}") is not None
+        secrets = [each["SecretID"] for each in call_api(self.agent, "GET", f"/v1/acl/tokens?dc={datacenter}")]
+        return (
+            secret in secrets and json_or_none(self.agent, f"/v1/acl/policy/name/{policy}?dc={datacenter}") is not None
+        )
 
     def get(self, port: int, host: str = "any") -> str | int:
         """The name of the application that responds, any other status than 200, or CLOSED."""
