@@ -47,9 +47,11 @@ def fairness(peer: Peer, settings: Settings) -> Iterator[Values]:
             if name == WITH_TOP and peer.name != "pyconsul":
                 yield {}
                 continue
-            script, seconds = SCRIPT.format(request), min(settings.seconds, SECONDS_MAX)
-            path = f"/v1/operator/top?duration={seconds}s"
-            top = pool.submit(server.request, "GET", path, timeout=2 * SECONDS_MAX) if name == WITH_TOP else None
+            script, seconds, top = SCRIPT.format(request), settings.seconds, None
+            if name == WITH_TOP:
+                seconds = min(seconds, SECONDS_MAX)
+                path = f"/v1/operator/top?duration={seconds}s"
+                top = pool.submit(server.request, "GET", path, timeout=2 * SECONDS_MAX)
             flood = pool.submit(load.http_rate, server, "/", settings.connections, seconds, script)
             write, read = _median_latencies(server, flood)
             if top is not None and top.result()[0] != 200:

@@ -156,7 +156,7 @@ class Endpoint(AccessRules):
         begin = cast(AsyncHandler, handler)
 
         def respond(call: Call) -> Answer:
-            call.caller.time_slices.end()  # the task starts in the next time slice
+            call.caller.time_slices.end()  # the task starts in the next iteration of the event loop
             return in_task(call.charged(begin(call)))
 
         return respond

@@ -106,7 +106,7 @@ def test_a_further_base_class_is_noticed(base: type[Exception], monkeypatch: pyt
     assert not interfaces.has("exceptions", line)
 
 
-def test_an_application_that_a_release_served_needs_no_further_member():
+def test_the_protocol_of_http_applications_has_only_its_released_members():
     members = {name for name in (*vars(Application), *Application.__annotations__) if not name.startswith("_")}
     assert members == {"clock", "settings", "time_slices", "handle", "measure"}
 

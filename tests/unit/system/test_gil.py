@@ -23,7 +23,7 @@ def pauses(monkeypatch, clock):
 
 
 @pytest.mark.parametrize(("holds", "expected"), [(0.26, 24), (1.1, 0)])
-async def test_large_steps_pause_once_in_a_hold_unless_python_switches_threads_itself(clock, pauses, holds, expected):
+async def test_short_steps_release_the_gil_every_5_ms_and_longer_ones_do_not(clock, pauses, holds, expected):
     connection = TimeSlices(clock).child()
     for _ in range(STEPS):
         await connection.next()
