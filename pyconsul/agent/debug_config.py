@@ -68,7 +68,7 @@ def _agent(config: RuntimeConfig, node_id: str) -> dict[str, Any]:
             "CheckUpdateInterval DataDir Datacenter DisableCoordinates DisableHostNodeID NodeName PidFile",
         ),
         **_same(config, "DisableRemoteExec EnableDebug EnableLocalScriptChecks PrimaryDatacenter TranslateWANAddrs"),
-        **_same(config, "DiscardCheckOutput DiscoveryMaxStale EnableAgentTLSForChecks"),
+        **_same(config, "DiscardCheckOutput DiscoveryMaxStale EnableAgentTLSForChecks UseStreamingBackend"),
         "AutoReloadConfig": config.auto_reload,
         "BuildDate": BUILD_DATE.replace("T", " ").replace("Z", " +0000 UTC"),
         "Cache": {

@@ -43,7 +43,7 @@ _AUTO_CONFIG = {
 UNSERVED: Mapping[str, Any] = {
     **_all(False, "AutopilotDisableUpgradeMigration ConnectMeshGatewayWANFederationEnabled"),
     **_all(False, "DisableAnonymousSignature DisableUpdateCheck PeeringTestAllowPeerRegistrations ReadReplica"),
-    **_all(True, "EnableCentralServiceConfig PeeringEnabled UseStreamingBackend"),
+    **_all(True, "EnableCentralServiceConfig PeeringEnabled"),
     **_all("", "AutopilotRedundancyZoneTag AutopilotUpgradeVersionTag Revision SegmentName"),
     **_all("", "VersionMetadata VersionPrerelease"),
     **_all([], "Experiments GRPCAddrs GRPCTLSAddrs PrimaryGateways Segments"),

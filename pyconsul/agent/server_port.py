@@ -31,6 +31,7 @@ from pyconsul.rpc.forwarding.server_side import ForwardedHttp
 from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import TokenHandlers
 from pyconsul.rpc.forwarding.top import TopHandlers
+from pyconsul.rpc.forwarding.view_service import ViewService
 from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.tokens import forwarded_secret
@@ -70,6 +71,7 @@ class ServerPort:
         account_for_calls(rpc, app.api)
         http = HttpService(ForwardedHttp(app).serve, listener.time_slices)
         http.register(rpc)
+        ViewService(rpc, publisher, listener.time_slices)
         FirstReleaseHandlers(rpc, http, clients)
         listener.protocols[CERTIFY_PROTOCOL] = self._certificates.accept
         endpoints = RpcEndpoints(publisher, config.datacenter, wan_router)

@@ -133,9 +133,19 @@ class BlockedRequest(Deferred):
         self._call.api.timeouts.cancel(self._due, self._expired)
 
 
-def wait_seconds(api: Api, wait_ns: int) -> float:
+class QueryTimes(Protocol):
+    """A server's ``default_query_time`` and ``max_query_time``."""
+
+    @property
+    def default_query_seconds(self) -> float: ...
+
+    @property
+    def max_query_seconds(self) -> float: ...
+
+
+def wait_seconds(api: Api, wait_ns: int, times: QueryTimes | None = None) -> float:
     """The timeout of a blocking query. Includes jitter, so that many queries do not return at the same moment."""
-    config = api.config
+    config = times or api.config
     seconds = min(wait_ns / SECOND if wait_ns > 0 else config.default_query_seconds, config.max_query_seconds)
     return seconds + api.random.uniform(0, seconds / BLOCKING_JITTER_FRACTION)
 

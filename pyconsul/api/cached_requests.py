@@ -40,7 +40,7 @@ def serve_cached(cache: AgentCache, call: Call, path: bytes, parameters: list[st
         call.options = read_options(call)
         reject_tenancy(call)
         control = parse_cache_control(call.header(b"cache-control"))
-        passing = "passing" in parameters and only_passing(call)
+        passing = "passing" in parameters and only_passing(call.query)
     except CallerError:
         return None
     selectors = tuple(pair for pair in call.query.selectors if pair[0] != b"passing")

@@ -20,7 +20,7 @@ from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api, AsyncStep
 from pyconsul.api.event_encoder import Encoded, EventEncoder
 from pyconsul.api.load_meter import RequestLabel
-from pyconsul.api.subscriber import ItemSubject, ResetError, Subscriber
+from pyconsul.api.subscriber import ItemSubject, ResetError, StateReplacedError, Subscriber
 from pyconsul.api.subscription_health import SubscriptionHealth
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.formats import FORMAT_5
@@ -275,7 +275,7 @@ class Subscription(ABC):
             if not self._topics:
                 self._begin()
             elif self._topics[0].closed:
-                raise ResetError(STATE_REPLACED)
+                raise StateReplacedError(STATE_REPLACED)
             elif self._is_authorized():
                 self._deliver()
         except Exception as error:

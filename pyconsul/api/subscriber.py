@@ -21,6 +21,10 @@ class ResetError(PyconsulError):
     """The subscriber must discard its view and subscribe again."""
 
 
+class StateReplacedError(ResetError):
+    """A restore, or a snapshot from the leader, has replaced the whole state."""
+
+
 class SentAwayError(NoLeaderError):
     """This server is too sick for the subscriber, which must subscribe at another one."""
 

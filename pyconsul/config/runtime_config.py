@@ -148,6 +148,11 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         "0s",
         "More than 0: any server that heard from the leader within this time answers reads of catalog and health.",
     )
+    use_streaming_backend: bool = setting(
+        "use_streaming_backend",
+        True,
+        "A client agent serves blocking queries of a service's health from a subscription. False: it forwards each.",
+    )
     cache_entry_fetch_rate: float = setting(
         "cache.entry_fetch_rate", None, "How often a second one cached response may be fetched; 0: no limit.", live=True
     )

@@ -74,7 +74,6 @@ UNSERVED = (
     *ignored(
         "Servers always offer streaming, and the results of reads are the same with and without it.",
         Key("rpc.enable_streaming", BOOL, True, moot=(True,)),
-        Key("use_streaming_backend", BOOL, True, moot=(True, False)),
     ),
     *ignored(
         "The Raft log has a [format of its own](../design/storage.md), whose checksums are always verified.",

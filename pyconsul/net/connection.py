@@ -79,7 +79,9 @@ class FrameConnection(OutboundProtocol):
         self._loop = asyncio.get_running_loop()
         self._outgoing: deque[bytes] = deque([hello] if hello else ())
         self._outgoing_bytes = len(hello)
-        self._flush_scheduled = self._full = self._behind = False
+        self._flush_scheduled = self._full = False
+        self.is_behind = False
+        """More was sent than the socket has taken, so further output should wait."""
         self._transport: asyncio.Transport | None = None
         self._closed = False
         self._waiting: list[bytes] = []  # payloads for later iterations
@@ -100,6 +102,15 @@ class FrameConnection(OutboundProtocol):
         self.peer, self.address = peer_of(transport), address_of(transport)
         if self._outgoing:
             self._flush()
+
+    def time_slices_under(self, parent: TimeSlices) -> TimeSlices:
+        """``time_slices``, which the first call creates."""
+        if self.time_slices is None:
+            self.time_slices = parent.child()
+            self.time_slices.address = self.address
+            if self.is_behind:
+                self.time_slices.hold()
+        return self.time_slices
 
     def data_received(self, data: bytes) -> None:
         try:
@@ -133,7 +144,7 @@ class FrameConnection(OutboundProtocol):
 
     @property
     def _is_backpressured(self) -> bool:
-        return self._behind and self.answers
+        return self.is_behind and self.answers
 
     def _update_reading(self) -> None:
         if self._transport is None or self._closed:
@@ -197,15 +208,15 @@ class FrameConnection(OutboundProtocol):
         return True
 
     def _fall_behind(self) -> None:
-        if not self._behind:
-            self._behind = True
+        if not self.is_behind:
+            self.is_behind = True
             if self.time_slices is not None:
                 self.time_slices.hold()
             self._update_reading()
 
     def _catch_up(self) -> None:
-        if self._behind and not self._full and not self._outgoing:
-            self._behind = False
+        if self.is_behind and not self._full and not self._outgoing:
+            self.is_behind = False
             if self.time_slices is not None:
                 self.time_slices.release()
             self._update_reading()

@@ -82,6 +82,12 @@ class RpcClient:
             self._dialling = asyncio.get_running_loop().create_task(self._dial())
         return number
 
+    def notify(self, method: Method[A, None], argument: A) -> bool:
+        """Sends a request that has no reply, about something on the open connection. Returns whether it could."""
+        self._number += 1
+        request = RpcRequest(self._number, method.name, method.write(argument))
+        return self._connection is not None and self._connection.send(_encode(request))
+
     @property
     def next_number(self) -> int:
         """The number that the next call will get."""

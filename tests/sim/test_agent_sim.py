@@ -21,7 +21,7 @@ IN_DEFAULT_RUN = ("cut-off:follower", "hung-disk:leader")
 )
 def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
     counts = run_seed(FAULTS.index(fault), [fault]).counts
-    for what in ("reads", "writes", "stale reads", "blocking queries", "stream events: change"):
+    for what in ("reads", "writes", "stale reads", "blocking queries", "health by streaming", "stream events: change"):
         assert counts[what] > 20, what
 
 

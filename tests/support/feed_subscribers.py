@@ -42,7 +42,7 @@ class FeedServer:
 
     def __init__(self, resolver: Callable[[FeedServer, Resolver], Resolver] | None = lambda _, local: local) -> None:
         backend, self.clock = LocalBackend(), MovableClock()
-        agent = MemoryAgent(backend=backend, clock=self.clock)
+        agent = self.agent = MemoryAgent(backend=backend, clock=self.clock)
         self.metrics = agent.api.metrics
         self.consensus, self.apply = backend.consensus, backend.consensus.apply
         self.health = self.consensus.health = SettableHealth()

@@ -16,31 +16,45 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, TypeVar
 
 import msgspec
 import uvloop
 
 from compat.bench.fleet.plan import LEADER_KILLED, RPC_PORT, Plan, Tally, node_name
+from pyconsul.api.blocking import buffered, response_of
+from pyconsul.api.caller import Caller
+from pyconsul.api.catalog.health import ROUTES
+from pyconsul.api.query import Query
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.net.http.request import Request
+from pyconsul.net.http.response import Response
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
 from pyconsul.rpc.forwarding.http_messages import HttpAnswer
+from pyconsul.rpc.forwarding.routes import ViewedEndpoint
 from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.view_messages import VIEWED_PATH
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.tags import parse_server, server_tags
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock
+from pyconsul.testing.config import agent_config
+from tests.kit.memory import MemoryAgent
 
 T = TypeVar("T")
 
 HOLD_SECONDS = 7.0
 ALIVE = 1
 STAMP = re.compile(rb'"Output":"(\d+)"')
-INDEX = re.compile(rb"X-Consul-Index: (\d+)")
+(HEALTH,) = (route.endpoints[b"GET"] for route in ROUTES if route.template == VIEWED_PATH)
 
 source_address = ContextVar[str]("source_address")
+parsed = lru_cache(Query.parse)
+stamps: dict[tuple[int, int], int] = {}
+"""The newest stamp by service and index, so that thousands of equal responses are searched once."""
 
 
 class LoopOfManyHosts(uvloop.Loop):
@@ -73,7 +87,7 @@ class Watcher:
 
 
 class Agent:
-    def __init__(self, plan: Plan, number: int, tls: ssl.SSLContext | None, counts: Counts) -> None:
+    def __init__(self, plan: Plan, number: int, tls: ssl.SSLContext | None, counts: Counts, caller: Caller) -> None:
         self._node = Node("", node_name(number), plan.address(number), "dc1")
         self._token = plan.token(number)
         self._counts = counts
@@ -84,6 +98,10 @@ class Agent:
         self._rpc = ClientRpc(servers, SystemClock(), random, HOLD_SECONDS)
         self._rpc.dialer.context, self._rpc.dialer.server_name = tls, "server.dc1.consul" if tls else ""
         self._consensus = ClientConsensus(self._rpc, self._node.node, lambda command: self._token)
+        self._caller = msgspec.structs.replace(caller, node=self._node.node)
+        self._health = ViewedEndpoint(HEALTH, VIEWED_PATH, self._rpc).serve
+        self._headers = {b"x-consul-token": self._token.encode()}
+        self._mode = b"" if plan.protocol == "default-views" else b"stale&"
 
     async def _retried(self, request: Callable[[], Awaitable[T]]) -> T:
         source_address.set(self._node.address)
@@ -110,11 +128,22 @@ class Agent:
         await self._retried(lambda: self._consensus.write(Register(self._node, instance, [check])))
 
     async def follow(self, watcher: Watcher) -> None:
-        index = 0
+        index = 1  # already the first query opens the view
+
+        async def query() -> Response:
+            name, parameters = b"svc-%d" % watcher.service, b"%bindex=%d&wait=5m" % (self._mode, index)
+            request = Request(b"GET", b"/v1/health/service/%b?%b" % (name, parameters), self._headers)
+            response = await buffered(await response_of(self._health(self._caller, request, name, parsed(parameters))))
+            if response.status != 200:
+                raise CallerError(response.body.decode(), response.status)
+            return response
+
         while True:
-            answer = await self._http(b"GET", f"/v1/health/service/svc-{watcher.service}?stale&index={index}&wait=5m")
-            index = int(INDEX.findall(answer.head)[0])
-            newest = max(map(int, STAMP.findall(answer.body)), default=-1)
+            response = await self._retried(query)
+            index = response.info.index or 0
+            if (watcher.service, index) not in stamps:
+                stamps[watcher.service, index] = max(map(int, STAMP.findall(response.body)), default=-1)
+            newest = stamps[watcher.service, index]
             if newest > max(0, watcher.seen):
                 self._counts.delays_ms.append((time.time_ns() - newest) / 1e6)
             watcher.seen = max(watcher.seen, newest)
@@ -136,7 +165,8 @@ class Fleet:
         self._plan = plan
         self._tasks = tasks
         tls = tls_context(plan.certificates) if plan.certificates else None
-        self._agents = [Agent(plan, number, tls, self.counts) for number in range(plan.agents)]
+        caller = MemoryAgent(agent_config(use_streaming_backend=plan.protocol != "forwarding")).caller
+        self._agents = [Agent(plan, number, tls, self.counts, caller) for number in range(plan.agents)]
         self._instances = range(plan.agents * plan.per_agent)
         self._services = max(1, len(self._instances) // plan.instances)
         self._newest = [0] * self._services
@@ -198,11 +228,11 @@ async def every(seconds: float, work: Callable[[], Awaitable[None]]) -> None:
 
 
 async def main() -> None:
+    gc.disable()  # a collection of thousands of agents would show as latency of the servers
     plan = msgspec.json.decode(sys.stdin.readline(), type=Plan)
     async with asyncio.TaskGroup() as tasks:
         fleet = Fleet(plan, tasks)
         while phase := (await asyncio.to_thread(sys.stdin.readline)).strip():
-            gc.freeze()  # a full collection of thousands of agents would show as latency of the servers
             try:
                 await asyncio.wait_for(fleet.phases[phase](), plan.patience)
                 finished = True

@@ -10,11 +10,13 @@ FLEET_PHASES = ("register", "follow", "idle", "changes", "rollout")
 GOSSIP_PHASES = ("join by gossip", "join at a server", "push/pull", "stay", "fail")
 LEADER_KILLED = "leader killed"
 RPC_PORT = 8300
+OWN_PROTOCOLS = ("views", "default-views", "forwarding")
+"""Of pyconsul's client agents."""
 
 
 class Plan(msgspec.Struct, frozen=True):
     protocol: str
-    """``streaming``, ``blocking`` or ``gossip`` of Consul's agents; ``forwarding`` of pyconsul's."""
+    """``streaming``, ``blocking`` or ``gossip`` of Consul's agents; or one of ``OWN_PROTOCOLS``."""
     agents: int
     per_agent: int = 4
     """Instances on each agent."""

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from compat.bench.fleet.plan import Plan, Tally
+from compat.bench.fleet.plan import OWN_PROTOCOLS, Plan, Tally
 from compat.fetching import cache_folder, fetch, go
 from compat.real_consul import consul_release
 
@@ -39,7 +39,7 @@ def consul_agents(quick: bool = False) -> str:
 @contextmanager
 def playing(plan: Plan, quick_build: bool = False) -> Iterator[Callable[[str], Tally]]:
     """A function that plays a phase."""
-    command = OWN_AGENTS if plan.protocol == "forwarding" else [consul_agents(quick_build)]
+    command = OWN_AGENTS if plan.protocol in OWN_PROTOCOLS else [consul_agents(quick_build)]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=HERE.parents[2], stdin=pipe, stdout=pipe, text=True) as process:
 

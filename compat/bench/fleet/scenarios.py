@@ -13,13 +13,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from compat.bench.fleet.measure import LONG_STEPS, measure
-from compat.bench.fleet.plan import FLEET_PHASES, GOSSIP_PHASES, LEADER_KILLED, Plan
+from compat.bench.fleet.plan import FLEET_PHASES, GOSSIP_PHASES, LEADER_KILLED, OWN_PROTOCOLS, Plan
 from compat.bench.fleet.player import consul_agents
 from compat.bench.fleet.servers import Servers
 from compat.bench.results import Results
 from compat.real_consul.consul_release import VERSION, is_the_release
 
-SCENARIOS = ("streaming", "blocking", "forwarding", "gossip", "one-change")
+SCENARIOS = ("streaming", "blocking", *OWN_PROTOCOLS, "gossip", "one-change")
 CONSUL = "consul"
 SUBSCRIBERS = 100
 
@@ -92,10 +92,10 @@ def run(arguments: argparse.Namespace, results: Results) -> None:
     if arguments.secure and "gossip" in arguments.scenarios:
         raise SystemExit("--secure: gossip is played without encryption and ACLs")
     arguments.programs = programs_of(arguments)
-    if set(arguments.scenarios) != {"forwarding"}:
+    if not set(arguments.scenarios) <= set(OWN_PROTOCOLS):
         consul_agents()
     for title, plan, phases in runs(arguments):
         results.table(title).notes.append(f"{arguments.rate} changes per second for {arguments.seconds:g} s.")
         for name in arguments.programs:
-            if (name, plan.protocol) != (CONSUL, "forwarding"):
+            if name != CONSUL or plan.protocol not in OWN_PROTOCOLS:
                 measure_program(name, title, plan, phases, arguments, results)

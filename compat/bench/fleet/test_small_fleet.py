@@ -39,6 +39,7 @@ def total(servers: Servers, counter: str) -> float:
     [
         ("streaming", True, "subscriptions_encoded"),
         ("blocking", False, "blocking_query_evaluated"),
+        ("default-views", True, "subscriptions_encoded"),
         ("forwarding", False, "blocking_query_evaluated"),
     ],
 )
@@ -74,11 +75,11 @@ def test_played_members_join_and_fail(tmp_path: Path) -> None:
 
 
 def test_the_table_shows_the_loss_of_the_leader() -> None:
-    command = [sys.executable, "-m", "compat.bench", "fleet", "forwarding", "--agents=10", "--seconds=0.2"]
+    command = [sys.executable, "-m", "compat.bench", "fleet", "views", "--agents=10", "--seconds=0.2"]
     command += ["--secure", "--kill-leader"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
-    assert "| 10 agents, forwarding, TLS and ACLs | pyconsul |" in ended.stdout
+    assert "| 10 agents, views, TLS and ACLs | pyconsul |" in ended.stdout
     assert "| leader killed: p99 until a watcher knows |" in ended.stdout
 
 

@@ -21,6 +21,7 @@ from pyconsul.api.catalog.queries import (
 )
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.mesh.central_config import instances_query
+from pyconsul.api.query import Query
 from pyconsul.api.schemas import list_of, ref
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
@@ -55,7 +56,7 @@ def state(call: Call) -> CatalogQuery:
 
 
 def service(call: Call) -> CatalogQuery | StreamQuery:
-    name, tags = call.argument_text, tag_filter(call)
+    name, tags = call.argument_text, tag_filter(call.query)
 
     def index(store: Store) -> int:
         return store.catalog.service_index(name)
@@ -133,14 +134,14 @@ def _instances(
     version: Callable[[Store], int] | None = None,
     matches: Callable[[Service], bool] = lambda instance: True,
 ) -> CatalogQuery:
-    wanted, of_peer = node_meta_filter(call), targets_peer(call)
+    wanted, of_peer = node_meta_filter(call.query), targets_peer(call)
 
     def own_rows(store: Store) -> Sequence[Service]:
-        only_passing(call)  # validates it here, so that the error response has the query's headers
+        only_passing(call.query)  # validates it here, so that the error response has the query's headers
         return [] if of_peer else rows(store)
 
     def find(store: Store, instances: Sequence[Service]) -> Iterator[Health]:
-        catalog, passing = store.catalog, only_passing(call)
+        catalog, passing = store.catalog, only_passing(call.query)
         for instance in filter(matches, instances):
             its_node = catalog.node(instance.node)
             if its_node is None or not has_meta(its_node, wanted):
@@ -160,7 +161,7 @@ def _checks(
     rows: Callable[[Store], list[Check]],
     watch: Callable[[Store, Wake], WatchHandle],
 ) -> CatalogQuery:
-    wanted = node_meta_filter(call)
+    wanted = node_meta_filter(call.query)
 
     def find(store: Store, some: Sequence[Check]) -> Iterator[Check]:
         for check in some:
@@ -183,11 +184,11 @@ def targets_peer(call: Call) -> bool:
     return bool(call.query.get("peer"))
 
 
-def only_passing(call: Call) -> bool:
+def only_passing(query: Query) -> bool:
     """Whether ``passing`` is set. It may have no value."""
-    if "passing" not in call.query:
+    if "passing" not in query:
         return False
-    value = call.query.get("passing")
+    value = query.get("passing")
     try:
         return parse_bool(value) if value else True
     except DecodeError as error:

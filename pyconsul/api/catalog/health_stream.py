@@ -93,7 +93,7 @@ class StreamQuery:
         call.options = msgspec.structs.replace(call.options, index=0)
         self.index, self.watch, self._info = plain.index, plain.watch, plain.info
         self._call = call
-        self._subject = _TaggedSubject(call.argument, connect, tags=frozenset() if connect else tag_filter(call))
+        self._subject = _TaggedSubject(call.argument, connect, tags=frozenset() if connect else tag_filter(call.query))
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         if refusal := self._call.api.consensus.health.refusal(ReadMode.STALE):
@@ -128,26 +128,52 @@ class StreamQuery:
             raise ending if isinstance(ending, CallerError) else CallerError(str(ending), 500)
 
 
-async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:
-    """The index and the JSON list of all instances, after each piece that ends with an index. Raises DecodeError."""
-    rows: dict[tuple[str, str], bytes] = {}
-    rest, index = b"", None
-    async for piece in pieces:
-        values, rest = _unpack(rest + piece)
+class InstanceRows:
+    """The instances that a stream has brought. ``size``: the bytes of their JSON."""
+
+    __slots__ = ("_is_sorted", "_json", "_rest", "_rows", "size")
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._rows: dict[tuple[str, str], bytes] = {}
+        self._rest = self._json = b""
+        self._is_sorted = True
+
+    def apply(self, piece: bytes) -> int | None:
+        """Returns the index, if the last complete value of the piece is one. Raises DecodeError."""
+        rows, index = self._rows, None
+        values, self._rest = _unpack(self._rest + piece)
         for value in values:
-            index = None
             match value:
                 case int():
                     index = value
+                    continue
                 case [str(node), str(service), bytes(row)]:
+                    self._is_sorted &= (node, service) in rows
+                    self.size += len(row) - len(rows.get((node, service), b""))
                     rows[node, service] = row
                 case [str(node), str(service), None]:
-                    rows.pop((node, service), None)
+                    self.size -= len(rows.pop((node, service), b""))
                 case _:
                     raise DecodeError("unreadable change of instances")
-        if values and index is not None:
-            rows = dict(sorted(rows.items()))
-            yield index, b"[%b]" % b",".join(rows.values())
+            index, self._json = None, b""
+        return index
+
+    def as_json(self) -> bytes:
+        """The list of all, by node and service ID."""
+        if not self._json:
+            if not self._is_sorted:
+                self._rows, self._is_sorted = dict(sorted(self._rows.items())), True
+            self._json = b"[%b]" % b",".join(self._rows.values())
+        return self._json
+
+
+async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:
+    """The index and the JSON list of all instances, after each piece that ends with an index. Raises DecodeError."""
+    rows = InstanceRows()
+    async for piece in pieces:
+        if (index := rows.apply(piece)) is not None:
+            yield index, rows.as_json()
 
 
 def _unpack(data: bytes) -> tuple[list[object], bytes]:

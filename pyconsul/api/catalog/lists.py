@@ -39,7 +39,7 @@ NO_NODE = {"Node": None, "Services": None}
 
 
 def nodes(call: Call) -> CatalogQuery:
-    wanted = node_meta_filter(call)
+    wanted = node_meta_filter(call.query)
 
     def index(store: Store) -> int:
         return store.catalog.nodes_index
@@ -57,7 +57,7 @@ def nodes(call: Call) -> CatalogQuery:
 
 def services(call: Call) -> CatalogQuery:
     """The names of all services, each with the tags of its instances."""
-    wanted, body_format = node_meta_filter(call), call.body_format
+    wanted, body_format = node_meta_filter(call.query), call.body_format
     tables = ("services", "nodes") if wanted else ("services",)
 
     def index(store: Store) -> int:
@@ -121,7 +121,7 @@ class Tags:
 
 
 def service(call: Call) -> CatalogQuery:
-    name, tags = call.argument_text, tag_filter(call)
+    name, tags = call.argument_text, tag_filter(call.query)
 
     def index(store: Store) -> int:
         return store.catalog.service_index(name)
@@ -169,7 +169,7 @@ def _instances(
     matches: Callable[[Service], bool] = lambda service: True,
 ) -> CatalogQuery:
     """Service instances with their nodes, filtered by ``node-meta``."""
-    wanted = node_meta_filter(call)
+    wanted = node_meta_filter(call.query)
 
     def find(store: Store, services: Sequence[Service]) -> Iterator[Instance]:
         return _with_nodes(store, filter(matches, services), wanted)

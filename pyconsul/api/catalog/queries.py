@@ -16,6 +16,7 @@ from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody
 from pyconsul.api.endpoint import AnyHandler, BlockingRead, Handler
 from pyconsul.api.errors import error_response
 from pyconsul.api.params import agent_cache_key, set_cached_mode
+from pyconsul.api.query import Query
 from pyconsul.api.state_query import SharedQuery, read_info, run_query
 from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Node, Service
@@ -201,10 +202,10 @@ class CachedRead(BlockingRead):
         return respond
 
 
-def node_meta_filter(call: Call) -> dict[str, str]:
+def node_meta_filter(query: Query) -> dict[str, str]:
     """The node metadata that ``node-meta`` requires. If a key is given twice, the last value counts."""
     wanted = {}
-    for pair in call.query.all("node-meta"):
+    for pair in query.all("node-meta"):
         key, _, value = pair.partition(":")
         wanted[key] = value
     return wanted
@@ -215,9 +216,9 @@ def has_meta(node: Node, wanted: dict[str, str]) -> bool:
     return all(meta.get(key) == value for key, value in wanted.items())
 
 
-def tag_filter(call: Call) -> frozenset[str]:
+def tag_filter(query: Query) -> frozenset[str]:
     """The tags that ``tag`` requires, in lower case. As a set, their number adds no work for each instance."""
-    return frozenset(map(str.lower, call.query.all("tag")))
+    return frozenset(map(str.lower, query.all("tag")))
 
 
 def has_tags(service: Service, wanted: frozenset[str]) -> bool:

@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 from weakref import WeakSet
 
 import msgspec
@@ -64,6 +64,16 @@ OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
 """Takes the response, and its body if that is streamed."""
 
 
+class EndlessReply(Protocol):
+    """The body of a stream, or a view."""
+
+    @property
+    def is_open(self) -> bool: ...
+
+    def abandon(self, reason: str) -> None:
+        """Ends it without the help of its server."""
+
+
 class ClientRpc:
     """A client agent's connections to the servers. A server that forwards to the leader passes its own ``pool``."""
 
@@ -87,10 +97,10 @@ class ClientRpc:
         """How long a forwarded HTTP request may wait for its response, unless it is meant to wait; 0 for no limit."""
         self.in_flight: defaultdict[str, dict[_RetriedRequest, None]] = defaultdict(dict)
         """The requests that wait for a response, by the address of their server."""
-        self.streams: defaultdict[str, WeakSet[ResponseBody]] = defaultdict(WeakSet)
-        """The response bodies that have no end, likewise."""
+        self.streams: defaultdict[str, WeakSet[EndlessReply]] = defaultdict(WeakSet)
+        """The replies that have no end, likewise."""
         self._time_slices = TimeSlices(clock)
-        self._random = random
+        self.random = random
         self._number = 0
 
     def http(
@@ -157,7 +167,7 @@ class ClientRpc:
 
     def pause(self) -> float:
         """The backoff after all servers have failed, in seconds."""
-        return ALL_FAILED_RETRY.delay(random=self._random)
+        return ALL_FAILED_RETRY.delay(random=self.random)
 
 
 class _RetriedRequest:
@@ -423,8 +433,12 @@ class HttpExchange(_RetriedRequest):
         call, rpc = self._call, self.rpc
         was_blocking = rpc.clock.monotonic() - self._sent_at > HELD_FACTOR * rpc.hold_seconds
         if was_blocking and call.method == b"GET" and _BLOCKS.search(call.target) and FILLS_CACHE not in call.headers:
-            self._patience = (wait_of(call.target) or DEFAULT_WAIT_SECONDS) - rpc.hold_seconds
+            self.outlast_outages()
         return self.retry_refused(self._body is None)
+
+    def outlast_outages(self) -> None:
+        """Retries refusals until the ``wait`` of the blocking query ends."""
+        self._patience = (wait_of(self._call.target) or DEFAULT_WAIT_SECONDS) - self.rpc.hold_seconds
 
     def _retry_unknown_route(self) -> bool:
         """The agent's cache gets the 404: its fallback for older servers also works while the newer ones are down."""

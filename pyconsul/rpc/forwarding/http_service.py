@@ -139,10 +139,8 @@ class HttpService:
             limit_reached("rpc.requests", CALLS_MAX, f"further requests of {connection.peer} are refused")
             reply(failure_of(OverloadedError("too many requests of this client agent in progress")), b"")
             return
-        if connection.time_slices is None:
-            connection.time_slices = self._time_slices.child()
-            connection.time_slices.address = connection.address
-        request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, connection.time_slices)
+        time_slices = connection.time_slices_under(self._time_slices)
+        request = running[call.id] = _InFlight(ReceivedBody() if call.streamed else None, time_slices)
 
         def done(answer: HttpAnswer, chunks: Chunks | None) -> None:
             request.chunks = chunks

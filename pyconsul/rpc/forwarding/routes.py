@@ -5,8 +5,10 @@ Paths, methods, blocked endpoints and allowed networks are checked before forwar
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
+
+from msgspec.structs import replace
 
 from pyconsul.api.blocking import buffered, in_task
 from pyconsul.api.cached_connect import FROM_CACHE
@@ -25,6 +27,9 @@ from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.event_relay import EventRelay, asks_for_events
 from pyconsul.rpc.forwarding.http_messages import CLIENT_HEADER, HttpAnswer
 from pyconsul.rpc.forwarding.response_body import ResponseBody
+from pyconsul.rpc.forwarding.view_messages import VIEWED_PATH
+from pyconsul.rpc.forwarding.view_queries import query_view
+from pyconsul.rpc.forwarding.views import HealthViews
 
 
 class ForwardedResponse(Deferred):
@@ -50,6 +55,9 @@ class ForwardedResponse(Deferred):
     def cancel(self) -> None:
         self._exchange.cancel()
         super().cancel()
+
+    def outlast_outages(self) -> None:
+        self._exchange.outlast_outages()
 
     def _on_response(self, result: HttpAnswer | PyconsulError, body: ResponseBody | None) -> None:
         if isinstance(result, PyconsulError):
@@ -83,15 +91,12 @@ class ForwardedBlockingQuery(ForwardedResponse):
         self._exchange.hurry()
 
 
-Forward = Callable[[Caller, Request, Query], Answer]
-
-
 class ForwardedEndpoint(Endpoint):
     """An endpoint that forwards requests to a server, which validates and authorizes them."""
 
     forwarded_to_server = True
 
-    def __init__(self, endpoint: Endpoint, path: str, forward: Forward) -> None:
+    def __init__(self, endpoint: Endpoint, path: str, rpc: ClientRpc) -> None:
         super().__init__(_refuse, endpoint.summary, endpoint.permission, guard=endpoint.guard)
         self.error_info = endpoint.error_info
         self.media_type = endpoint.media_type
@@ -100,17 +105,42 @@ class ForwardedEndpoint(Endpoint):
         self.parameters = endpoint.parameters
         self.bounds_staleness = False
         self.from_cache = FROM_CACHE.get(path)
-        self._forward = forward
+        self._rpc = rpc
 
     def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
-        return self._forward(caller, request, query)
+        return forward_request(self._rpc, caller, request, query)
+
+
+class ViewedEndpoint(ForwardedEndpoint):
+    """The health of a service. Its blocking queries are served from views where possible."""
+
+    def __init__(self, endpoint: Endpoint, path: str, rpc: ClientRpc) -> None:
+        super().__init__(endpoint, path, rpc)
+        self._views = HealthViews(rpc)
+
+    def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
+        if "index" in query:
+            call = Call(caller.api, caller, self, argument, query, headers=request.headers)
+            if answer := query_view(self._views, call, partial(self._forward_rest, caller, request, query)):
+                return answer
+        return super().serve(caller, request, argument, query)
+
+    def _forward_rest(
+        self, caller: Caller, request: Request, query: Query, seconds: float | None, was_blocking: bool
+    ) -> Answer:
+        if seconds is not None:  # of a repeated parameter, the first value counts
+            request = replace(request, target=request.target.replace(b"?", b"?wait=%dms&" % max(1, 1000 * seconds), 1))
+        forwarded = forward_request(self._rpc, caller, request, query)
+        if was_blocking:
+            forwarded.outlast_outages()
+        return forwarded
 
 
 def _refuse(call: Call) -> Response:
     raise CallerError("a client agent forwards nothing but HTTP requests", 500)
 
 
-def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Query) -> Answer:
+def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Query) -> ForwardedResponse:
     """Sends a request to a server, with the caller's node, settings and default token."""
     request.headers = {**request.headers, SETTINGS_HEADER: caller.settings.encode()}
     if (default := caller.effective_token("")) and not token_of(query, request.headers):
@@ -123,16 +153,16 @@ def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Que
 
 def client_routes(routes: Iterable[Route], rpc: ClientRpc) -> list[Route]:
     """The routes of a client agent."""
-    forward = partial(forward_request, rpc)
+
+    def at_client(endpoint: Endpoint, path: str) -> Endpoint:
+        if endpoint.agent_local:
+            return endpoint
+        return (ViewedEndpoint if path == VIEWED_PATH else ForwardedEndpoint)(endpoint, path, rpc)
+
     return [
         type(route)(
             route.template,
-            **{
-                method.decode(): endpoint
-                if endpoint.agent_local
-                else ForwardedEndpoint(endpoint, route.template, forward)
-                for method, endpoint in route.endpoints.items()
-            },
+            **{method.decode(): at_client(endpoint, route.template) for method, endpoint in route.endpoints.items()},
         )
         for route in routes
     ]

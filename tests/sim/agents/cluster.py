@@ -14,7 +14,7 @@ from tests.sim.agents.liveness import AT_SERVER_SECONDS, BOUND_SECONDS, Liveness
 from tests.sim.agents.machine import SERVERS, AgentMachine, Machine
 from tests.sim.agents.nemesis import FAULTS, Nemesis
 from tests.sim.agents.surroundings import surroundings
-from tests.sim.agents.users import Reader, Requester, Watcher, restore_backups
+from tests.sim.agents.users import HealthWatcher, Reader, Requester, Watcher, restore_backups
 from tests.sim.runtime import Runtime, Violation
 from tests.sim.servers.network import Network
 
@@ -111,7 +111,7 @@ class AgentSimulation:
         for each in self.clients:
             self.begin(Requester(self, each, pause_seconds=0.25).run())
             self.begin(Reader(self, [each]).run())
-            self.watchers += [Watcher(self, each), Watcher(self, each, stale=True)]
+            self.watchers += [kind(self, each, stale) for kind in (Watcher, HealthWatcher) for stale in (False, True)]
         for watcher in self.watchers:
             watcher.begin_anew()
         if self.setting.restores:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 NOT_APPLIED = b"No cluster leader"
 """A write that fails with these words was not carried out. Clients repeat it."""
 QUIET_SECONDS = 1.0
+MIRROR = "mirror"
 RETRY_SECONDS = 0.25
 RETRY_FIELD = re.compile(rb"^retry: ?(\d+)$", re.MULTILINE)
 
@@ -35,6 +36,17 @@ def _view(response: Response, keys: tuple[str, ...]) -> View | None:
         return None
     found = json.loads(response.body) if response.status == 200 else []
     return dict.fromkeys(keys) | {each["Key"]: _entry(each) for each in found}
+
+
+def _set_quiet_key(value: bytes) -> bytes:
+    """A transaction that also gives the value to an instance of ``MIRROR``, so that one history judges both."""
+    text = base64.b64encode(value).decode()
+    operations = [
+        {"KV": {"Verb": "set", "Key": QUIET_KEY, "Value": text}},
+        {"Node": {"Verb": "set", "Node": {"Node": "external", "Address": "10.9.9.9"}}},
+        {"Service": {"Verb": "set", "Node": "external", "Service": {"ID": MIRROR, "Service": MIRROR, "Tags": [text]}}},
+    ]
+    return json.dumps(operations).encode()
 
 
 class _User:
@@ -121,7 +133,7 @@ class Requester(_User):
         key, other = chance.sample(BUSY_KEYS, 2)
         if self.runtime.now - cluster.quiet_key_written_at > QUIET_SECONDS:
             cluster.quiet_key_written_at = self.runtime.now
-            return request(self.at, "PUT", f"/v1/kv/{QUIET_KEY}", value)
+            return request(self.at, "PUT", "/v1/txn", _set_quiet_key(value))
         kind = chance.choice(["set", "set", "cas", "txn"])
         if kind == "txn":
             put = {"Verb": "set", "Key": key, "Value": base64.b64encode(value).decode()}
@@ -133,6 +145,8 @@ class Requester(_User):
 class Watcher(_User):
     """One blocking query after the other. None may fail at a usable agent: a lock holder would give up its lock."""
 
+    PATH = f"/v1/kv/{QUIET_KEY}"
+
     def __init__(self, cluster: AgentSimulation, at: AgentMachine, stale: bool = False) -> None:
         super().__init__(cluster, at)
         self._stale = stale
@@ -142,6 +156,9 @@ class Watcher(_User):
 
     def _waits_since(self) -> float:
         return max(self.history.outdated_since(self.name, self._view), self.liveness.unusable.until(self.at))
+
+    def _view_of(self, response: Response) -> View | None:
+        return _view(response, (QUIET_KEY,))
 
     def begin_anew(self) -> None:
         """Forgets its index, as it has to after a recovery."""
@@ -154,9 +171,9 @@ class Watcher(_User):
         while True:
             replacements_before, replacements = replacements, self.history.replacements
             called, floor = self.runtime.now, self.history.floor
-            target = f"/v1/kv/{QUIET_KEY}?index={index}" + "&stale" * self._stale
+            target = f"{self.PATH}?index={index}" + "&stale" * self._stale
             response = await request(self.at, "GET", target, seconds_max=None)
-            view = _view(response, (QUIET_KEY,))
+            view = self._view_of(response)
             if view is None:
                 replacements = replacements_before
                 if self.liveness.unusable.until(self.at) < called:
@@ -170,6 +187,19 @@ class Watcher(_User):
                 if index < before and replacements_before == self.history.replacements:
                     raise Violation(f"{self.name}: its index goes back from {before} to {index}")
             self.cluster.count("blocking queries")
+
+
+class HealthWatcher(Watcher):
+    """Watches the service that mirrors the key. A client agent serves that from a materialized view."""
+
+    PATH = f"/v1/health/service/{MIRROR}"
+
+    def _view_of(self, response: Response) -> View | None:
+        if response.status != 200:
+            return None
+        self.cluster.count(f"health by {response.headers['x-consul-query-backend']}")
+        services = [each["Service"] for each in json.loads(response.body)]
+        return {QUIET_KEY: next(((base64.b64decode(each["Tags"][0]), each["ModifyIndex"]) for each in services), None)}
 
 
 class Reader(_User):

@@ -40,7 +40,7 @@ NEAR = text("near", "Source.Node")._replace(
 _NODE_META = FieldMap(
     ("node-meta",),
     lambda argument: [("node-meta", f"{name}:{value}") for name, value in argument.pairs("NodeMetaFilters")],
-    lambda call: {"NodeMetaFilters": node_meta_filter(call)},
+    lambda call: {"NodeMetaFilters": node_meta_filter(call.query)},
 )
 _MERGED = flag("merge-central-config", "MergeCentralConfig")
 
@@ -75,7 +75,7 @@ def _instances(endpoint: str, *mappings: FieldMap, respond: render.Respond | Non
 
 
 def _passing(call: Call, instances: list[Fields] | None) -> list[Fields] | None:
-    if not only_passing(call):
+    if not only_passing(call.query):
         return instances
     return [each for each in instances or () if all(check["Status"] == PASSING for check in each["Checks"] or ())]
 

@@ -17,6 +17,7 @@ from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import HttpCall
 from pyconsul.rpc.forwarding.http_service import HttpService
 from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.view_service import ViewService
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices
@@ -74,8 +75,15 @@ async def connected(
     agent = MemoryAgent(agent_config(**server) if server else None)
     if acls:
         await agent.with_acls()
+    async with connected_to(agent, client) as pair:
+        yield pair
+
+
+@asynccontextmanager
+async def connected_to(agent: MemoryAgent, client: dict[str, Any] | None = None) -> AsyncIterator[Pair]:
     pair, answering, listener = Pair(agent, client or {}), RpcServer(), Listener(logging.getLogger("test"))
     pair.service.register(answering)
+    ViewService(answering, agent.publisher, listener.time_slices)
     listener.protocols[RPC_PROTOCOL] = answering.accept
     pair.port = await listener.start("127.0.0.1", 0)
     pair.connect()

@@ -43,7 +43,9 @@ class Connection:
 
     from_server = closed = False
     address = "10.0.0.1"
-    time_slices: TimeSlices | None = None
+
+    def time_slices_under(self, parent: TimeSlices) -> TimeSlices:
+        return parent.child()
 
 
 def served(server: RpcServer, method: Method[A, Any], argument: A, reply: Reply) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.model.history import Author
+from pyconsul.net.connection import FrameConnection
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.rpc.forwarding.http_messages import HttpAnswer, HttpCall
 from pyconsul.rpc.forwarding.http_service import Chunks, HttpService, OnHttpAnswer
@@ -36,7 +37,8 @@ class Connection:
     """The part of a FrameConnection that this needs."""
 
     time_slices: TimeSlices | None = None
-    address = "10.0.0.1"
+    address, is_behind = "10.0.0.1", False
+    time_slices_under = FrameConnection.time_slices_under
 
 
 async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection() -> None:

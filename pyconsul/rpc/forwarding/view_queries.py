@@ -1,0 +1,146 @@
+"""Serves blocking queries of a service's health from a client agent's views (docs/design/views.md).
+
+A query is answered only by an update that arrives after it. So each response has the server's index and headers, and
+follows the server's check of the token. Whatever a view cannot do as a server would is forwarded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pyconsul.api.blocking import wait_seconds
+from pyconsul.api.call import Call
+from pyconsul.api.catalog.health_stream import SUBSCRIBE
+from pyconsul.api.errors import error_response
+from pyconsul.api.params import read_options, reject_tenancy
+from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.errors import CallerError
+from pyconsul.net.http.response import Answer, Deferred, Response, json_bytes
+from pyconsul.net.http.response_info import STREAMING, ResponseInfo
+from pyconsul.rpc.forwarding.view_messages import ViewKey, ViewUpdate
+from pyconsul.rpc.forwarding.views import HealthView, HealthViews
+from pyconsul.server.backend import ReadMode
+
+SELECTORS = frozenset((b"tag", b"node-meta", b"passing"))
+PARAMETERS = frozenset(
+    (*map(bytes.decode, SELECTORS), "dc", "index", "wait", "token", "stale", "max_stale", "leader", "consistent")
+)
+"""A query with any other parameter is forwarded."""
+
+ForwardRest = Callable[[float | None, bool], Answer]
+"""Forwards the query. Takes the seconds that remain of its wait, if they are known, and whether it was blocking."""
+
+
+def query_view(views: HealthViews, call: Call, forward: ForwardRest) -> Deferred | None:
+    """None if no view serves the request. That includes invalid ones, whose errors the server knows."""
+    query, api = call.query, call.api
+    if not (call.argument and api.config.use_streaming_backend and PARAMETERS.issuperset(query.names)):
+        return None
+    if SUBSCRIBE in call.headers or call.datacenter not in ("", api.backend.datacenter):
+        return None
+    try:
+        call.options = read_options(call)
+        reject_tenancy(call)
+    except CallerError:
+        return None
+    if not call.options.index:
+        return None
+    parameters = tuple([pair for pair in query.selectors if pair[0] in SELECTORS])
+    key = ViewKey(call.argument, parameters, call.effective_token.encode("utf-8", "surrogateescape"), call.options.mode)
+    if (view := views.find(key)) is not None:
+        return ViewQuery(call, view, forward, opens=False)
+    view = views.open(key, call.caller.node)
+    return None if view is None else ViewQuery(call, view, forward, opens=True)
+
+
+class ViewQuery(Deferred):
+    """A blocking query that waits at a view. ``opens``: the view was opened for it."""
+
+    __slots__ = (
+        "_barrier", "_began", "_call", "_due", "_forward", "_is_blocking", "_is_over", "_is_waiting", "_max_stale_ms",
+        "_view", "_wait_seconds",
+    )  # fmt: skip
+
+    def __init__(self, call: Call, view: HealthView, forward: ForwardRest, *, opens: bool) -> None:
+        super().__init__()
+        self._call, self._view, self._forward = call, view, forward
+        self._began = call.api.clock.monotonic()
+        self._wait_seconds = call.options.wait_ns / SECOND if call.options.wait_ns > 0 else None
+        self._max_stale_ms = parse_duration(given) * 1000 / SECOND if (given := call.query.get("max_stale")) else 0.0
+        self._due = 0.0
+        self._is_waiting, self._is_blocking, self._is_over = True, False, False
+        self._barrier = 1
+        """No update with a lower barrier answers it."""
+        view.watch(self._woken)
+        update, is_stale = view.update, call.options.mode is ReadMode.STALE and not self._max_stale_ms
+        if is_stale and update is not None and update.index <= call.options.index:
+            self._block(update)
+        elif not opens:
+            self._barrier = view.next_barrier()
+
+    @property
+    def waits_for_news(self) -> bool:
+        return self._is_waiting or super().waits_for_news
+
+    def hurry(self) -> None:
+        super().hurry()
+        self._expire()
+
+    def cancel(self) -> None:
+        self._stop_waiting()
+        super().cancel()
+
+    def _block(self, update: ViewUpdate) -> None:
+        api, self._is_blocking = self._call.api, True
+        self._wait_seconds = wait_seconds(api, self._call.options.wait_ns, update)
+        self._due = api.timeouts.start(self._began + self._wait_seconds - api.clock.monotonic(), self._expire)
+
+    def _expire(self) -> None:
+        """The view may have been silent because its server is cut off, so the response needs a new update."""
+        if self._is_waiting and not self._is_over:
+            self._is_over, self._barrier = True, self._view.next_barrier()
+
+    def _woken(self) -> None:
+        self._call.caller.time_slices.later(self._recheck)
+
+    def _recheck(self) -> None:
+        if not self._is_waiting:
+            return
+        try:
+            answer = self._answer()
+        except Exception as error:
+            answer = error_response(error)
+        if answer is not None:
+            self._stop_waiting()
+            self.follow(answer)
+
+    def _answer(self) -> Answer | None:
+        view, update = self._view, self._view.update
+        if not view.is_open:
+            return self._forward_rest()
+        if update is None or update.barrier < self._barrier:
+            return None
+        if 0 < self._max_stale_ms < update.last_contact_ms:
+            return self._forward_rest()
+        if update.index > self._call.options.index or self._is_over:
+            return self._response(update)
+        if not self._is_blocking:
+            self._block(update)
+        return None
+
+    def _response(self, update: ViewUpdate) -> Response:
+        mode = self._call.options.mode
+        last_contact_ms = update.last_contact_ms if mode is ReadMode.STALE else 0
+        info = ResponseInfo(update.index, update.known_leader, last_contact_ms, STREAMING, mode.value)
+        return json_bytes(self._view.rows.as_json(), info=info)
+
+    def _forward_rest(self) -> Answer:
+        if self._is_over or self._view.was_replaced:
+            return self._forward(0.0, False)
+        waited = self._call.api.clock.monotonic() - self._began
+        return self._forward(None if self._wait_seconds is None else self._wait_seconds - waited, self._is_blocking)
+
+    def _stop_waiting(self) -> None:
+        self._is_waiting = False
+        self._view.unwatch(self._woken)
+        self._call.api.timeouts.cancel(self._due, self._expire)
