@@ -17,9 +17,13 @@ PREFIX_BYTES = 5
 Kind = Callable[[int, Any], bytes]
 """Encodes a field with this number; nothing for a zero value."""
 
+_ONE_BYTE = [bytes((value,)) for value in range(128)]
+
 
 def varint(value: int) -> bytes:
     """Negative numbers are encoded as 64-bit two's complement."""
+    if 0 <= value < 128:
+        return _ONE_BYTE[value]
     value &= 2**64 - 1
     found = bytearray()
     while value > 127:

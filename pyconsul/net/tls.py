@@ -107,7 +107,16 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._refuse("too many handshakes at once")
             return
         self._counted = address
-        self._timer = fair_timeout(self._server.first_steps, self._server.handshake_seconds, self.abort)
+        self._timer = fair_timeout(self._server.first_steps, self._server.handshake_seconds, self._on_timeout)
+
+    def _on_timeout(self) -> None:
+        self._steps.later(self._abort_unfinished)  # behind a step of its own, which may complete the handshake
+
+    def _abort_unfinished(self) -> None:
+        if self._above is None and not self._ended:
+            if self._server.for_agents:  # browsers open connections that they never use
+                self._server.refusals.log(self._below, "no TLS handshake in time")
+            self.abort()
 
     def data_received(self, data: bytes) -> None:
         if self._ended:

@@ -17,13 +17,13 @@ from pyconsul.agent.rpc_tls import trust_agent_roots
 from pyconsul.errors import RpcError
 from pyconsul.formats import FORMAT_1
 from pyconsul.net.dial import Dialer
-from pyconsul.net.frames import CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL
+from pyconsul.net.frames import CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL, TLS_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.method import Method
 from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.net.rpc import RpcServer
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.net.tls import TlsServer
+from pyconsul.net.tls import HANDSHAKE_RECORD, TlsServer
 from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.time_slices import TimeSlices
@@ -258,6 +258,29 @@ async def test_a_raft_peer_does_not_wait_for_the_handshakes_of_others(port: Port
     client = RpcClient(port.address, dialler(certificates, "server"))
     assert await client.invoke(READ, b"1", None) == b"1"
     client.close()
+
+
+@pytest.mark.virtual_time
+async def test_the_handshake_timeout_excludes_the_wait_for_the_last_step(
+    port: Port, certificates: Certificates
+) -> None:
+    tls = port.listener.tls
+    tls.later_steps.hold()
+    connection = await dialler(certificates, "client").dial(port.address, RPC_PROTOCOL, print, lambda *_: None)
+    await asyncio.sleep(2 * tls.handshake_seconds)
+    tls.later_steps.release()
+    await asyncio.sleep(1)
+    assert not connection.closed
+    connection.close()
+
+
+@pytest.mark.virtual_time
+async def test_an_unfinished_handshake_is_closed_and_logged(port: Port, caplog: pytest.LogCaptureFixture) -> None:
+    reader, writer = await asyncio.open_connection(*port.address.split(":"))
+    writer.write(bytes([TLS_PROTOCOL, HANDSHAKE_RECORD]))
+    assert await reader.read() == b""
+    assert "no TLS handshake in time" in str([vars(record) for record in caplog.records])
+    writer.close()
 
 
 async def test_a_closed_connection_is_freed_without_the_collector(port: Port, certificates: Certificates) -> None:

@@ -263,7 +263,8 @@ async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -
 
 @pytest.mark.parametrize("target", [HEALTH, "/v1/catalog/services?cached", "/v1/health/ingress/web?cached"])
 async def test_requests_leave_no_cycles_which_would_leak_once_frozen(pair: Pair, target: str) -> None:
-    gc.collect()
+    for _ in range(3):  # the garbage of earlier tests may need several passes, because of its finalizers
+        gc.collect()
     gc.set_debug(gc.DEBUG_SAVEALL)
     try:
         await pair.ask(f"{target}&index=999&wait=1ms")

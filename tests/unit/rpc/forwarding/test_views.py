@@ -10,6 +10,8 @@ import pytest
 from pyconsul.errors import NoLeaderError
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.rpc.forwarding import view_messages, views
+from pyconsul.rpc.forwarding.view_queries import ViewQuery
+from pyconsul.rpc.forwarding.view_service import ViewSubscription
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state import feed
 from pyconsul.state.fsm.commands import Register
@@ -269,7 +271,8 @@ async def test_a_query_that_was_blocking_outlasts_an_outage(pair):
 async def test_an_old_view_is_replaced_and_an_unused_one_is_freed_at_both_ends(pair, monkeypatch):
     for name, seconds in (("IDLE_SECONDS", 0.5), ("LIFETIME_SECONDS_MIN", 2), ("LIFETIME_SECONDS_MAX", 2)):
         monkeypatch.setattr(views, name, seconds)
-    gc.freeze()  # hides the objects of earlier tests
+    kinds = (views.HealthView, ViewQuery, ViewSubscription)
+    earlier = {each for each in gc.get_objects() if type(each) in kinds}
     gc.disable()
     try:
         old = await blocked(pair)
@@ -280,11 +283,9 @@ async def test_an_old_view_is_replaced_and_an_unused_one_is_freed_at_both_ends(p
         assert await old == await new
         await until(lambda: not len(pair.server.publisher), seconds=2)
         await settle()
-        kinds = {type(each).__name__ for each in gc.get_objects()}
+        assert {each for each in gc.get_objects() if type(each) in kinds} == earlier
     finally:
-        gc.unfreeze()
         gc.enable()
-    assert not kinds & {"HealthView", "ViewQuery", "ViewSubscription"}
     assert not pair.rpc.addresses_in_use()
 
 
