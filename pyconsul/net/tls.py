@@ -110,7 +110,10 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._timer = fair_timeout(self._server.first_steps, self._server.handshake_seconds, self._on_timeout)
 
     def _on_timeout(self) -> None:
-        self._steps.later(self._abort_unfinished)  # behind a step of its own, which may complete the handshake
+        if self._step_queued:  # it may complete the handshake
+            self._steps.later(self._abort_unfinished)
+        else:
+            self._abort_unfinished()
 
     def _abort_unfinished(self) -> None:
         if self._above is None and not self._ended:

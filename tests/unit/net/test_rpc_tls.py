@@ -10,6 +10,7 @@ import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -96,7 +97,7 @@ async def port(certificates: Certificates) -> AsyncIterator[Port]:
     raft = RaftTransport(logging.getLogger("test"), take)
     listener.protocols.update({RPC_PROTOCOL: rpc.accept, RAFT_PROTOCOL: raft.accept, CERTIFY_PROTOCOL: rpc.accept})
     context = certificates.context("server", accepts=True)
-    listener.tls = TlsServer(context, TimeSlices(SystemClock()), listener.refusals, 30.0)
+    listener.tls = TlsServer(context, TimeSlices(SystemClock()), listener.refusals, 30.0, for_agents=True)
     found.address = f"127.0.0.1:{await listener.start('127.0.0.1', 0)}"
     yield found
     await listener.stop()
@@ -266,7 +267,7 @@ async def test_the_handshake_timeout_excludes_the_wait_for_the_last_step(
 ) -> None:
     tls = port.listener.tls
     tls.later_steps.hold()
-    connection = await dialler(certificates, "client").dial(port.address, RPC_PROTOCOL, print, lambda *_: None)
+    connection = await dialler(certificates, "client").dial(port.address, RPC_PROTOCOL, Mock(), Mock())
     await asyncio.sleep(2 * tls.handshake_seconds)
     tls.later_steps.release()
     await asyncio.sleep(1)
