@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -97,7 +97,7 @@ class ClientRpc:
         """How long a forwarded HTTP request may wait for its response, unless it is meant to wait; 0 for no limit."""
         self.in_flight: defaultdict[str, dict[_RetriedRequest, None]] = defaultdict(dict)
         """The requests that wait for a response, by the address of their server."""
-        self.streams: defaultdict[str, WeakSet[EndlessReply]] = defaultdict(WeakSet)
+        self.streams: defaultdict[str, WeakKeyDictionary[EndlessReply, None]] = defaultdict(WeakKeyDictionary)
         """The replies that have no end, likewise."""
         self._time_slices = TimeSlices(clock)
         self.random = random
@@ -469,7 +469,7 @@ class HttpExchange(_RetriedRequest):
         assert self.client is not None
         body = ResponseBody(self.client, self._call.id) if answer.streamed else None
         if body is not None and is_endless:
-            self.rpc.streams[self.address].add(body)
+            self.rpc.streams[self.address][body] = None
         self.stop()
         self._respond(answer, body)
 

@@ -47,36 +47,44 @@ def query_view(views: HealthViews, call: Call, forward: ForwardRest) -> Deferred
         return None
     parameters = tuple([pair for pair in query.selectors if pair[0] in SELECTORS])
     key = ViewKey(call.argument, parameters, call.effective_token.encode("utf-8", "surrogateescape"), call.options.mode)
-    if (view := views.find(key)) is not None:
-        return ViewQuery(call, view, forward, opens=False)
-    view = views.open(key, call.caller.node)
-    return None if view is None else ViewQuery(call, view, forward, opens=True)
+    waiting = ViewQuery(views, call, forward)
+    return waiting if waiting.attach(key) else None
 
 
 class ViewQuery(Deferred):
-    """A blocking query that waits at a view. ``opens``: the view was opened for it."""
+    """A blocking query that waits at a view."""
 
     __slots__ = (
         "_barrier", "_began", "_call", "_due", "_forward", "_is_blocking", "_is_over", "_is_waiting", "_max_stale_ms",
-        "_view", "_wait_seconds",
+        "_view", "_views", "_wait_seconds",
     )  # fmt: skip
+    _view: HealthView
+    _barrier: int
+    """No update with a lower barrier answers it."""
 
-    def __init__(self, call: Call, view: HealthView, forward: ForwardRest, *, opens: bool) -> None:
+    def __init__(self, views: HealthViews, call: Call, forward: ForwardRest) -> None:
         super().__init__()
-        self._call, self._view, self._forward = call, view, forward
+        self._views, self._call, self._forward = views, call, forward
         self._began = call.api.clock.monotonic()
         self._wait_seconds = call.options.wait_ns / SECOND if call.options.wait_ns > 0 else None
         self._max_stale_ms = parse_duration(given) * 1000 / SECOND if (given := call.query.get("max_stale")) else 0.0
         self._due = 0.0
         self._is_waiting, self._is_blocking, self._is_over = True, False, False
-        self._barrier = 1
-        """No update with a lower barrier answers it."""
+
+    def attach(self, key: ViewKey) -> bool:
+        """Waits at the view with this key, which is opened if necessary. Returns whether there is one."""
+        found = self._views.find(key)
+        view = found or self._views.open(key, self._call.caller.node)
+        if view is None:
+            return False
+        self._view, self._barrier = view, 1
         view.watch(self._woken)
-        update, is_stale = view.update, call.options.mode is ReadMode.STALE and not self._max_stale_ms
-        if is_stale and update is not None and update.index <= call.options.index:
+        update, is_stale = view.update, key.mode is ReadMode.STALE and not self._max_stale_ms
+        if is_stale and update is not None and update.index <= self._call.options.index:
             self._block(update)
-        elif not opens:
+        elif found is not None:
             self._barrier = view.next_barrier()
+        return True
 
     @property
     def waits_for_news(self) -> bool:
@@ -91,6 +99,8 @@ class ViewQuery(Deferred):
         super().cancel()
 
     def _block(self, update: ViewUpdate) -> None:
+        if self._is_blocking:
+            return
         api, self._is_blocking = self._call.api, True
         self._wait_seconds = wait_seconds(api, self._call.options.wait_ns, update)
         self._due = api.timeouts.start(self._began + self._wait_seconds - api.clock.monotonic(), self._expire)
@@ -117,15 +127,15 @@ class ViewQuery(Deferred):
     def _answer(self) -> Answer | None:
         view, update = self._view, self._view.update
         if not view.is_open:
-            return self._forward_rest()
+            moves = view.has_worked and self._is_blocking and not (self._is_over or view.was_replaced)
+            return None if moves and self.attach(view.key) else self._forward_rest()
         if update is None or update.barrier < self._barrier:
             return None
         if 0 < self._max_stale_ms < update.last_contact_ms:
             return self._forward_rest()
         if update.index > self._call.options.index or self._is_over:
             return self._response(update)
-        if not self._is_blocking:
-            self._block(update)
+        self._block(update)
         return None
 
     def _response(self, update: ViewUpdate) -> Response:

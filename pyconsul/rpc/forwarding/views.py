@@ -1,6 +1,7 @@
 """A client agent's materialized views: copies of a service's instances that a server keeps current.
 
-A view never reconnects. Once it has ended, its queries are forwarded (view_queries.py). Design: docs/design/views.md.
+A view never reconnects. Once it has ended, its queries open another one or are forwarded (view_queries.py).
+Design: docs/design/views.md.
 """
 
 from __future__ import annotations
@@ -105,8 +106,13 @@ class HealthView:
         self._id, self._client = rpc.next_id(), rpc.pool.client(address)
         self._call = self._client.call(VIEW_OPEN, (self._id, node, key), self._on_reply)
         self._timer = asyncio.get_running_loop().call_later(IDLE_SECONDS, self._close_if_idle)
-        rpc.streams[address].add(self)
+        rpc.streams[address][self] = None
         rpc.sent.total += 1
+
+    @property
+    def has_worked(self) -> bool:
+        """Whether its server has confirmed a barrier."""
+        return self._barrier_confirmed > 0
 
     def watch(self, wake: Callable[[], None]) -> None:
         """Calls ``wake`` after each complete update, and at the end."""
@@ -181,4 +187,5 @@ class HealthView:
         self._timer.cancel()
         self._views.remove(self, is_unsuitable=is_unsuitable)
         self.update, self.rows = None, InstanceRows()
-        call_each(list(self._watchers))
+        watchers, self._watchers = self._watchers, {}
+        call_each(watchers)

@@ -17,7 +17,7 @@ from pyconsul.state import feed
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import META
-from tests.kit.memory import MANAGEMENT, in_progress, index_of
+from tests.kit.memory import MANAGEMENT, index_of
 from tests.kit.virtual_time import elapsed, settle, until
 from tests.support.settable_health import SettableHealth
 from tests.support.two_servers import EVERYTHING, SECRETS, TwoServers
@@ -244,7 +244,7 @@ async def test_a_query_of_a_stopping_agent_returns_at_once(pair):
 
 
 @pytest.mark.parametrize("fault", ["connection lost", "server left", "server sick"])
-async def test_the_query_of_an_ended_view_is_forwarded_with_the_rest_of_its_wait(pair, fault):
+async def test_the_query_of_an_ended_view_goes_on_with_the_rest_of_its_wait(pair, fault):
     query, address = await blocked(pair, "wait=8s"), f"127.0.0.1:{pair.port}"
     await asyncio.sleep(4)
     assert pair.rpc.addresses_in_use() == {address}
@@ -252,8 +252,8 @@ async def test_the_query_of_an_ended_view_is_forwarded_with_the_rest_of_its_wait
         pair.health.refuse(ReadMode.DEFAULT)
     else:
         (pair.rpc.leave if fault == "server left" else pair.rpc.pool.drop)(address, "a test")
-    await until(lambda: in_progress(pair.service) and not len(pair.server.publisher))
-    assert nodes(await query) == ["n1"]
+    reply, is_forwarded = await query, fault == "server sick"
+    assert (nodes(reply), len(pair.calls), len(pair.server.publisher)) == (["n1"], is_forwarded, not is_forwarded)
     assert 8 <= elapsed() < 11
 
 
