@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+
+from msgspec.structs import replace
 
 from compat.bench.fleet.plan import LEADER_KILLED, Plan, Tally
 from compat.bench.fleet.player import playing
@@ -14,6 +17,7 @@ AddRow = Callable[[str, float, str], None]
 """Takes the title of a row, its value and the unit."""
 
 LONG_STEPS = "steps over 50 ms"
+OBSERVERS = 30
 
 
 def measure(servers: Servers, plan: Plan, phases: Sequence[str], add: AddRow) -> str:
@@ -38,12 +42,26 @@ def measure(servers: Servers, plan: Plan, phases: Sequence[str], add: AddRow) ->
             return "" if _measure_phase(servers, plan, LEADER_KILLED, play, add) else LEADER_KILLED
 
 
+@contextmanager
+def _observed(plan: Plan, phase: str, add: AddRow) -> Iterator[None]:
+    """A few more agents follow the service that all follow. They are the last that the servers write to, and have a
+    process of their own, so their latency lacks the time that the played agents wait for each other.
+    """
+    with playing(replace(plan, agents=OBSERVERS, watches=1, seconds=2.0)) as play:
+        play("follow")
+        yield
+        if (tally := play("idle")).delivered:
+            add(f"{phase}: p99 at the observers", tally.p99_ms, "ms")
+
+
 def _measure_phase(servers: Servers, plan: Plan, phase: str, play: Callable[[str], Tally], add: AddRow) -> bool:
     """Returns whether it has finished."""
-    began, before = time.monotonic(), servers.processor_seconds()
-    tally = play(phase)
-    seconds, used = time.monotonic() - began, servers.processor_seconds() - before
+    with _observed(plan, phase, add) if phase == "changes" and plan.agents > 10 * OBSERVERS else nullcontext():
+        began, before = time.monotonic(), servers.processor_seconds()
+        tally = play(phase)
+        seconds, used = time.monotonic() - began, servers.processor_seconds() - before
     add(f"{phase}: CPU", used, "s")
+    add(f"{phase}: CPU of the played agents", tally.cpu_seconds, "s")
     add(f"{phase}: {'duration' if tally.finished else 'given up after'}", seconds, "s")
     if phase == "changes":
         add("changes: CPU for each", used / plan.changes * 1000, "ms")

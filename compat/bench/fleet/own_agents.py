@@ -8,13 +8,13 @@ from __future__ import annotations
 import asyncio
 import gc
 import json
+import logging
 import random
 import re
 import ssl
 import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine
-from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, TypeVar
@@ -36,8 +36,10 @@ from pyconsul.rpc.forwarding.consensus import ClientConsensus
 from pyconsul.rpc.forwarding.http_messages import HttpAnswer
 from pyconsul.rpc.forwarding.routes import ViewedEndpoint
 from pyconsul.rpc.forwarding.server_list import ServerList
+from pyconsul.rpc.forwarding.server_monitor import POLL_SECONDS, POLLS_PER_SERVER_MAX
 from pyconsul.rpc.forwarding.view_messages import VIEWED_PATH
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.rpc_methods import SERVER_HEALTH
 from pyconsul.server.tags import parse_server, server_tags
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock
@@ -51,17 +53,9 @@ ALIVE = 1
 STAMP = re.compile(rb'"Output":"(\d+)"')
 (HEALTH,) = (route.endpoints[b"GET"] for route in ROUTES if route.template == VIEWED_PATH)
 
-source_address = ContextVar[str]("source_address")
 parsed = lru_cache(Query.parse)
 stamps: dict[tuple[int, int], int] = {}
 """The newest stamp by service and index, so that thousands of equal responses are searched once."""
-
-
-class LoopOfManyHosts(uvloop.Loop):
-    """Connects from the address of the agent that asks, since servers limit the connections of each address."""
-
-    def create_connection(self, *arguments: Any, **options: Any) -> Any:
-        return super().create_connection(*arguments, local_addr=(source_address.get(), 0), **options)
 
 
 class Counts:
@@ -97,6 +91,7 @@ class Agent:
         servers.update([parse_server(address, address, ALIVE, tags) for address in plan.servers])
         self._rpc = ClientRpc(servers, SystemClock(), random, HOLD_SECONDS)
         self._rpc.dialer.context, self._rpc.dialer.server_name = tls, "server.dc1.consul" if tls else ""
+        self._rpc.dialer.bind(self._node.address, logging.getLogger())  # servers limit the connections of each address
         self._consensus = ClientConsensus(self._rpc, self._node.node, lambda command: self._token)
         self._caller = msgspec.structs.replace(caller, node=self._node.node)
         self._health = ViewedEndpoint(HEALTH, VIEWED_PATH, self._rpc).serve
@@ -104,7 +99,6 @@ class Agent:
         self._mode = b"" if plan.protocol == "default-views" else b"stale&"
 
     async def _retried(self, request: Callable[[], Awaitable[T]]) -> T:
-        source_address.set(self._node.address)
         while True:
             try:
                 return await request()
@@ -153,6 +147,11 @@ class Agent:
         body = json.dumps({"Node": self._node.node, "Coord": position}).encode()
         await self._http(b"PUT", "/v1/coordinate/update", body)
 
+    async def poll_servers(self) -> None:
+        """The requests of ``ServerMonitor``, which would take the delays of this process for those of a server."""
+        for address in self._rpc.addresses_in_use():
+            self._rpc.pool.client(address).call(SERVER_HEALTH, None, lambda failure, report: None)
+
     async def read_own_node(self) -> None:
         await self._retried(lambda: self._consensus.read(ReadMode.STALE))
 
@@ -187,9 +186,11 @@ class Fleet:
 
     async def _follow(self) -> None:
         count = self._plan.agents
+        poll_seconds = max(POLL_SECONDS, count / len(self._plan.servers) / POLLS_PER_SERVER_MAX)
         for number, agent in enumerate(self._agents):
             self._tasks.create_task(every(max(15, count / 64), agent.send_coordinate))
             self._tasks.create_task(every(60 * (1 + ((count - 1) // 128).bit_length()), agent.read_own_node))
+            self._tasks.create_task(every(poll_seconds, agent.poll_servers))
             for watch in range(self._plan.watches):
                 self._watchers.append(Watcher(watch and (number * 7 + watch * 13) % self._services))
                 self._tasks.create_task(agent.follow(self._watchers[-1]))
@@ -244,5 +245,5 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
-    with asyncio.Runner(loop_factory=LoopOfManyHosts) as runner:
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(main())

@@ -67,3 +67,5 @@ class Tally(msgspec.Struct, frozen=True):
     delivered: int
     p50_ms: float | None = None
     p99_ms: float | None = None
+    cpu_seconds: float = 0.0
+    """Of the player's process; ``playing`` adds it."""

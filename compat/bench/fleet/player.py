@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -42,13 +43,16 @@ def playing(plan: Plan, quick_build: bool = False) -> Iterator[Callable[[str], T
     command = OWN_AGENTS if plan.protocol in OWN_PROTOCOLS else [consul_agents(quick_build)]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=HERE.parents[2], stdin=pipe, stdout=pipe, text=True) as process:
+        cpu_clock = ~process.pid << 3 | 2  # as clock_getcpuclockid(3) returns it
 
         def play(phase: str) -> Tally:
             assert process.stdout is not None
+            before = time.clock_gettime(cpu_clock)
             print(phase, file=process.stdin, flush=True)
             if not (line := process.stdout.readline()):
                 raise RuntimeError(f"the player ended with {process.wait()} in the phase {phase!r}")
-            return msgspec.json.decode(line, type=Tally)
+            used = time.clock_gettime(cpu_clock) - before
+            return msgspec.structs.replace(msgspec.json.decode(line, type=Tally), cpu_seconds=used)
 
         try:
             print(msgspec.json.encode(plan).decode(), file=process.stdin, flush=True)

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"log"
 	"math/rand"
@@ -36,6 +37,7 @@ type agent struct {
 	pool     *pool.ConnPool
 	channels []func() *grpc.ClientConn // to each server, dialed on first use
 	server   atomic.Int64              // the current one, modulo their number
+	step     int64                     // to the next one: each agent has the servers in an order of its own
 	syncing  sync.Mutex                // an agent sends its changes one after the other
 }
 
@@ -64,15 +66,22 @@ func newAgent(number int) *agent {
 	}
 	a.pool.SetRPCClientTimeout(time.Minute)
 	a.server.Store(int64(number))
+	a.step = 1 + rand.Int63n(int64(len(plan.Servers)-1))
 	for server := range plan.Servers {
 		a.channels = append(a.channels, sync.OnceValue(func() *grpc.ClientConn { return a.dialGRPC(server) }))
 	}
 	return a
 }
 
+// dialing limits the dials in progress. With thousands of TLS handshakes to compute, this one process would leave
+// connections silent for longer than the servers allow.
+var dialing = make(chan struct{}, 1000)
+
 func (a *agent) dialGRPC(server int) *grpc.ClientConn {
 	address := &net.TCPAddr{IP: serverIP(server), Port: rpcPort}
 	dial := func(context.Context, string) (net.Conn, error) {
+		dialing <- struct{}{}
+		defer func() { <-dialing }()
 		conn, _, err := a.pool.DialTimeout(datacenter, address.IP.String(), address, pool.RPCGRPC)
 		return conn, err
 	}
@@ -83,7 +92,7 @@ func (a *agent) dialGRPC(server int) *grpc.ClientConn {
 // failOver counts the error, moves on to the next server, and backs off.
 func (a *agent) failOver(server int64, err error) {
 	countError(err)
-	a.server.CompareAndSwap(server, server+1)
+	a.server.CompareAndSwap(server, server+a.step)
 	time.Sleep(time.Duration(200+rand.Intn(800)) * time.Millisecond)
 }
 
@@ -149,10 +158,10 @@ func (a *agent) subscribe(w *watcher) {
 	for {
 		server := a.server.Load()
 		client := pbsubscribe.NewStateChangeSubscriptionClient(a.channels[int(server)%len(a.channels)]())
-		stream, err := client.Subscribe(context.Background(), request)
+		stream, err := client.Subscribe(context.Background(), request, grpc.ForceCodec(sharedEvents{}))
 		for inSnapshot := request.Index == 0; err == nil; {
 			var event *pbsubscribe.Event
-			if event, err = stream.Recv(); err != nil {
+			if err = stream.RecvMsg(&event); err != nil {
 				break
 			}
 			takeEvent(w, event)
@@ -163,6 +172,33 @@ func (a *agent) subscribe(w *watcher) {
 		}
 		a.failOver(server, err)
 	}
+}
+
+// sharedEvents is a gRPC codec that decodes equal events once. Real agents have a core each. Played ones that all
+// decode the same snapshot keep each other from running for seconds, even between a connect and its first byte.
+type sharedEvents struct{}
+
+var decodedEvents sync.Map // by the hash of their bytes
+var hashSeed = maphash.MakeSeed()
+
+func (sharedEvents) Name() string { return "proto" }
+
+func (sharedEvents) Marshal(request any) ([]byte, error) {
+	return request.(*pbsubscribe.SubscribeRequest).MarshalBinary()
+}
+
+func (sharedEvents) Unmarshal(data []byte, into any) error {
+	hash := maphash.Bytes(hashSeed, data)
+	found, ok := decodedEvents.Load(hash)
+	if !ok {
+		event := &pbsubscribe.Event{}
+		if err := event.UnmarshalBinary(data); err != nil {
+			return err
+		}
+		found, _ = decodedEvents.LoadOrStore(hash, event)
+	}
+	*into.(**pbsubscribe.Event) = found.(*pbsubscribe.Event)
+	return nil
 }
 
 func takeEvent(w *watcher, event *pbsubscribe.Event) {
