@@ -7,6 +7,7 @@ one, and a number is the index at which the preceding ones take effect.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import AsyncGenerator, AsyncIterator, Hashable
 from functools import partial
 
@@ -21,12 +22,14 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.queries import CatalogQuery, has_tags, tag_filter
 from pyconsul.api.catalog.subjects import HealthSubject
+from pyconsul.api.chunked_json import Chunks
 from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec import json
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError
 from pyconsul.model.catalog import Health
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
 from pyconsul.net.http.response_info import STREAMING
+from pyconsul.net.http.streaming import PART_BYTES, in_parts
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.store import Store
 
@@ -129,43 +132,50 @@ class StreamQuery:
 
 
 class InstanceRows:
-    """The instances that a stream has brought. ``size``: the bytes of their JSON."""
+    """The instances that a stream has brought, sorted by node and service ID. ``size``: the bytes of their JSON."""
 
-    __slots__ = ("_is_sorted", "_json", "_rest", "_rows", "size")
+    __slots__ = ("_keys", "_rest", "_rows", "size")
 
     def __init__(self) -> None:
         self.size = 0
-        self._rows: dict[tuple[str, str], bytes] = {}
-        self._rest = self._json = b""
-        self._is_sorted = True
+        self._keys: list[tuple[str, str]] = []
+        self._rows: list[bytes] = []
+        self._rest = b""
 
     def apply(self, piece: bytes) -> int | None:
         """Returns the index, if the last complete value of the piece is one. Raises DecodeError."""
-        rows, index = self._rows, None
         values, self._rest = _unpack(self._rest + piece)
         for value in values:
             match value:
                 case int():
-                    index = value
-                    continue
-                case [str(node), str(service), bytes(row)]:
-                    self._is_sorted &= (node, service) in rows
-                    self.size += len(row) - len(rows.get((node, service), b""))
-                    rows[node, service] = row
-                case [str(node), str(service), None]:
-                    self.size -= len(rows.pop((node, service), b""))
+                    pass
+                case [str(node), str(service), bytes() | None as row]:
+                    self._set((node, service), row)
                 case _:
                     raise DecodeError("unreadable change of instances")
-            index, self._json = None, b""
-        return index
+        return values[-1] if values and isinstance(values[-1], int) else None
+
+    def _set(self, key: tuple[str, str], row: bytes | None) -> None:
+        begin = bisect_left(self._keys, key)
+        old = slice(begin, begin + (key in self._keys[begin : begin + 1]))
+        self.size += len(row or b"") - sum(map(len, self._rows[old]))
+        self._keys[old], self._rows[old] = ([], []) if row is None else ([key], [row])
 
     def as_json(self) -> bytes:
-        """The list of all, by node and service ID."""
-        if not self._json:
-            if not self._is_sorted:
-                self._rows, self._is_sorted = dict(sorted(self._rows.items())), True
-            self._json = b"[%b]" % b",".join(self._rows.values())
-        return self._json
+        return _json_list(self._rows)
+
+    def as_chunks(self) -> Chunks:
+        """Like ``as_json``, in steps. Changes after the first step do not show in it."""
+        if self.size <= PART_BYTES:
+            yield self.as_json()
+            return
+        rows = self._rows.copy()
+        yield b""
+        yield from map(_json_list, in_parts(rows, len))
+
+
+def _json_list(rows: list[bytes]) -> bytes:
+    return b"[%b]" % b",".join(rows)
 
 
 async def read_stream(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, bytes]]:

@@ -11,21 +11,19 @@ from collections.abc import Callable
 from pyconsul.api.blocking import wait_seconds
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.health_stream import SUBSCRIBE
+from pyconsul.api.chunked_json import chunked_response
 from pyconsul.api.errors import error_response
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import CallerError
-from pyconsul.net.http.response import Answer, Deferred, Response, json_bytes
+from pyconsul.net.http.response import Answer, Deferred, Response
 from pyconsul.net.http.response_info import STREAMING, ResponseInfo
 from pyconsul.rpc.forwarding.view_messages import ViewKey, ViewUpdate
 from pyconsul.rpc.forwarding.views import HealthView, HealthViews
 from pyconsul.server.backend import ReadMode
 
-SELECTORS = frozenset((b"tag", b"node-meta", b"passing"))
-PARAMETERS = frozenset(
-    (*map(bytes.decode, SELECTORS), "dc", "index", "wait", "token", "stale", "max_stale", "leader", "consistent")
-)
-"""A query with any other parameter is forwarded."""
+SELECTORS = frozenset((b"tag", b"node-meta", b"passing", b"dc"))
+"""A query with any other parameter that selects data is forwarded."""
 
 ForwardRest = Callable[[float | None, bool], Answer]
 """Forwards the query. Takes the seconds that remain of its wait, if they are known, and whether it was blocking."""
@@ -34,9 +32,9 @@ ForwardRest = Callable[[float | None, bool], Answer]
 def query_view(views: HealthViews, call: Call, forward: ForwardRest) -> Deferred | None:
     """None if no view serves the request. That includes invalid ones, whose errors the server knows."""
     query, api = call.query, call.api
-    if not (call.argument and api.config.use_streaming_backend and PARAMETERS.issuperset(query.names)):
+    if not call.argument or not api.config.use_streaming_backend or query.cached or SUBSCRIBE in call.headers:
         return None
-    if SUBSCRIBE in call.headers or call.datacenter not in ("", api.backend.datacenter):
+    if call.datacenter not in ("", api.backend.datacenter) or not SELECTORS.issuperset(dict(query.selectors)):
         return None
     try:
         call.options = read_options(call)
@@ -45,8 +43,8 @@ def query_view(views: HealthViews, call: Call, forward: ForwardRest) -> Deferred
         return None
     if not call.options.index:
         return None
-    parameters = tuple([pair for pair in query.selectors if pair[0] in SELECTORS])
-    key = ViewKey(call.argument, parameters, call.effective_token.encode("utf-8", "surrogateescape"), call.options.mode)
+    secret = call.effective_token.encode("utf-8", "surrogateescape")
+    key = ViewKey(call.argument, query.selectors, secret, call.options.mode)
     waiting = ViewQuery(views, call, forward)
     return waiting if waiting.attach(key) else None
 
@@ -142,7 +140,7 @@ class ViewQuery(Deferred):
         mode = self._call.options.mode
         last_contact_ms = update.last_contact_ms if mode is ReadMode.STALE else 0
         info = ResponseInfo(update.index, update.known_leader, last_contact_ms, STREAMING, mode.value)
-        return json_bytes(self._view.rows.as_json(), info=info)
+        return chunked_response(self._view.rows.as_chunks(), info)
 
     def _forward_rest(self) -> Answer:
         if self._is_over or self._view.was_replaced:

@@ -32,7 +32,7 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
 
 BYTES_MAX = 64 * 1024 * 1024
-"""For the rows of all views together. Their responses take as much again."""
+"""For the rows of all views together."""
 KEY_BYTES_MAX = 2048
 """Keys outlive their requests, whose headers may be far larger."""
 
@@ -47,7 +47,7 @@ log = logging.getLogger("agent.client")
 
 
 class HealthViews:
-    """All views of a client agent. ``count``, ``size``: of the open ones, in bytes."""
+    """All views of a client agent. ``count``: how many are open. ``size``: the bytes of their rows."""
 
     def __init__(self, rpc: ClientRpc) -> None:
         self.rpc = rpc

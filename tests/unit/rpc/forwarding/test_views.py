@@ -9,6 +9,7 @@ import pytest
 
 from pyconsul.errors import NoLeaderError
 from pyconsul.model.catalog import Check, Node, Service
+from pyconsul.net.http.response import StreamedResponse
 from pyconsul.rpc.forwarding import view_messages, views
 from pyconsul.rpc.forwarding.view_queries import ViewQuery
 from pyconsul.rpc.forwarding.view_service import ViewSubscription
@@ -17,7 +18,7 @@ from pyconsul.state import feed
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import META
-from tests.kit.memory import MANAGEMENT, index_of
+from tests.kit.memory import MANAGEMENT, index_of, reply_of
 from tests.kit.virtual_time import elapsed, settle, until
 from tests.support.settable_health import SettableHealth
 from tests.support.two_servers import EVERYTHING, SECRETS, TwoServers
@@ -298,6 +299,17 @@ async def test_beyond_a_limit_queries_are_forwarded(pair, monkeypatch, limit):
     reply = await pair.ask(f"{WEB}?index=1")
     assert (nodes(reply), reply.headers[BACKEND]) == (["n1"], "blocking-query")
     assert not len(pair.server.publisher)
+
+
+async def test_a_large_response_is_built_in_steps_and_keeps_the_state_of_its_index(pair):
+    for number in range(9):
+        register(pair, f"m{number}", output="x" * 100_000)
+    expected = await pair.server.fetch("GET", WEB)
+    unread = await pair.client.respond("GET", f"{WEB}?index=1", token=MANAGEMENT)
+    register(pair, "n2")
+    assert "n2" in nodes(await pair.ask(f"{WEB}?index=1"))
+    assert isinstance(unread, StreamedResponse)
+    assert await reply_of(unread) == (200, expected.body, {**expected.headers, BACKEND: "streaming"})
 
 
 async def test_the_read_rate_of_the_server_applies_to_views():
