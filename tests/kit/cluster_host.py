@@ -1,4 +1,4 @@
-"""What the servers of tests/kit/cluster.py get in place of sockets, threads and syncs.
+"""What the servers of tests/kit/cluster.py, or whole agents, get in place of sockets, threads and syncs.
 
 Messages and saves take a little virtual time, so that timers fire also while a test writes without a pause.
 """
@@ -17,7 +17,9 @@ from typing import Any
 
 import pytest
 
+from pyconsul.gossip.pool import pool
 from pyconsul.net import listener
+from pyconsul.net.http import server as http_server
 from pyconsul.server import consensus_server
 from pyconsul.server.replication.disk_writer import DiskWriter, Item
 from pyconsul.storage import raft_storage
@@ -33,6 +35,9 @@ def replace_host(patch: pytest.MonkeyPatch) -> None:
     """For all servers on the running event loop."""
     loop, network = virtual_loop(), _Network()
     patch.setattr(listener, "bind_tcp", network.bind)
+    patch.setattr(http_server, "_listen", network.bind)
+    patch.setattr(pool, "bind_both", lambda host, port: (network.bind(host, port),) * 2)
+    patch.setattr(loop, "create_datagram_endpoint", network.create_datagram_endpoint)
     patch.setattr(loop, "create_server", network.create_server)
     patch.setattr(loop, "create_connection", network.create_connection)
     patch.setattr(loop, "run_in_executor", _run_on_loop)
@@ -44,13 +49,29 @@ class _Network:
     def __init__(self) -> None:
         self._ports = itertools.count(20_000)
         self._listening: dict[Address, Callable[[], asyncio.Protocol]] = {}
+        self._receivers: dict[Address, asyncio.DatagramProtocol] = {}
 
     def bind(self, host: str, port: int) -> SimSocket:
         return SimSocket((host, port or next(self._ports)))
 
-    async def create_server(self, factory: Callable[[], asyncio.Protocol], sock: SimSocket, backlog: int) -> Any:
+    async def create_datagram_endpoint(self, factory: Callable[[], asyncio.DatagramProtocol], sock: SimSocket) -> Any:
+        def deliver(data: bytes, address: Address) -> None:
+            if address in self._receivers:
+                self._receivers[address].datagram_received(data, sock.address)
+
+        protocol = self._receivers[sock.address] = factory()
+        transport = SimpleNamespace(
+            sendto=partial(virtual_loop().call_later, LATENCY_SECONDS, deliver),
+            is_closing=lambda: sock.address not in self._receivers,
+            close=partial(self._receivers.pop, sock.address, None),
+        )
+        return transport, protocol
+
+    async def create_server(self, factory: Callable[[], asyncio.Protocol], sock: SimSocket, backlog: int = 0) -> Any:
         self._listening[sock.address] = factory
-        return SimpleNamespace(close=partial(self._listening.pop, sock.address, None))
+        return SimpleNamespace(
+            close=partial(self._listening.pop, sock.address, None), wait_closed=partial(asyncio.sleep, 0)
+        )
 
     async def create_connection(
         self, factory: Callable[[], asyncio.Protocol], host: str, port: int, local_addr: Address | None = None

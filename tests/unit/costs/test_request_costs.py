@@ -1,0 +1,141 @@
+"""The work of the most frequent requests stays at its budget (docs/design/ci.md, "Budgets of requests").
+
+Three whole server agents run on virtual time, and get HTTP requests as bytes. The work of all three counts.
+"""
+
+import asyncio
+import logging
+import os
+import re
+from contextlib import AsyncExitStack
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.api.router import Router
+from pyconsul.codec.utf8 import to_text
+from pyconsul.config.build import load
+from pyconsul.system.clock import seeded_random
+from tests.kit.cluster_host import replace_host
+from tests.kit.virtual_time import until
+from tests.unit.costs.budget import BUDGET_PYTHON, COUNTS_INSTRUCTIONS, Cost, counting, deviation
+
+pytestmark = pytest.mark.virtual_time
+
+BUDGETS = Path(__file__).with_name("budgets")
+RECORD = "PYCONSUL_RECORD_BUDGETS"
+PYTHON = "Python {}.{}".format(*BUDGET_PYTHON)
+REMEDY = f"If that is intended, record it with {PYTHON}: {RECORD}=1 python3 dev.py test tests/unit/costs"
+
+HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
+SETTINGS = "ports { dns = -1, serf_wan = -1 } connect { enabled = false }"
+CONNECTIONS = 32
+WARM_UP_ROUNDS = 12
+"""Until caches are filled, and the key history coalesces the writes."""
+ROUNDS = 9
+"""The cheapest counts. Timers, such as Raft's tick, fall into some of the others."""
+QUIET_SECONDS = 0.004
+"""Until requests have arrived, or the followers have applied a write."""
+
+
+class Clients:
+    """Connections to the leader. In a round, each sends one request, all at the same moment."""
+
+    def __init__(self, connections):
+        self.writer, *self.connections = connections
+        self.writes = count()
+        self.index = 0
+
+    async def ask(self, connection, method, target, body=""):
+        reader, writer = connection
+        length = f"Content-Length: {len(body)}\r\n" if body else ""
+        writer.write(f"{method} {target} HTTP/1.1\r\nHost: localhost\r\n{length}\r\n{body}".encode())
+        head = (await reader.readuntil(b"\r\n\r\n")).decode()
+        assert head.startswith("HTTP/1.1 200 "), head
+        await reader.readexactly(int(re.search(r"Content-Length: (\d+)", head)[1]))
+        return head
+
+    def new_value(self):
+        return "v" * (50 + next(self.writes) % 100)
+
+    async def get(self, query=""):
+        heads = await asyncio.gather(*(self.ask(each, "GET", f"/v1/kv/0{query}") for each in self.connections))
+        (self.index,) = {int(re.search(r"X-Consul-Index: (\d+)", head)[1]) for head in heads}
+
+    async def consistent_get(self):
+        await self.get("?consistent")
+
+    async def put(self):
+        value = self.new_value()
+        await asyncio.gather(
+            *(self.ask(each, "PUT", f"/v1/kv/{key}", value) for key, each in enumerate(self.connections))
+        )
+
+    async def woken_query(self):
+        """From its arrival to its response, with its share of the write that wakes all."""
+        index = self.index
+        blocked = asyncio.create_task(self.get(f"?index={index}&wait=1s"))
+        await asyncio.sleep(QUIET_SECONDS)
+        assert not blocked.done()
+        await self.ask(self.writer, "PUT", "/v1/kv/0", self.new_value())
+        await blocked
+        assert self.index > index
+
+
+@pytest.fixture
+async def clients(tmp_path, monkeypatch, caplog):
+    replace_host(monkeypatch)
+    caplog.set_level(logging.INFO, "agent.http")  # at the level DEBUG, each request is logged
+    random, servers = seeded_random(1), {}
+    async with AsyncExitStack() as stack:
+        for number, host in enumerate(HOSTS):
+            (folder := tmp_path / host).mkdir()
+            flags = f"-server -bootstrap-expect=3 -node=n{number} -bind={host} -client={host} -retry-join={HOSTS[0]}"
+            config = load([*flags.split(), f"-data-dir={folder}", f"-hcl={SETTINGS}"])
+            node_id = f"00000000-0000-4000-8000-{number:012}"
+            agent = ServerAgent(config, node_id, folder, logging.getLogger("agent"), random=random)
+            stack.push_async_callback(agent.stop)
+            await agent.start()
+            servers[host] = agent.consensus
+        await until(lambda: all(each.store.history.on for each in servers.values()), "the key history")
+        await asyncio.sleep(5)  # the agents register themselves
+        (leader,) = (host for host, each in servers.items() if each.is_leader)
+        connections = [await asyncio.open_connection(leader, 8500) for _ in range(CONNECTIONS + 1)]
+        for _, writer in connections:
+            stack.callback(writer.close)
+        clients = Clients(connections)
+        await clients.put()
+        await clients.get()
+        yield clients
+
+
+async def cost_of(run_round):
+    for _ in range(WARM_UP_ROUNDS):
+        await run_round()
+        await asyncio.sleep(QUIET_SECONDS)
+    costs = []
+    for _ in range(ROUNDS):
+        with counting() as cost:
+            await run_round()
+            await asyncio.sleep(QUIET_SECONDS)
+        costs.append(cost)
+    return min(costs, key=lambda each: (each.calls.total(), each.instructions.total())).per_request(CONNECTIONS)
+
+
+@pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query"])
+async def test_a_request_costs_what_its_budget_says(clients, kind):
+    cost, path = await cost_of(getattr(clients, kind)), BUDGETS / f"{kind}.tsv"
+    if os.environ.get(RECORD):
+        assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
+        cost.write(path)
+    if found := deviation(cost, Cost.read(path)):
+        pytest.fail(f"{kind}: {found}\n{REMEDY}", pytrace=False)
+
+
+async def test_one_more_call_in_a_get_exceeds_the_budget_and_is_named(clients, monkeypatch):
+    budget, find = await cost_of(clients.get), Router.find
+    assert await cost_of(clients.get) == budget
+    monkeypatch.setattr(Router, "find", lambda router, path: to_text(path) and find(router, path))
+    assert "+1.00  codec.utf8:to_text" in deviation(await cost_of(clients.get), budget)
