@@ -78,8 +78,8 @@ def frequent(peer: Peer, settings: Settings) -> Iterator[Values]:
                 cost = (server.processor_seconds() - before) / rate.requests
                 yield {f"each {name}": rate.per_second, f"each {name} cost": cost}
         for _ in range(int(settings.seconds)):
-            few = asyncio.run(load.wake(peer, server, settings.few_watchers, times=3))
-            many = asyncio.run(load.wake(peer, server, settings.watchers))
+            few = load.wake(peer, server, settings.few_watchers, times=3)
+            many = load.wake(peer, server, settings.watchers)
             yield {"wake few": few.latency, "wake cost": many.cost}
 
 

@@ -6,19 +6,23 @@ import asyncio
 import http.client
 import os
 import re
+import selectors
+import socket
 import statistics
 import subprocess
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from compat.bench.peers import HTTPS_PORT, Peer, PeerProcess
 
 _UNITS = {"us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
 
 DNS_PORT = 8600
+RESPONSE_BYTES_MAX = 4096
 
 X25519_ONLY = """
 openssl_conf = start
@@ -124,28 +128,6 @@ def fdatasync_seconds(folder: Path, count: int = 300) -> float:
     return sorted(times)[len(times) // 2]
 
 
-class _Waiter(asyncio.Protocol):
-    """A connection for blocking reads; ``answered`` is called when the first bytes of an answer are there."""
-
-    def __init__(self, answered: Callable[[], None]) -> None:
-        self._answered = answered
-        self._transport: asyncio.WriteTransport | None = None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.WriteTransport, transport)
-
-    def data_received(self, data: bytes) -> None:
-        self._answered()
-
-    def ask(self, request: bytes) -> None:
-        assert self._transport is not None
-        self._transport.write(request)
-
-    def close(self) -> None:
-        if self._transport is not None:
-            self._transport.close()
-
-
 class Woken(NamedTuple):
     """Seconds. ``latency``: from the write to the last answer. ``cost``: of the server, to take and answer one read."""
 
@@ -153,41 +135,48 @@ class Woken(NamedTuple):
     cost: float
 
 
-async def wake(peer: Peer, server: PeerProcess, watchers: int, times: int = 1) -> Woken:
-    """One write wakes so many blocking reads of its key: the medians of ``times``."""
-    loop = asyncio.get_running_loop()
-    ends: list[float] = []
-    all_there = asyncio.Event()
+def wake(peer: Peer, server: PeerProcess, watchers: int, times: int = 1) -> Woken:
+    """One write wakes so many blocking reads of its key: the medians of ``times``.
 
-    def answered() -> None:
-        ends.append(time.perf_counter())
-        if len(ends) == watchers:
-            all_there.set()
-
-    waiters: list[_Waiter] = []
-    for _ in range(watchers):
-        _, waiter = await loop.create_connection(lambda: _Waiter(answered), server.address, server.http_port)
-        waiters.append(waiter)
-    path = peer.key_path("watched")
+    It uses bare sockets: with asyncio, reading the responses takes as much CPU time as a server needs to send them.
+    """
+    path, address = peer.key_path("watched"), (server.address, server.http_port)
     taken, costs = [], []
-    for number in range(times):
-        await loop.run_in_executor(None, server.request, "PUT", path, peer.put_body(b"before %d" % number))
-        request = await loop.run_in_executor(None, _blocking_read, peer, server, path)
-        used = server.processor_seconds()
-        for waiter in waiters:
-            waiter.ask(request)
-        await asyncio.sleep(1.0 if watchers > 200 else 0.2)  # all of them wait now
-        # etcd sends the head of its answer at once
-        ends.clear()
-        all_there.clear()
-        begin = time.perf_counter()
-        await loop.run_in_executor(None, server.request, "PUT", path, peer.put_body(b"after %d" % number))
-        await asyncio.wait_for(all_there.wait(), 60)
-        taken.append(max(ends) - begin)
-        costs.append((server.processor_seconds() - used) / watchers)
-    for waiter in waiters:
-        waiter.close()
+    with ExitStack() as stack, selectors.DefaultSelector() as selector:
+        writer, *readers = (stack.enter_context(socket.create_connection(address, 60)) for _ in range(watchers + 1))
+        for reader in readers:
+            reader.setblocking(False)
+            selector.register(reader, selectors.EVENT_READ)
+        for number in range(times):
+            server.request("PUT", path, peer.put_body(b"before %d" % number))
+            request = _blocking_read(peer, server, path)
+            used = server.processor_seconds()
+            for reader in readers:
+                reader.sendall(request)
+            time.sleep(1.0 if watchers > 200 else 0.2)  # all of them wait now
+            if _receive(selector, 0) and peer.name != "etcd":  # etcd sends the head of its response at once
+                raise RuntimeError(f"a blocking query has returned before the write; log: {server.log}")
+            begin = time.perf_counter()
+            writer.sendall(_put_request(path, peer.put_body(b"after %d" % number)))
+            answered: set[int] = set()
+            while len(answered) < watchers:
+                if not (ready := _receive(selector, 60)):
+                    raise RuntimeError(f"only {len(answered)} of {watchers} queries have woken; log: {server.log}")
+                answered.update(ready)
+            taken.append(time.perf_counter() - begin)
+            writer.recv(RESPONSE_BYTES_MAX)
+            costs.append((server.processor_seconds() - used) / watchers)
     return Woken(statistics.median(taken), statistics.median(costs))
+
+
+def _receive(selector: selectors.BaseSelector, seconds_max: float) -> list[int]:
+    """Discards what has arrived. Returns the descriptors that had data."""
+    return [key.fd for key, _ in selector.select(seconds_max) if os.read(key.fd, RESPONSE_BYTES_MAX)]
+
+
+def _put_request(path: str, body: bytes) -> bytes:
+    head = f"PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+    return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
 
 def _blocking_read(peer: Peer, server: PeerProcess, path: str) -> bytes:
@@ -222,8 +211,7 @@ async def put_all(
         for begin in range(numbers.start, numbers.stop, pipelined):
             window = range(begin, min(begin + pipelined, numbers.stop))
             for path, body in map(request, window):
-                head = f"PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Type: application/x-www-form-urlencoded\r\n"
-                writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+                writer.write(_put_request(path, body))
             for _ in window:
                 answer = await reader.readuntil(b"\r\n\r\n")
                 size = re.search(rb"(?i)content-length: (\d+)", answer)

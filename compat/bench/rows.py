@@ -55,7 +55,7 @@ def one_server(peer: Peer, settings: Settings) -> Values:
         asyncio.run(load.fill(peer, server, "list/", settings.list_keys, b"v" * 100))
         listing = "?recurse" if peer.name != "etcd" else "?recursive=true&quorum=true"
         values["1 list"] = load.get_rate(peer, server, "list/", listing, 8, settings.seconds).per_second
-        values["wake"] = asyncio.run(load.wake(peer, server, settings.watchers)).latency
+        values["wake"] = load.wake(peer, server, settings.watchers).latency
     return values
 
 
