@@ -54,12 +54,12 @@ DISCOVERY = (b"/v1/catalog/", b"/v1/health/")
 MODES = frozenset(("stale", "consistent", "leader", "max_stale"))
 """``discovery_max_stale`` applies to reads of these paths that have none of these parameters."""
 RESTRICTED = "Access is restricted"
-ASTERISK = ord("*")
+ASTERISK, DOT = b"*."
 PATH_SAFE = "/$&+,:;=@~-._"
 """What Go leaves unescaped in a path."""
 
 _is_unclean = re.compile(rb"/[/.]").search
-"""Whether a path may hold ``//``, ``.`` or ``..``."""
+"""Whether a path may hold ``//``, ``.`` or ``..``. For a path without a dot, a search for ``//`` is cheaper."""
 
 Serve = Callable[[Endpoint, Caller, Request, bytes, Query], Answer]
 
@@ -126,7 +126,7 @@ class App:
                 time_slices = request.time_slices = self._begin_metering(request, self._caller_of(request))
                 return metered(time_slices.run(App.handle, self, request), time_slices)
             path, _, raw_query = request.target.partition(b"?")
-            if PERCENT in path or ASTERISK in path or _is_unclean(path):  # it may need normalizing
+            if PERCENT in path or ASTERISK in path or (_is_unclean(path) if DOT in path else path.partition(b"//")[1]):
                 normalized = self._normalize(request, path)
                 if isinstance(normalized, Response):
                     return normalized

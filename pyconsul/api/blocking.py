@@ -53,14 +53,15 @@ class BlockedRequest(Deferred):
     __slots__ = ("_call", "_due", "_finished", "_query", "_watch")
 
     def __init__(self, call: Call, query: BlockingQuery, seconds: float) -> None:
-        super().__init__()
+        Deferred.__init__(self)
         self._call = call
         self._query = query
         self._finished = False
         self._watch = query.watch(self._woken)
-        self._due = call.api.timeouts.start(seconds, self._expired)
-        call.api.blocked += 1
-        call.api.meter.watches.add(self)
+        api = call.api
+        self._due = api.timeouts.start(seconds, self._expired)
+        api.blocked += 1
+        api.meter.watches.add(self)
 
     @property
     def label(self) -> RequestLabel:
@@ -101,16 +102,17 @@ class BlockedRequest(Deferred):
         if self._finished:
             return
         self._stop_waiting()
-        caller = self._call.caller
         try:
-            prepare = caller.prepare_token_resolution(self._call.token, None)
-            self.follow(
-                self._reauthorize()
-                if prepare is None
-                else respond_after(prepare, caller.time_slices, lambda _: self._reauthorize())
-            )
+            self.follow(self._query.respond() if self._call.api.resolver is None else self._prepare_and_reauthorize())
         except Exception as error:
             self.resolve(error_response(error))
+
+    def _prepare_and_reauthorize(self) -> Answer:
+        caller = self._call.caller
+        prepare = caller.prepare_token_resolution(self._call.token, None)
+        if prepare is None:
+            return self._reauthorize()
+        return respond_after(prepare, caller.time_slices, lambda _: self._reauthorize())
 
     def _reauthorize(self) -> Answer:
         """The token may have been revoked, or have lost permissions, while the query blocked."""
@@ -126,11 +128,12 @@ class BlockedRequest(Deferred):
         return self._query.respond()
 
     def _stop_waiting(self) -> None:
-        self._call.api.blocked -= not self._finished
+        api = self._call.api
+        api.blocked -= not self._finished
         self._finished = True
         self._watch.cancel()
-        self._call.api.meter.watches.discard(self)
-        self._call.api.timeouts.cancel(self._due, self._expired)
+        api.meter.watches.discard(self)
+        api.timeouts.cancel(self._due, self._expired)
 
 
 def wait_seconds(api: Api, wait_ns: int) -> float:

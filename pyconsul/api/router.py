@@ -26,8 +26,8 @@ class Router:
 
     def find(self, path: bytes) -> tuple[Route, bytes] | None:
         """The route and its argument."""
-        if self._kv is not None and path[:7] == b"/v1/kv/":  # faster than startswith
-            return self._kv, path[7:]
+        if self._kv is not None and (key := path.removeprefix(b"/v1/kv/")) != path:
+            return self._kv, key
         route = self._exact.get(path)
         if route is not None:
             return route, b""

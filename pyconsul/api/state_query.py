@@ -27,6 +27,8 @@ from pyconsul.state.store import Store
 
 FAILED_READ = ResponseInfo(index=1, known_leader=False)
 """Of reads that fail during execution, except for KV reads."""
+STALE = ReadMode.STALE
+"""A member of an enum is slow to look up."""
 
 
 class StateQuery(Protocol):
@@ -111,16 +113,17 @@ class RunningQuery:
 
     def begin(self, meta: ReadMeta) -> Answer:
         """The response, or a ``BlockedRequest`` if the query has to block."""
-        self.meta, self.call.forwarded = meta, self.call.caller.is_forwarded(meta)
+        call = self.call
+        self.meta, call.forwarded = meta, call.caller.is_forwarded(meta)
         try:
-            self.call.authorize()
+            call.authorize()
         except PyconsulError as error:
-            return self.call.failed(error)
-        options = self.call.options
+            return call.failed(error)
+        options = call.options
         if options.index:
             self.epoch = self.api.consensus.store.epoch
             if not self.has_changed():
-                return BlockedRequest(self.call, self, wait_seconds(self.api, options.wait_ns))
+                return BlockedRequest(call, self, wait_seconds(self.api, options.wait_ns))
         return self._answer()
 
     def has_changed(self) -> bool:
@@ -139,13 +142,12 @@ class RunningQuery:
 
     def respond(self) -> Answer:
         """The response after blocking, with up-to-date headers."""
-        now = self.api.consensus.read_now(ReadMode.STALE)
+        now = self.api.consensus.read_now(STALE)
         mode = self.call.options.mode
         if now is None:  # the server was taken out of service meanwhile
             read, info = partial(self.call.caller.read_then, mode), self.call.access_rules.error_info
             return respond_after(read, self.call.caller.time_slices, self._respond_in_service, info)
-        last_contact_ms = now.last_contact_ms if mode is ReadMode.STALE else 0
-        self.meta = ReadMeta(now.known_leader, last_contact_ms, self.meta.forwarded)
+        self.meta = ReadMeta(now.known_leader, now.last_contact_ms if mode is STALE else 0, self.meta.forwarded)
         return self._answer()
 
     def _respond_in_service(self, meta: ReadMeta) -> Answer:
@@ -234,9 +236,10 @@ class RunningQuery:
 
     def _viewer(self) -> Authorizer | None:
         """The permissions that the result is filtered by; None if it needs no filter."""
-        authorizer, query = self.call.access.authorizer, self.query
+        authorizer = self.call.access.authorizer
         if authorizer is MANAGE_ALL or self.call.access_rules.skips_acl_filter:
             return None
+        query = self.query
         return None if isinstance(query, SharedQuery) and query.is_unfiltered_for(authorizer) else authorizer
 
 

@@ -90,7 +90,7 @@ class KVTable:
 
     def index_of_key(self, key: bytes) -> int:
         """The index for a read of this key: its ModifyIndex, or the table's index if it does not exist."""
-        entry = self.get(key)
+        entry = self._rows.get(key)
         return entry.modify_index if entry is not None else self.index
 
     def index_of_prefix(self, prefix: bytes) -> int:

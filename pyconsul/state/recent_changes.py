@@ -194,15 +194,14 @@ class RecentChanges(Feed[Topic]):
         self._deleted = 0
 
     def publish(self) -> None:
-        """Keeps the changes of one log entry, and turns them into events. ``discard`` must follow."""
+        """Keeps the changes of one log entry, and turns them into events."""
         records, kept = self._keys, self._records
-        if len(self._instances) > INSTANCES_MAX:
-            services = dict.fromkeys(each[:2] for each in self._instances)
-            records += [(index, name, Many(), None, CHANGE_BYTES) for index, name in services]
-        elif self._instances:  # removals first: a renamed instance keeps its node and ID
-            records += sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
+        self._keys, self._deleted = [], 0
+        if self._instances:
+            records += self._read_instances()
+            self._instances.clear()
         kept.extend(records)
-        self._record_bytes += sum(map(_bytes_of, records))
+        self._record_bytes += _bytes_of(records[0]) if len(records) == 1 else sum(map(_bytes_of, records))
         while self._record_bytes > RECENT_BYTES_MAX:
             self.first_index, _, _, _, size = kept.popleft()
             self._record_bytes -= size
@@ -211,6 +210,13 @@ class RecentChanges(Feed[Topic]):
             for name, of_name in self._by_topic(records).items():
                 if (event := _event(of_name, (name,))) is not None:
                     self._add(self.topics[name], event)
+
+    def _read_instances(self) -> list[Record]:
+        if len(self._instances) > INSTANCES_MAX:
+            services = dict.fromkeys(each[:2] for each in self._instances)
+            return [(index, name, Many(), None, CHANGE_BYTES) for index, name in services]
+        # Removals first: a renamed instance keeps its node and ID.
+        return sorted((read() for read in self._instances.values()), key=lambda each: each[3] is not None)
 
     def _by_topic(self, records: list[Record]) -> dict[Name, list[Record]]:
         found: dict[Name, list[Record]] = {}

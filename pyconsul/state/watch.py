@@ -186,7 +186,7 @@ class Watches:
 
     def touch_key(self, index: int, key: bytes, entry: KVEntry | None) -> None:
         """``entry``: None if the key was deleted."""
-        if self._keys or self._prefixes:
+        if self._prefixes or key in self._keys:
             self._touched_keys.append(key)
         self.recent.note_key(index, key, entry)
         self.pending = True
@@ -235,18 +235,32 @@ class Watches:
 
     def discard(self) -> None:
         """Forgets the changes since the last ``fire``, because the command was rolled back."""
+        self.feed.discard()
+        self.recent.discard()
+        self._forget_touched()
+
+    def _forget_touched(self) -> None:
         self._touched_keys.clear()
         self._touched_slices.clear()
         self._touched_topics.clear()
         self._touched_absent.clear()
-        self.feed.discard()
-        self.recent.discard()
         self._touched_all_connect = self.pending = False
 
     def fire(self) -> None:
         """Wakes all watches that are affected by the changes since the last call, each once."""
         self.feed.publish()
         self.recent.publish()
+        self.pending = False
+        if (
+            self._touched_keys
+            or self._touched_topics
+            or self._touched_slices
+            or self._touched_absent
+            or self._touched_all_connect
+        ):
+            self._wake_touched()
+
+    def _wake_touched(self) -> None:
         fired: list[Handle] = []
         for key in self._touched_keys:
             self._take_key(key, fired)
@@ -262,7 +276,7 @@ class Watches:
                     self._touched_topics[topic] = None
         for topic in self._touched_topics:
             self._topics.take(topic, fired)
-        self.discard()
+        self._forget_touched()
         for handle in fired:
             handle.wake()
 

@@ -146,12 +146,11 @@ def encode_batch(
         add(vote)
     for entry in entries:
         data = bytes(entry.data)
-        if len(data) > MAX_PAYLOAD_BYTES:
-            invariant(False, "an entry is at most 64 MiB", size=len(data))
-        head = head_of(len(data), ENTRY + entry.kind, entry.term, entry.index)
-        add(crc_of(crc(data, crc(head, salt))))
-        add(head)
-        add(data)
+        size = len(data)
+        if size > MAX_PAYLOAD_BYTES:
+            invariant(False, "an entry is at most 64 MiB", size=size)
+        head = head_of(size, ENTRY + entry.kind, entry.term, entry.index)
+        parts += crc_of(crc(data, crc(head, salt))), head, data
     body = b"".join(parts)
     invariant(len(body) <= MAX_BATCH_BYTES, "a batch is at most 256 MiB", size=len(body))
     seal = _COMMIT.pack(header.id, crc(body), flags)

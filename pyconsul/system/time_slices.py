@@ -244,13 +244,18 @@ class TimeSlices:
     def _work_until_over(self, root: TimeSlices) -> None:
         waiting, expensive = self._waiting, self._expensive
         expensive_first, self._passed_over = self._passed_over, bool(expensive)
-        only_cheap = bool(waiting) and not expensive_first  # so that its responses do not wait for expensive work
+        now = self._now
         self._working = True
         try:
+            if waiting and not expensive_first:  # only cheap work, so that its responses do not wait for the rest
+                while True:
+                    waiting.popleft()()
+                    if not waiting or self._paused or now() >= root._deadline:
+                        return
             while not self._paused:
                 if waiting and not (expensive_first and expensive):
                     waiting.popleft()()
-                elif expensive and not only_cheap:
+                elif expensive:
                     virtual_seconds, _, work = heappop(expensive)
                     if not waiting:  # out of turn, any advance would renew the credit of all who wait
                         self._fair_seconds = max(self._fair_seconds, virtual_seconds)
@@ -258,10 +263,34 @@ class TimeSlices:
                     work()
                 else:
                     return
-                if self._now() >= root._deadline:
+                if now() >= root._deadline:
                     return
         finally:
             self._working = False
+
+
+class SerialSlices(TimeSlices):
+    """The share of a connection that has one request at a time, and that is never paused with ``hold``.
+
+    Such work needs no queue of its own to take turns with other connections. It waits directly in the parent's.
+    """
+
+    __slots__ = ()
+    _parent: TimeSlices
+
+    def later(self, work: Work) -> None:
+        self._parent.later_for(self, partial(SerialSlices._take_turn, self, work))
+
+    def _take_turn(self, work: Work) -> None:
+        now = self._now
+        began = now()
+        self._working = True
+        try:
+            work()
+        finally:
+            self._working = False
+            if (seconds := now() - began) > FREE_SECONDS:
+                self.charge(seconds)
 
 
 class _ChargedCoroutine(Coroutine[Any, Any, T], Generator[Any, Any, T]):

@@ -82,7 +82,7 @@ class DeferredRead(Deferred):
     __slots__ = ("_call",)
 
     def __init__(self, call: Call) -> None:
-        super().__init__()
+        Deferred.__init__(self)
         self._call = call
         call.api.consensus.read_then(call.options.mode, self._readable)
 
@@ -94,10 +94,10 @@ class DeferredRead(Deferred):
             self._respond_now(meta)
 
     def _respond_now(self, meta: ReadMeta | PyconsulError) -> None:
-        if isinstance(meta, PyconsulError):
-            self.resolve(error_response(self._call.caller.from_server(meta)))
-        else:
+        if isinstance(meta, ReadMeta):
             self.resolve(_plain(self._call, meta))
+        else:
+            self.resolve(error_response(self._call.caller.from_server(meta)))
 
 
 def _one_or_list(call: Call) -> None:
@@ -133,8 +133,10 @@ def may_change(call: Call) -> None:
 
 def get(call: Call) -> Answer:
     """Reads one key, a list of entries, or a list of names."""
-    query, key, options = call.query, call.argument, call.options
-    if not options.index and not query.selectors:
+    query, options = call.query, call.options
+    if not query.selectors:
+        if options.index:
+            return run_query(call, KeyQuery(call.argument, False, call.body_format))
         # The hot path: a plain read of one key.
         meta = call.api.consensus.read_now(options.mode)
         if meta is not None:
@@ -148,7 +150,7 @@ def get(call: Call) -> Answer:
     elif "recurse" in query:
         state_query = PrefixQuery(call)
     else:
-        state_query = KeyQuery(key, "raw" in query, call.body_format)
+        state_query = KeyQuery(call.argument, "raw" in query, call.body_format)
     return run_query(call, state_query)
 
 
@@ -163,14 +165,12 @@ def check_put(call: Call) -> None:
 
 def put(call: Call) -> Answer:
     """Writes a key: unconditionally, with check-and-set, or while acquiring or releasing its lock."""
-    query, key, flags, cas = call.query, call.argument, 0, None
+    query, key = call.query, call.argument
     if key and query is NO_QUERY:
         return _write(call, KVSet(key, value_of(call)))
     check_put(call)
-    if "flags" in query:
-        flags = parse_number(query.get("flags"))
-    if "cas" in query:
-        cas = parse_number(query.get("cas"))
+    flags = parse_number(query.get("flags")) if "flags" in query else 0
+    cas = parse_number(query.get("cas")) if "cas" in query else None
     value = value_of(call)
     command: Command[bool]
     if cas is not None:

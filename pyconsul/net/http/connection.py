@@ -31,6 +31,7 @@ from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.head import HeaderBlock, InvalidRequest, has_request_line, read_head
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.system.time_slices import TimeSlices
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 PARSE_AGAIN = b""
@@ -70,7 +71,7 @@ class ServerConnection:
     """The state of one connection.
 
     ``must_close``: close after the current (or next) response. ``must_linger``: closed while the client may still be
-    sending. ``all_read``: all received bytes were consumed.
+    sending. ``all_read``: all received bytes were consumed. ``peer``, ``time_slices``: for its requests.
     """
 
     __slots__ = (
@@ -79,7 +80,7 @@ class ServerConnection:
         "_chunked",
         "_collected",
         "_data",
-        "_encode",
+        "_encoder",
         "_expects_continue",
         "_left",
         "_line_seen",
@@ -88,6 +89,7 @@ class ServerConnection:
         "_size",
         "_tail",
         "_tail_bytes",
+        "_time_slices",
         "all_read",
         "large_bytes",
         "must_close",
@@ -97,9 +99,10 @@ class ServerConnection:
         "state",
     )  # fmt: skip
 
-    def __init__(self, rules: ConnectionSettings, peer: str = "") -> None:
+    def __init__(self, rules: ConnectionSettings, peer: str = "", time_slices: TimeSlices | None = None) -> None:
         self._rules = rules
-        self._encode = rules.encoder.encode
+        self._encoder = rules.encoder
+        self._time_slices = time_slices
         self.peer = peer
         self.state = HEAD
         self.must_close = self.must_linger = False
@@ -131,13 +134,16 @@ class ServerConnection:
 
     # From bytes to requests
 
-    def receive(self, data: bytes) -> None:
-        """Adds received bytes."""
+    def receive(self, data: bytes) -> int:
+        """Adds received bytes. Returns ``unread_bytes``."""
+        if not self.all_read:
+            if self.state is CLOSED:
+                return self.unread_bytes
+            data = self._data[self._at :] + data
+        self._data = data
+        self._at = 0
         self.all_read = False
-        if self._at == len(self._data):
-            self._data, self._at = data, 0
-        elif self.state is not CLOSED:
-            self._data, self._at = self._data[self._at :] + data, 0
+        return len(data)
 
     @property
     def unread_bytes(self) -> int:
@@ -202,7 +208,9 @@ class ServerConnection:
         if PERCENT in target and is_malformed(target.partition(b"?")[0]):
             raise InvalidRequest(400)
         length = tail.length
-        request = self.request = Request(method, target, tail.headers, b"", length, self.peer, tail.from_page)
+        request = self.request = Request(
+            method, target, tail.headers, b"", length, self.peer, tail.from_page, self._time_slices
+        )
         if length == 0:
             self._at = end
         elif length is not None and length <= len(data) - end and length <= self._rules.body_max:
@@ -297,9 +305,9 @@ class ServerConnection:
         tail = self._tail
         if tail.keep_alive and self.state is RESPOND and not self.must_close:
             self.state = HEAD
-            return self._encode(self.request, response, True, tail.http_1_0)
+            return self._encoder.encode(self.request, response, True, tail.http_1_0)
         self._close()
-        return self._encode(self.request, response, False, tail.http_1_0)
+        return self._encoder.encode(self.request, response, False, tail.http_1_0)
 
     def forget(self) -> None:
         """Releases the finished request: an idle connection must not hold its body, nor a large head."""
@@ -318,7 +326,7 @@ class ServerConnection:
         self._chunked = response.size is None and not http_1_0
         if close_delimited or not self._tail.keep_alive or self.state is not RESPOND:
             self.must_close = True
-        return self._rules.encoder.stream_head(self.request, response, not self.must_close, http_1_0)
+        return self._encoder.stream_head(self.request, response, not self.must_close, http_1_0)
 
     def piece(self, data: bytes) -> bytes:
         """Encodes one chunk of a streamed response. It must not be empty."""

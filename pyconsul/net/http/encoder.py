@@ -28,18 +28,18 @@ class ResponseEncoder:
     def encode(self, request: Request, response: Response, keep_alive: bool, http_1_0: bool = False) -> bytes:
         """The whole response as bytes."""
         body, status, style = response.body, response.status, request.style
+        size = len(body)
         if (
             keep_alive
             and not http_1_0
-            and len(body) < GZIP_BODY_MIN
+            and size < GZIP_BODY_MIN
             and not style.indents
             and status != 304
             and request.method != b"HEAD"
         ):
             # The hot path: no special case applies.
             info = b"" if response.info is NO_INFO else response.info.render()
-            length = _SHORT_LENGTHS[len(body)]
-            return b"".join((style.starts[status], response.head, info, self._date.line(), length, body))
+            return b"".join((style.starts[status], response.head, info, self._date.line(), _SHORT_LENGTHS[size], body))
         body = _rendered_body(request, response)
         headers = response.render_head()
         if len(body) >= GZIP_BODY_MIN and _may_compress(request, response):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
 from contextlib import aclosing
 from typing import Protocol, cast
 
@@ -22,7 +21,7 @@ from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.net.http.upload import Upload
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import report
-from pyconsul.system.time_slices import FREE_SECONDS, TimeSlices
+from pyconsul.system.time_slices import FREE_SECONDS, SerialSlices, TimeSlices
 
 log = logging.getLogger("agent.http")
 
@@ -82,8 +81,8 @@ class HttpProtocol(asyncio.Protocol):
     __slots__ = (
         "_app", "_began_seconds", "_buffers", "_deferred", "_drained", "_ended", "_eof", "_from", "_full", "_http",
         "_is_plain", "_loop", "_now", "_out", "_outbox", "_own_slices", "_queued", "_reads", "_received_seconds",
-        "_send", "_server", "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload",
-        "_waits_since_seconds", "counted", "stuck_bytes", "stuck_since_seconds",
+        "_server", "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload",
+        "_waits_since_seconds", "_writer", "counted", "stuck_bytes", "stuck_since_seconds",
     )  # fmt: skip
 
     def __init__(self, server: ConnectionOwner) -> None:
@@ -92,11 +91,11 @@ class HttpProtocol(asyncio.Protocol):
         self._app = server.app
         self._loop = server.loop
         self._time_slices = server.app.time_slices
-        self._own_slices = self._time_slices.child()
+        self._own_slices = SerialSlices(server.app.clock, self._time_slices)
         self._now = server.app.clock.monotonic
-        self._http = ServerConnection(server.app)
+        self._http = ServerConnection(server.app, time_slices=self._own_slices)
         self._transport: asyncio.Transport | None = None
-        self._send: Callable[[bytes], None]
+        self._writer: DirectWriter | asyncio.Transport
         self._is_plain = False
         self._from = ""
         self._deferred: Deferred | None = None
@@ -121,7 +120,7 @@ class HttpProtocol(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport = self._transport = cast(asyncio.Transport, transport)
         self._is_plain = transport.get_extra_info("socket") is not None and not transport.get_extra_info("sslcontext")
-        self._send = DirectWriter(transport).write if self._is_plain else transport.write
+        self._writer = DirectWriter(transport) if self._is_plain else transport
         name = transport.get_extra_info("peername")
         if isinstance(name, tuple):
             self._http.peer = self._own_slices.address = name[0]
@@ -148,7 +147,7 @@ class HttpProtocol(asyncio.Protocol):
         """
         if self._ended:
             return
-        self._http.receive(data)
+        unread_bytes = self._http.receive(data)
         if self._upload is not None:
             self._stop_waiting()  # until the handler wants more
             self._upload.received()
@@ -156,6 +155,8 @@ class HttpProtocol(asyncio.Protocol):
             self._wait_for_slice()
         else:
             self._serve_now()
+        if unread_bytes > READ_AHEAD_BYTES and self._reads and self._queued:
+            self._set_reading(False)
 
     def eof_received(self) -> bool:
         """The client half-closed. Its requests still get responses, except for blocking queries."""
@@ -220,8 +221,6 @@ class HttpProtocol(asyncio.Protocol):
             self._time_slices.later_for(self._own_slices, self._serve_now)
             if not self._began_seconds:
                 self._began_seconds = self._time_slices.began_seconds
-        if self._http.unread_bytes > READ_AHEAD_BYTES and self._reads:
-            self._set_reading(False)
 
     def _serve_now(self) -> None:
         """Handles requests one after the other, at least one. This is the only place that calls the application."""
@@ -229,16 +228,17 @@ class HttpProtocol(asyncio.Protocol):
         if self._ended:
             return
         self._serving = True
-        http, slices, began = self._http, self._time_slices, self._now()
+        http, now = self._http, self._now
+        began = now()
         try:
             while not (http.all_read or self._full):
                 event = http.next_event()
-                if event is None:
-                    break
-                if isinstance(event, bytes):
+                if not isinstance(event, Request):
+                    if event is None:
+                        break
                     if event:
                         self._out.append(event)
-                    elif slices.is_over():  # PARSE_AGAIN
+                    elif self._time_slices.is_over():  # PARSE_AGAIN
                         self._serving = False
                         self._wait_for_slice()
                         return
@@ -246,35 +246,35 @@ class HttpProtocol(asyncio.Protocol):
                 if self._waits_since_seconds:
                     self._stop_waiting()
                 if not self._began_seconds:
-                    self._began_seconds = slices.began_seconds
+                    self._began_seconds = self._time_slices.began_seconds
                 if http.state is UPLOAD:
                     event.stream = self._upload = Upload(http, self._want_more)
-                event.time_slices = self._own_slices
                 result = self._app.handle(event)
                 if isinstance(result, Response):
                     self._respond(result)
                 else:
                     if event.body and len(event.body) > LARGE_BYTES:
-                        slices.end()  # it is logged and replicated at the end of this iteration
+                        self._time_slices.end()  # it is logged and replicated at the end of this iteration
                     self._deferred = result
                     result.then(self._respond)
                     if self._deferred is not None:
                         if http.must_close:  # the server is stopping
                             self._deferred.hurry()
                         break
-                if not http.all_read:
-                    if len(self._out) >= OUT_MAX:
-                        self.write_out()  # backpressure: a full buffer stops this loop
-                    if slices.is_over():
-                        self._serving = False
-                        self._wait_for_slice()
-                        return
+                if http.all_read:
+                    break
+                if len(self._out) >= OUT_MAX:
+                    self.write_out()  # backpressure: a full buffer stops this loop
+                if self._time_slices.is_over():
+                    self._serving = False
+                    self._wait_for_slice()
+                    return
             self._serving = False
             self._settle()
         except Exception as error:
             self.fail(error)
         finally:
-            if (seconds := self._now() - began) > FREE_SECONDS:
+            if (seconds := now() - began) > FREE_SECONDS:
                 self._own_slices.charge(seconds)
 
     def _settle(self) -> None:
@@ -409,12 +409,10 @@ class HttpProtocol(asyncio.Protocol):
 
     def write_out(self) -> None:
         """Sends the queued data."""
-        transport, out = self._transport, self._out
-        if transport is None or not out:
-            return
-        data = b"".join(out)
-        out.clear()
-        self._send(data)
+        out = self._out
+        if out and self._transport is not None:
+            self._out = []
+            self._writer.write(b"".join(out))
 
     # Closing
 

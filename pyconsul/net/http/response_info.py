@@ -20,9 +20,10 @@ BLOCKING_QUERY, STREAMING = b"blocking-query", b"streaming"
 WARNINGS_MAX = 20
 WARNING_CHARACTERS_MAX = 500
 
+_INDEX = b"X-Consul-Index: %d\r\n"
 _LEADER = b"X-Consul-Knownleader: %b\r\nX-Consul-Lastcontact: %d\r\n"
 _BACKEND = b"X-Consul-Query-Backend: %b\r\n"
-_USUAL_READ = _LEADER % (b"true", 0) + _BACKEND % BLOCKING_QUERY
+_USUAL_READ = _INDEX + _LEADER % (b"true", 0) + _BACKEND % BLOCKING_QUERY
 """Nearly all reads are served by the leader, or right after contact with it."""
 
 
@@ -48,10 +49,11 @@ class ResponseInfo(msgspec.Struct, frozen=True, gc=False):
 
     def render(self) -> bytes:
         """The header lines."""
-        head = b"" if self.index is None else b"X-Consul-Index: %d\r\n" % self.index
-        if self.known_leader and not self.last_contact_ms and self.backend == BLOCKING_QUERY:
-            head += _USUAL_READ
+        index = self.index
+        if index is not None and self.known_leader and self.last_contact_ms == 0 and self.backend == BLOCKING_QUERY:
+            head = _USUAL_READ % index
         else:
+            head = b"" if index is None else _INDEX % index
             if self.known_leader is not None:
                 head += _LEADER % (b"true" if self.known_leader else b"false", self.last_contact_ms)
             if self.backend:

@@ -17,6 +17,8 @@ BUDGET_PYTHON = (3, 11)
 COUNTS_INSTRUCTIONS = sys.version_info[:2] == BUDGET_PYTHON
 TOLERANCE = 0.01
 FUNCTIONS_SHOWN = 10
+GENERATED = "pyconsul.generated"
+"""Stands for the module of the serializers that are compiled from field tables, which have none."""
 INLINED = ("<listcomp>", "<dictcomp>", "<setcomp>")
 """These are calls only before Python 3.12."""
 
@@ -70,7 +72,7 @@ def counting() -> Iterator[Cost]:
     cost = Cost()
 
     def on_call(frame: FrameType, event: str, argument: Any) -> Any:
-        package, _, module = frame.f_globals.get("__name__", "").partition(".")
+        package, _, module = frame.f_globals.get("__name__", GENERATED).partition(".")
         if package != "pyconsul":
             return None
         name = f"{module}:{frame.f_code.co_qualname}"

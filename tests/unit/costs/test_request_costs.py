@@ -74,7 +74,10 @@ class Clients:
         )
 
     async def woken_query(self):
-        """From its arrival to its response, with its share of the write that wakes all."""
+        """From its arrival to its response, with its share of the write that wakes all.
+
+        The wait is short, because long ones share their timers at random.
+        """
         index = self.index
         blocked = asyncio.create_task(self.get(f"?index={index}&wait=1s"))
         await asyncio.sleep(QUIET_SECONDS)

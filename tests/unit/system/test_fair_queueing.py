@@ -6,22 +6,23 @@ from random import Random
 
 import pytest
 
-from pyconsul.system.time_slices import EARLY_STEPS, SLICE_SECONDS, TimeSlices
+from pyconsul.system.time_slices import EARLY_STEPS, SLICE_SECONDS, SerialSlices, TimeSlices
 from pyconsul.testing.clocks import SetClock
 
 CHEAP_SECONDS, EXPENSIVE_SECONDS = 0.00005, 0.004
 
 
 class Port:
-    def __init__(self):
+    def __init__(self, kind):
         self.clock = SetClock(0.0)
         self.slices = TimeSlices(self.clock)
+        self.connect = partial(kind, self.clock, self.slices)
         self.is_open = True
         self.tasks = []
 
     def flood(self, seconds, *, in_large_steps=False):
         """A connection that always has work. Returns a list that gets the duration of each step."""
-        connection, steps = self.slices.child(), []
+        connection, steps = self.connect(), []
 
         def step():
             self.clock.now += seconds
@@ -54,9 +55,9 @@ class Port:
         return await served - began
 
 
-@pytest.fixture
-async def port():
-    yield (port := Port())
+@pytest.fixture(params=[TimeSlices, SerialSlices])
+async def port(request):
+    yield (port := Port(request.param))
     port.is_open = False
     await asyncio.gather(*port.tasks)
 
@@ -67,10 +68,10 @@ async def test_a_quiet_connection_does_not_wait_behind_a_flood(port, connections
     for _ in range(connections):
         port.flood(EXPENSIVE_SECONDS, in_large_steps=in_large_steps)
     await port.run_for(4 * connections * EXPENSIVE_SECONDS)
-    quiet = port.slices.child()
+    quiet = port.connect()
     for _ in range(20):
         assert await port.latency(quiet) <= 2 * SLICE_SECONDS
-        assert await port.latency(port.slices.child()) <= 2 * SLICE_SECONDS
+        assert await port.latency(port.connect()) <= 2 * SLICE_SECONDS
         await port.run_for(0.03)
 
 
@@ -79,7 +80,7 @@ async def test_a_quiet_response_is_sent_within_a_slice_under_a_flood_of_moderate
     for _ in range(64):
         port.flood(seconds)
     await port.run_for(2)
-    quiet, loop = port.slices.child(), asyncio.get_running_loop()
+    quiet, loop = port.connect(), asyncio.get_running_loop()
     for _ in range(20):
         began, sent = port.clock.now, loop.create_future()
         quiet.later(partial(loop.call_soon, lambda sent=sent: sent.set_result(port.clock.now)))
@@ -95,15 +96,15 @@ async def test_cheap_requests_that_each_end_a_slice_do_not_delay_a_quiet_connect
             asyncio.get_running_loop().call_soon(port.slices.later_for, connection, partial(request, connection))
 
     for _ in range(64):
-        request(port.slices.child())
+        request(port.connect())
     await port.run_for(0.5)
-    assert await port.latency(port.slices.child()) <= 3 * CHEAP_SECONDS
+    assert await port.latency(port.connect()) <= 3 * CHEAP_SECONDS
 
 
 async def test_short_lists_on_new_connections_do_not_starve_a_long_one(port):
     async def short_lists():
         while port.is_open:
-            connection = port.slices.child()
+            connection = port.connect()
             for _ in range(EARLY_STEPS):
                 await connection.next()
                 port.clock.now += 0.0005
@@ -119,7 +120,7 @@ async def test_short_lists_on_new_connections_do_not_starve_a_long_one(port):
 async def test_a_short_list_does_not_wait_for_long_ones(port):
     for _ in range(50):
         port.flood(0.001, in_large_steps=True)
-    quiet = port.slices.child()
+    quiet = port.connect()
     for _ in range(3):
         await port.run_for(1)
         began = port.clock.now
@@ -149,7 +150,7 @@ async def test_one_slow_step_does_not_delay_the_next_request_of_its_connection(p
     for _ in range(50):
         port.flood(EXPENSIVE_SECONDS)
     await port.run_for(1)
-    unlucky = port.slices.child()
+    unlucky = port.connect()
     unlucky.charge(0.5)
     assert await port.latency(unlucky) <= 2 * SLICE_SECONDS
 
