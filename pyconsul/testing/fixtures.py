@@ -1,6 +1,7 @@
 """Fixtures for pytest: clusters of agent processes, for a ``conftest.py`` to import by name.
 
-Those called shared have module scope; tests must leave them as they found them.
+Those called shared have module scope; tests must leave them as they found them. While one runs,
+``CONSUL_HTTP_ADDR`` names its first server, and the variables for tokens and TLS are unset.
 """
 
 from __future__ import annotations
@@ -10,29 +11,31 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.testing.processes import Cluster, whole_cluster
+from pyconsul.testing import isolation
+from pyconsul.testing.processes import HTTP_PORT, Cluster, whole_cluster
+
+
+def _isolated(fixture: str, folder: Path, size: int) -> Iterator[Cluster]:
+    with whole_cluster(folder, size) as cluster, isolation.serving(fixture, f"{cluster.agents[0].address}:{HTTP_PORT}"):
+        yield cluster
 
 
 @pytest.fixture
 def one_server(tmp_path: Path) -> Iterator[Cluster]:
-    with whole_cluster(tmp_path, 1) as cluster:
-        yield cluster
+    yield from _isolated("one_server", tmp_path, 1)
 
 
 @pytest.fixture
 def three_servers(tmp_path: Path) -> Iterator[Cluster]:
-    with whole_cluster(tmp_path, 3) as cluster:
-        yield cluster
+    yield from _isolated("three_servers", tmp_path, 3)
 
 
 @pytest.fixture(scope="module")
 def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with whole_cluster(tmp_path_factory.mktemp("server"), 1) as cluster:
-        yield cluster
+    yield from _isolated("shared_server", tmp_path_factory.mktemp("server"), 1)
 
 
 @pytest.fixture(scope="module")
 def shared_servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three servers."""
-    with whole_cluster(tmp_path_factory.mktemp("servers"), 3) as cluster:
-        yield cluster
+    yield from _isolated("shared_servers", tmp_path_factory.mktemp("servers"), 3)

@@ -1,6 +1,7 @@
 """Fixtures for pytest that come with the package: a Consul for each test, in memory or as a cluster of processes.
 
-While one of them is in use, ``CONSUL_HTTP_ADDR`` names it, so that any client finds it.
+While one of them is in use, ``CONSUL_HTTP_ADDR`` names it, so that any client finds it, and the variables for
+tokens and TLS are unset.
 """
 
 from __future__ import annotations
@@ -10,12 +11,13 @@ from collections.abc import Iterator
 
 import pytest
 
+from pyconsul.testing import isolation
+from pyconsul.testing.isolation import ADDRESS as ADDRESS
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.testing.killable_cluster import TestCluster
     from pyconsul.testing.memory_server import TestServer
-
-ADDRESS = "CONSUL_HTTP_ADDR"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -37,6 +39,12 @@ def pytest_configure(config: pytest.Config) -> None:
             raise pytest.UsageError("--consul=env: tests that run at once would meet in one store, so use -n 0")
 
 
+@pytest.fixture(autouse=True)
+def _pyconsul_environment(request: pytest.FixtureRequest) -> Iterator[None]:
+    with isolation.for_test(request.fixturenames):
+        yield
+
+
 @pytest.fixture
 def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestServer]:
     """An empty server, by default in memory, with a movable clock and fault injection."""
@@ -48,11 +56,14 @@ def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
     else:
         from pyconsul.testing.outside_server import emptied
 
+        if kind == "env":
+            isolation.replace(monkeypatch, isolation.users_variables())
         running = emptied(
             os.environ[ADDRESS] if kind == "env" else request.getfixturevalue("shared_consul_cluster").address
         )
     with running as found:
-        monkeypatch.setenv(ADDRESS, found.address)
+        if kind != "env":
+            isolation.replace(monkeypatch, {ADDRESS: found.address})
         yield found
 
 
@@ -62,23 +73,26 @@ def consul_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.Tem
     from pyconsul.testing.killable_cluster import cluster
 
     with cluster(within=tmp_path_factory.getbasetemp()) as found:
-        monkeypatch.setenv(ADDRESS, found.address)
+        isolation.replace(monkeypatch, {ADDRESS: found.address})
         yield found
 
 
 @pytest.fixture(scope="session")
 def shared_consul_server() -> Iterator[TestServer]:
-    """One server for all tests, which see what the others have written. It is not in the environment."""
+    """One server for all tests, which see what the others have written."""
     from pyconsul.testing.memory_server import server
 
-    with server() as found:
+    with server() as found, isolation.serving("shared_consul_server", found.address):
         yield found
 
 
 @pytest.fixture(scope="session")
 def shared_consul_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestCluster]:
-    """One cluster for all tests. It is not in the environment."""
+    """One cluster for all tests."""
     from pyconsul.testing.killable_cluster import cluster
 
-    with cluster(within=tmp_path_factory.getbasetemp()) as found:
+    with (
+        cluster(within=tmp_path_factory.getbasetemp()) as found,
+        isolation.serving("shared_consul_cluster", found.address),
+    ):
         yield found

@@ -50,9 +50,58 @@ def test_time_can_be_moved(consul_server):
     consul_server.advance(10)
 """
 
+ISOLATED = """
+import os
 
-def run(folder: Path, *flags: str, address: str = "") -> str:
-    (folder / "test_mine.py").write_text(TESTS)
+import pyconsul
+import pytest
+from pyconsul.testing.fixtures import one_server, shared_server
+
+os.environ.update(CONSUL_HTTP_TOKEN="secret", CONSUL_HTTP_SSL="true", CONSUL_CACERT="missing.pem")
+
+
+def variables():
+    return {name: value for name, value in os.environ.items() if name.startswith("CONSUL_")}
+
+
+USERS = variables()
+
+
+@pytest.fixture(scope="session")
+def built_on_it(shared_consul_server):
+    pyconsul.Client().kv["set-up"] = "1"
+    yield
+    pyconsul.Client().kv["torn-down"] = "1"
+
+
+def test_in_memory(consul_server):
+    assert variables() == {"CONSUL_HTTP_ADDR": consul_server.address}
+
+
+def test_process(monkeypatch, one_server):
+    assert variables() == {"CONSUL_HTTP_ADDR": f"{one_server.agents[0].address}:8500"}
+    monkeypatch.setenv("CONSUL_HTTP_ADDR", "changed")
+
+
+def test_without_a_fixture():
+    assert variables() == USERS
+
+
+def test_shared(built_on_it, shared_consul_server):
+    assert variables() == {"CONSUL_HTTP_ADDR": shared_consul_server.address}
+
+
+def test_another_shared(shared_server):
+    assert variables() == {"CONSUL_HTTP_ADDR": f"{shared_server.agents[0].address}:8500"}
+
+
+def test_the_first_again(shared_consul_server):
+    assert pyconsul.Client().kv.keys() == ["set-up"]
+"""
+
+
+def run(folder: Path, *flags: str, address: str = "", tests: str = TESTS) -> str:
+    (folder / "test_mine.py").write_text(tests)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("CONSUL_", "PYTEST_"))}
     environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # a quarter of the time
     if address:
@@ -85,3 +134,10 @@ def test_any_other_consul(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_the_fixtures_work_with_a_cluster_of_processes(tmp_path: Path) -> None:
     assert "3 passed, 1 skipped" in run(tmp_path, "--consul=cluster")
+
+
+@pytest.mark.slow
+def test_fixtures_hide_the_address_and_the_credentials_of_the_users_agent(tmp_path: Path) -> None:
+    with server() as users:
+        assert "6 passed in" in run(tmp_path, address=users.address, tests=ISOLATED)
+        assert users.asked == []
