@@ -25,7 +25,7 @@ def test_locks_exclude_each_other(start: Callable[..., AgentProcess], consul: st
 
     with Client(server.http_url, server.token) as client:
         for program in ((consul,), PYCONSUL):
-            with client.lock("job/.lock"):
+            with client.command_lock("job"):
                 assert not gets(program)
             assert gets(program)
             with client.semaphore("job", 2), client.semaphore("job", 2) as second:

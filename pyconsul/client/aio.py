@@ -21,7 +21,8 @@ from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Query, Transport, now
 
 CONNECT_S = 10.0
-"""The connect timeout: a firewall may drop packets silently."""
+"""The longest connect timeout: a firewall may drop packets silently. It has to expire before the request's timeout,
+which leaves open whether the request was sent."""
 
 
 class LoopTransport:
@@ -33,7 +34,7 @@ class LoopTransport:
         self._settings = settings
         self._session: aiohttp.ClientSession | None = None
         self._others: dict[str, LoopTransport] = {}
-        """For streams from other agents, by address."""
+        """For other agents, by address."""
 
     def _open(self) -> aiohttp.ClientSession:
         if self._session is None:
@@ -66,11 +67,18 @@ class LoopTransport:
     async def _send(self, call: Call, url: str, total_s: float | None, headers: Query = ()) -> aiohttp.ClientResponse:
         return await self._open().request(
             call.method, URL(url, encoded=True), data=call.body, headers=headers,
-            timeout=aiohttp.ClientTimeout(total=total_s, sock_connect=CONNECT_S),
+            timeout=aiohttp.ClientTimeout(total=total_s, sock_connect=min(CONNECT_S, call.timeout_s / 2)),
             server_hostname=self._settings.tls_server_name or None,
         )  # fmt: skip
 
+    def _at(self, address: str) -> LoopTransport:
+        if address not in self._others:
+            self._others[address] = LoopTransport(self._settings.at(address))
+        return self._others[address]
+
     async def request(self, call: Call) -> Answer:
+        if call.address:
+            return await self._at(call.address).request(call._replace(address=""))
         url = self._url(call)
         with _client_errors(call.method, url, call.timeout_s, self._settings):
             async with await self._send(call, url, call.timeout_s) as response:
@@ -78,9 +86,7 @@ class LoopTransport:
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> LoopStream:
         if address:
-            if address not in self._others:
-                self._others[address] = LoopTransport(self._settings.at(address))
-            return await self._others[address].open(call, headers, "", silence_s)
+            return await self._at(address).open(call, headers, "", silence_s)
         url = self._url(call)
         with _client_errors(call.method, url, call.timeout_s, self._settings):
             async with asyncio.timeout(call.timeout_s):

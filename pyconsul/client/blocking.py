@@ -7,20 +7,27 @@ arguments, which run in the calling thread.
 from __future__ import annotations
 
 import functools
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from pyconsul.client.acl import AsyncAcl
-from pyconsul.client.client import AsyncClient, FileName, settings_of
+from pyconsul.client.client import AsyncClient, FileName, addresses_of, settings_of
 from pyconsul.client.http import client as http
-from pyconsul.client.kv import AsyncKv, Value
+from pyconsul.client.kv import AsyncKv, Entry, Value
 from pyconsul.client.locks import AsyncLock
-from pyconsul.client.services import AsyncServices
+from pyconsul.client.recipes.background import AsyncRecipe
+from pyconsul.client.recipes.election import AsyncElection, AsyncLeadership
+from pyconsul.client.recipes.ephemeral import AsyncEphemeralKey
+from pyconsul.client.recipes.registration import AsyncRegistration
+from pyconsul.client.recipes.views import AsyncView
+from pyconsul.client.services import AsyncServices, Instance
 from pyconsul.client.sessions import TTL_S, AsyncSession
-from pyconsul.client.threads import ThreadTransport, run
+from pyconsul.client.threads import Stopped, ThreadTransport, run
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Twin = TypeVar("Twin")
 
 
 class Blocks(Generic[P, T]):
@@ -54,6 +61,24 @@ class Iterates(Generic[P, T]):
         @functools.wraps(self._operation)
         def call(*args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
             return _iterate(self._operation(instance._twin, *args, **kwargs))
+
+        return call
+
+
+class Wraps(Generic[P, T]):
+    """Like ``Blocks``, for a method that returns an asynchronous object. ``wrap`` gives that its blocking form."""
+
+    def __init__(self, operation: Callable[Concatenate[Any, P], Twin], wrap: Callable[[Twin], T]) -> None:
+        self._operation: Callable[Concatenate[Any, P], Any] = operation
+        self._wrap: Callable[[Any], T] = wrap
+
+    def __get__(self, instance: Any, owner: type) -> Callable[P, T]:
+        if instance is None:
+            return self  # type: ignore[return-value]
+
+        @functools.wraps(self._operation)
+        def call(*args: P.args, **kwargs: P.kwargs) -> T:
+            return self._wrap(self._operation(instance._twin, *args, **kwargs))
 
         return call
 
@@ -112,11 +137,115 @@ class Kv:
         return iter(self.keys())
 
 
+class Recipe:
+    """What a thread maintains during a ``with`` block."""
+
+    _twin: AsyncRecipe
+
+    wait = Blocks(AsyncRecipe.wait)
+
+    def __enter__(self) -> Self:
+        run(self._twin.__aenter__())
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        run(self._twin.__aexit__(kind))
+
+
+class Registration(Recipe):
+    """A service that is kept registered."""
+
+    def __init__(self, twin: AsyncRegistration) -> None:
+        self._twin = twin
+
+    report = Blocks(AsyncRegistration.report)
+
+
+class EphemeralKey(Recipe):
+    """A key that is kept bound to a session."""
+
+    def __init__(self, twin: AsyncEphemeralKey) -> None:
+        self._twin: AsyncEphemeralKey = twin
+
+    @property
+    def held(self) -> bool:
+        return self._twin.held
+
+
+class View(Recipe, Generic[T]):
+    """A local copy that is kept current. Threads may share it."""
+
+    def __init__(self, twin: AsyncView[T]) -> None:
+        self._twin: AsyncView[T] = twin
+
+    @property
+    def value(self) -> T:
+        return self._twin.value
+
+    @property
+    def staleness_s(self) -> float:
+        return self._twin.staleness_s
+
+    @property
+    def rollbacks(self) -> int:
+        return self._twin.rollbacks
+
+    def watch(self) -> Generator[T, None, None]:
+        return _iterate(self._twin.watch())
+
+
+class Leadership:
+    """One term of a leader. A thread cannot be cancelled, so the work has to check ``held`` before each step."""
+
+    def __init__(self, twin: AsyncLeadership) -> None:
+        self._twin = twin
+        self.token = twin.token
+
+    sleep = Blocks(AsyncLeadership.sleep)
+
+    @property
+    def held(self) -> bool:
+        return self._twin.held
+
+
+class Election:
+    """A leader election, whose work runs in the thread that campaigns."""
+
+    def __init__(self, twin: AsyncElection, waits: ThreadTransport) -> None:
+        self._twin = twin
+        self._waits = waits
+        self._leadership: AsyncLeadership | None = None
+
+    leader = Blocks(AsyncElection.leader)
+    observe = Iterates(AsyncElection.observe)
+
+    def campaign(self, work: Callable[[Leadership], None]) -> None:
+        """Calls ``work`` each time that this candidate is elected, until ``cancel``."""
+
+        async def lead(leadership: AsyncLeadership) -> None:
+            self._leadership = leadership  # before the check for a cancellation, which ``cancel`` signals first
+            await self._waits.pause(0)
+            work(Leadership(leadership))
+
+        try:
+            with suppress(Stopped):
+                run(self._twin.run_terms(lead, self._waits))
+        finally:
+            run(self._waits.close())
+
+    def cancel(self) -> None:
+        """Ends the term and the campaign for good. For the work, or another thread."""
+        self._waits.stop()
+        if self._leadership is not None:
+            self._leadership.end()
+
+
 class Services:
     def __init__(self, twin: AsyncServices) -> None:
         self._twin = twin
 
     register = Blocks(AsyncServices.register)
+    registered = Wraps(AsyncServices.registered, Registration)
     deregister = Blocks(AsyncServices.deregister)
     report = Blocks(AsyncServices.report)
     names = Blocks(AsyncServices.names)
@@ -142,6 +271,7 @@ class Session:
         self._twin = twin
 
     begin = Blocks(AsyncSession.begin)
+    put = Blocks(AsyncSession.put)
     end = Blocks(AsyncSession.end)
 
     @property
@@ -151,6 +281,10 @@ class Session:
     @property
     def alive(self) -> bool:
         return self._twin.alive
+
+    @property
+    def remaining_s(self) -> float:
+        return self._twin.remaining_s
 
     def __enter__(self) -> Session:
         self.begin()
@@ -189,12 +323,15 @@ class Lock:
         run(self._twin.__aexit__(kind))
 
 
+Semaphore = Lock
+
+
 class Client:
     """A blocking client; threads may share it. The arguments are those of ``AsyncClient``."""
 
     def __init__(
         self,
-        address: str = "",
+        address: str | Sequence[str] = "",
         token: str = "",
         *,
         datacenter: str = "",
@@ -204,9 +341,11 @@ class Client:
         client_cert: FileName = "",
         client_key: FileName = "",
     ) -> None:
-        settings = settings_of(address, token, ca_file, client_cert, client_key)
-        transport = ThreadTransport(lambda: http.Client(settings))
-        self._twin = AsyncClient(datacenter=datacenter, timeout_s=timeout_s, retry_s=retry_s, transport=transport)
+        settings = settings_of(addresses_of(address)[0], token, ca_file, client_cert, client_key)
+        self._transport = ThreadTransport(lambda: http.Client(settings))
+        self._twin = AsyncClient(
+            address, datacenter=datacenter, timeout_s=timeout_s, retry_s=retry_s, transport=self._transport
+        )
         self.kv = Kv(self._twin.kv)
         self.services = Services(self._twin.services)
         self.acl = Acl(self._twin.acl)
@@ -219,6 +358,14 @@ class Client:
     nodes = Blocks(AsyncClient.nodes)
     leader = Blocks(AsyncClient.leader)
     request = Blocks(AsyncClient.request)
+    command_lock = Wraps(AsyncClient.command_lock, Lock)
+    ephemeral_key = Wraps(AsyncClient.ephemeral_key, EphemeralKey)
+    kv_view = Wraps(AsyncClient.kv_view, View[Mapping[str, Entry]])
+    service_view = Wraps(AsyncClient.service_view, View[Sequence[Instance]])
+
+    def election(self, key: str, name: str = "", *, ttl_s: float = TTL_S) -> Election:
+        """A leader election, to campaign in or to observe. ``name``: what observers see of this candidate."""
+        return Election(self._twin.election(key, name, ttl_s=ttl_s), self._transport.sibling())
 
     def lock(
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S,

@@ -5,17 +5,21 @@ from __future__ import annotations
 import logging
 import os
 from base64 import b64decode
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from typing import Any
 
 from pyconsul.client.acl import AsyncAcl
+from pyconsul.client.arguments import list_of_parameters
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.environment import resolve
 from pyconsul.client.http.settings import Settings
-from pyconsul.client.kv import AsyncKv, Value, encoded
-from pyconsul.client.locks import AsyncLock, AsyncSemaphore
+from pyconsul.client.kv import AsyncKv, Entry, Value, encoded
+from pyconsul.client.locks import AsyncLock, AsyncSemaphore, command_key
+from pyconsul.client.recipes.election import AsyncElection
+from pyconsul.client.recipes.ephemeral import AsyncEphemeralKey
+from pyconsul.client.recipes.views import AsyncView, KvSource, ServiceSource
 from pyconsul.client.requests import Requests, encode
-from pyconsul.client.services import AsyncServices
+from pyconsul.client.services import AsyncServices, Instance
 from pyconsul.client.sessions import TTL_S, AsyncSession
 from pyconsul.client.streams import StreamEvent, Streams, event_of
 from pyconsul.client.transport import Query, Transport
@@ -40,12 +44,23 @@ def _several(names: str | Sequence[str]) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
+def addresses_of(address: str | Sequence[str]) -> list[str]:
+    """At least one. Raises SettingsError for a wrong one now, not in an outage."""
+    addresses = _several(address or "")
+    for other in addresses[1:]:
+        Settings(other)
+    return addresses
+
+
 class AsyncClient:
-    """A client of one agent, by default the one that ``CONSUL_HTTP_ADDR`` names, or else ``127.0.0.1:8500``.
+    """A client of an agent, by default the one that ``CONSUL_HTTP_ADDR`` names, or else ``127.0.0.1:8500``.
 
     ``address``: for example ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``. ``timeout_s``: the
     timeout of one request. ``retry_s``: how long requests are retried while the agent is unreachable or there is no
     leader; the logger ``pyconsul`` warns then, and when a part of the history of keys is missing from a result.
+
+    With a list of addresses in one datacenter, requests fail over to the next. The first is the client's own agent,
+    which alone gets registrations, sessions and all else under ``/v1/agent/``.
 
     ``ca_file``: the CA certificates that verify the agent's certificate. ``client_cert``: the client certificate, with
     its key in the same file or in ``client_key``.
@@ -53,7 +68,7 @@ class AsyncClient:
 
     def __init__(
         self,
-        address: str = "",
+        address: str | Sequence[str] = "",
         token: str = "",
         *,
         datacenter: str = "",
@@ -64,12 +79,13 @@ class AsyncClient:
         client_key: FileName = "",
         transport: Transport | None = None,
     ) -> None:
+        own, *others = addresses_of(address)
         if transport is None:
             from pyconsul.client.aio import LoopTransport  # aiohttp takes long to import
 
-            transport = LoopTransport(settings_of(address, token, ca_file, client_cert, client_key))
+            transport = LoopTransport(settings_of(own, token, ca_file, client_cert, client_key))
         self._transport = transport
-        self._requests = Requests(self._transport, datacenter, timeout_s, retry_s, LOGGER.warning)
+        self._requests = Requests(self._transport, datacenter, timeout_s, retry_s, LOGGER.warning, others)
         self._streams = Streams(self._requests)
         self.kv = AsyncKv(self._requests)
         self.services = AsyncServices(self._requests)
@@ -93,6 +109,13 @@ class AsyncClient:
         """A distributed lock: ``async with client.lock("deploy"):``."""
         return AsyncLock(self._requests, key, value, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 
+    def command_lock(
+        self, prefix: str, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
+        on_lost: Callable[[], None] | None = None,
+    ) -> AsyncLock:  # fmt: skip
+        """The lock that ``pyconsul lock PREFIX`` and ``consul lock PREFIX`` take. Its key is ``PREFIX/.lock``."""
+        return self.lock(command_key(prefix), timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
+
     def semaphore(
         self, key: str, limit: int, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
@@ -103,6 +126,28 @@ class AsyncClient:
     def session(self, name: str = "", *, ttl_s: float = TTL_S, delete: bool = False) -> AsyncSession:
         """A session that renews itself. ``delete``: its keys are deleted when it ends."""
         return AsyncSession(self._requests, name, ttl_s, delete=delete)
+
+    def election(self, key: str, name: str = "", *, ttl_s: float = TTL_S) -> AsyncElection:
+        """A leader election, to campaign in or to observe. ``name``: what observers see of this candidate.
+        ``ttl_s``: both the TTL and the lock-delay of its session, at most 60.
+        """
+        return AsyncElection(self._requests, key, name, ttl_s)
+
+    def ephemeral_key(
+        self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S
+    ) -> AsyncEphemeralKey:
+        """A key that exists during a ``with`` block, and expires if the process dies. It is created again if it is
+        lost. While another session has the key, entering waits as for a lock.
+        """
+        return AsyncEphemeralKey(self._requests, key, value, timeout_s, ttl_s)
+
+    def kv_view(self, prefix: str) -> AsyncView[Mapping[str, Entry]]:
+        """A local copy of the entries with this prefix, by key, which is kept current during a ``with`` block."""
+        return AsyncView(self._requests, KvSource(prefix))
+
+    def service_view(self, name: str, *, tag: str = "", passing: bool = True) -> AsyncView[Sequence[Instance]]:
+        """A local copy of what ``services.find`` returns, which is kept current during a ``with`` block."""
+        return AsyncView(self._requests, ServiceSource(name, tag, passing))
 
     async def transaction(self, operations: Sequence[Operation]) -> None:
         """Applies all operations atomically, or none. Raises TransactionError."""
@@ -155,6 +200,7 @@ class AsyncClient:
 
     async def request(self, method: str, path: str, query: Query = (), body: Any = None) -> Answer:
         """Any other request of the HTTP API; a body other than bytes is sent as JSON. Raises StatusError."""
+        query = list_of_parameters(query)
         if body is None or isinstance(body, bytes):
             return await self._requests.send(method, path, query, body)
         return await self._requests.send(method, path, query, encode(body))

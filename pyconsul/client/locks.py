@@ -1,4 +1,4 @@
-"""Locks, semaphores and leader election, by the protocol of Consul's own client, so that all exclude each other.
+"""Locks and semaphores, by the protocol of Consul's own client, so that all exclude each other.
 
 A lock is a key that a session has acquired. A semaphore is a key with the list of its holders, changed by
 check-and-set, and one key per contender beside it. Both mark their keys by flags, so that one kind rejects the other's.
@@ -13,10 +13,11 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.kv import Value, encoded, entry_of
-from pyconsul.client.requests import WAIT_S, Requests, objects
+from pyconsul.client.requests import WAIT_S, Requests, is_outage, objects
 from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, hidden_behind
 from pyconsul.client.threads import Stopped, ThreadTransport, run
 from pyconsul.client.transport import Helper, Query, Transport
@@ -41,11 +42,20 @@ class InUseError(ClientError):
     """Somebody else uses the lock, so it is not removed."""
 
 
+def command_key(prefix: str) -> str:
+    """The key that ``pyconsul lock PREFIX`` and ``consul lock PREFIX`` acquire."""
+    prefix = prefix.removeprefix("/")
+    return f"{prefix.rstrip('/')}/.lock" if prefix else ".lock"
+
+
 class AsyncLock:
     """One holder at a time. ``value``: the key's value while it is held.
 
     ``held`` becomes False when the lock is lost, for example because no server can be reached; ``on_lost`` is called
     then, from another thread in the blocking client. ``timeout_s``: how long ``async with`` waits; None: forever.
+
+    The wait goes on through outages, unless the client has ``retry_s=0``. One that outlasts both ``timeout_s`` and
+    ``retry_s`` raises its error.
     """
 
     KIND = "lock"
@@ -55,7 +65,7 @@ class AsyncLock:
     def __init__(
         self, requests: Requests, key: str, value: Value = b"", *, timeout_s: float | None = None,
         ttl_s: float = TTL_S, on_lost: Callable[[], None] | None = None, session_name: str = "",
-        errors_max: float = math.inf,
+        errors_max: float = math.inf, lock_delay_s: float | None = None,
     ) -> None:  # fmt: skip
         """``errors_max``: how many consecutive errors are tolerated while the lock is held, at most for ``ttl_s``."""
         self.key = key
@@ -66,6 +76,7 @@ class AsyncLock:
         self._on_lost = on_lost
         self._session_name = session_name or f"{self.KIND} {key}"
         self._errors_max = errors_max
+        self._lock_delay_s = lock_delay_s
         self._limit = 1
         self._session = AsyncSession(requests)
         self._watcher: Helper | None = None
@@ -95,8 +106,9 @@ class AsyncLock:
         step.
         """
         self._session = AsyncSession(
-            self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose
-        )
+            self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose,
+            lock_delay_s=self._lock_delay_s,
+        )  # fmt: skip
         await self._session.begin()
 
     async def acquire(self, timeout_s: float | None = None) -> bool:
@@ -109,17 +121,19 @@ class AsyncLock:
                 raise RuntimeError(f"{self.key} is held or waited for already, by this same object: make another one")
             self._acquiring = True
         try:
-            return await self._acquire(timeout_s)
+            return await self._acquire(timeout_s, self._requests)
         finally:
             self._acquiring = False
 
-    async def _acquire(self, timeout_s: float | None) -> bool:
+    async def _acquire(self, timeout_s: float | None, waits: Requests, wait_s: float = WAIT_S) -> bool:
+        """``waits``: for blocking queries and pauses. If its transport is stopped, the session can still be ended."""
         transport = self._requests.transport
         deadline = math.inf if timeout_s is None else transport.now() + timeout_s
         try:
-            if not self._session.alive:
-                await self.prepare()
-            self._holds = await self._acquire_until(deadline)
+            if self._watcher is not None:  # of a lock that was lost
+                await self._watcher.stop()
+                self._lose()
+            self._holds = await self._acquire_until(deadline, waits, wait_s)
             if self._holds:
                 self._watcher = transport.beside(self._watch)
             else:
@@ -131,23 +145,41 @@ class AsyncLock:
             raise
         return self._holds
 
-    async def _acquire_until(self, deadline: float) -> bool:
-        transport = self._requests.transport
-        index, wait_s = 0, WAIT_S
-        while True:
-            response = await self._requests.changed(*self._watched, index, min(wait_s, deadline - transport.now()))
-            free = len(self._holders(response)[1] - {self._session.id}) < self._limit
-            if free and not self._session.alive:  # it expired during the wait, perhaps for lack of a leader
-                with suppress(ClientError):
-                    await self._session.end()
+    async def _acquire_until(self, deadline: float, waits: Requests, wait_max_s: float) -> bool:
+        now = waits.transport.now
+        index, wait_s = 0, wait_max_s
+
+        async def attempt() -> bool:
+            nonlocal index, wait_s
+            known, index = index, 0  # after an error, a read without waiting shows what became of the write
+            if not self._session.id:
                 await self.prepare()
-            if free and await self._try_acquire(response):
+            response = await waits.changed(*self._watched, known, min(wait_s, deadline - now()), retry_s=0)
+            free = len(self._holders(response)[1] - {self._session.id}) < self._limit
+            if free and await self._acquire_free(response, waits.transport):
                 return True
-            if transport.now() >= deadline:
-                return False
             # If a free lock is refused, another contender won, which ends the next query at once, or a lock-delay is
             # running.
-            index, wait_s = max(response.index, 1), REFUSED_PAUSE_S if free else WAIT_S
+            index, wait_s = max(response.index, 1), REFUSED_PAUSE_S if free else wait_max_s
+            return False
+
+        while not await waits.retry(attempt, is_outage, max(waits.retry_s, deadline - now()) if waits.retry_s else 0):
+            if now() >= deadline:
+                return False
+        return True
+
+    async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
+        if not self._session.alive:  # it expired during the wait, perhaps for lack of a leader
+            with suppress(ClientError):
+                await self._session.end()
+            await self.prepare()
+            await waits.pause(0)  # a thread may have been stopped meanwhile
+        try:
+            return await self._try_acquire(response) and self._session.alive
+        except StatusError as error:
+            if error_texts.INVALID_SESSION.matches(error):  # it has ended since its last renewal
+                await self._session.end()
+            raise
 
     async def release(self) -> None:
         """Releases the lock. One that was lost is left to its next holder."""
@@ -184,7 +216,7 @@ class AsyncLock:
                 response = await requests.changed(*self._watched, index, self._ttl_s / 3)
             except ClientError as error:
                 errors += 1
-                refused = isinstance(error, StatusError) and error.code < 500
+                refused = isinstance(error, StatusError) and not is_outage(error)
                 if refused or errors > self._errors_max:
                     break
                 await transport.pause(RETRY.delay())
@@ -236,6 +268,20 @@ class AsyncLock:
     async def _put(self, key: str, value: bytes, condition: tuple[str, str], flags: int) -> bool:
         query = (condition, ("flags", str(flags)))
         return (await self._requests.send("PUT", f"/v1/kv/{key}", query, value)).body.strip() == b"true"
+
+
+class RecipeLock(AsyncLock):
+    """The lock of a recipe. It is waited for through all outages, but given up without retries, for a quick exit."""
+
+    def __init__(self, requests: Requests, key: str, value: Value, ttl_s: float, lock_delay_s: float) -> None:
+        brief = requests.beside(requests.transport, min(ttl_s, TTL_S) / 3)
+        super().__init__(brief, key, value, ttl_s=ttl_s, lock_delay_s=lock_delay_s)
+
+    async def contend(self, transport: Transport, timeout_s: float | None = None) -> bool:
+        """Like ``acquire``. Stopping the transport ends the wait."""
+        waits = self._requests.on(transport)
+        waits.retry_s = self._ttl_s
+        return await self._acquire(timeout_s, waits, self._ttl_s / 3)
 
 
 class AsyncSemaphore(AsyncLock):

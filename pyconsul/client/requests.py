@@ -1,10 +1,12 @@
-"""Requests to an agent, retried with backoff while that is safe."""
+"""Requests to agents, with failover and retries while that is safe."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from typing import Any
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from copy import copy
+from functools import partial
+from typing import Any, TypeVar
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
@@ -13,6 +15,8 @@ from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
 from pyconsul.system.retry import RetryPolicy
+
+T = TypeVar("T")
 
 RETRY = RetryPolicy(0.1, 1.0)
 TOLD_AFTER_S = 0.5
@@ -27,36 +31,72 @@ WAIT_SLACK_S = 15.0
 MISSING = 404
 TOO_MANY_REQUESTS = 429
 
+AGENT_PATHS = ("/v1/agent/", "/v1/event/list", "/v1/session/create", "/v1/session/renew/", "/v1/session/destroy/")
+"""What belongs to one agent or its node, and never fails over."""
+
 
 class PermissionDenied(StatusError):
     """The token lacks the permission, or is unknown."""
+
+
+class RemoteSessionError(StatusError):
+    """A session was requested in a datacenter that the agent's node does not belong to."""
 
 
 def status_error(answer: Answer) -> StatusError:
     return with_status_remedy((PermissionDenied if answer.status == 403 else StatusError)(answer.status, answer.body))
 
 
+class Failover:
+    """The agents of a client, and which of them gets its requests. The empty address is the transport's own."""
+
+    def __init__(self, others: Sequence[str]) -> None:
+        self._addresses = list(dict.fromkeys(["", *others]))
+        self._current = 0
+
+    def in_order(self) -> list[str]:
+        current = self._current
+        return self._addresses[current:] + self._addresses[:current]
+
+    def failed(self, address: str) -> None:
+        current = self._current
+        if self._addresses[current] == address:
+            self._current = (current + 1) % len(self._addresses)
+
+
 class Requests:
     """``retry_s``: how long to retry while the agent is unreachable or there is no leader.
 
     Reads are always retried, writes only if they were not executed. ``tell``: gets the reason once, if the outage
-    lasts, and what is passed to ``warn``.
+    lasts, and what is passed to ``warn``. ``others``: the addresses of agents to fail over to.
     """
 
     def __init__(
         self, transport: Transport, datacenter: str = "", timeout_s: float = 10.0, retry_s: float = 15.0,
-        tell: Callable[[str], object] | None = None,
+        tell: Callable[[str], object] | None = None, others: Sequence[str] = (),
     ) -> None:  # fmt: skip
         self.transport = transport
-        self._query = (("dc", datacenter),) if datacenter else ()
-        self._datacenter = datacenter
+        self.failover = Failover(others)
+        self.datacenter = datacenter
         self._timeout_s = timeout_s
         self.retry_s = retry_s
         self._warn = tell
 
+    def on(self, transport: Transport) -> Requests:
+        """The same settings and agents, with another transport."""
+        requests = copy(self)
+        requests.transport = transport
+        return requests
+
     def beside(self, transport: Transport, timeout_s: float) -> Requests:
         """Requests for a background task, with its own transport and without retries."""
-        return Requests(transport, self._datacenter, timeout_s, retry_s=0.0)
+        requests = self.on(transport)
+        requests._timeout_s, requests.retry_s = timeout_s, 0.0
+        return requests
+
+    def local(self) -> Requests:
+        """Requests to the own agent in its own datacenter, without failover or retries."""
+        return Requests(self.transport, timeout_s=self._timeout_s, retry_s=0.0)
 
     def warn(self, warnings: Iterable[str]) -> None:
         """Reports an agent's warnings, each once."""
@@ -67,7 +107,8 @@ class Requests:
     def call(self, method: str, path: str, query: Query, body: bytes | None = None, wait_s: float = 0.0) -> Call:
         """The request with the client's datacenter and timeout."""
         timeout_s = self._timeout_s + (wait_s + wait_s / 16 + WAIT_SLACK_S if wait_s else 0.0)
-        return Call(method, path, [*query, *self._query], body, timeout_s)
+        datacenter = [("dc", self.datacenter)] if self.datacenter else []
+        return Call(method, path, [*query, *datacenter], body, timeout_s)
 
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,
@@ -80,21 +121,41 @@ class Requests:
         again = again or method == "GET"
         require_clean(path)
         call = self.call(method, path, query, body, wait_s)
+        attempt = partial(self._attempt, call, refused, again)
+        return await self.retry(attempt, partial(is_retryable, again), retry_s)
+
+    async def _attempt(self, call: Call, refused: int, again: bool) -> Answer:
+        """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over."""
+        addresses = [""] if call.path.startswith(AGENT_PATHS) else self.failover.in_order()
+        while True:
+            address = addresses.pop(0)
+            try:
+                answer = await self.transport.request(call._replace(address=address))
+                if answer.status in (200, refused):
+                    return answer
+                raise status_error(answer)
+            except ClientError as error:
+                if is_retryable(True, error):
+                    self.failover.failed(address)
+                if not addresses or not is_retryable(again, error):
+                    raise
+
+    async def retry(
+        self, operation: Callable[[], Awaitable[T]], may_retry: Callable[[ClientError], bool],
+        retry_s: float | None = None,
+    ) -> T:  # fmt: skip
+        """Repeats the operation with backoff until it succeeds. After ``retry_s``, its last error is raised."""
         began = self.transport.now()
         deadline = began + (self.retry_s if retry_s is None else retry_s)
         failures, warned = 0, False
         while True:
-            error: ClientError
             try:
-                answer = await self.transport.request(call)
-                if answer.status in (200, refused):
-                    return answer
-                error = status_error(answer)
-            except RequestError as failure:
+                return await operation()
+            except ClientError as failure:
                 error = failure
             failures += 1
             pause_s = RETRY.delay(failures)
-            if not is_retryable(again, error) or self.transport.now() + pause_s > deadline:
+            if not may_retry(error) or self.transport.now() + pause_s > deadline:
                 raise error
             if self._warn is not None and not warned and self.transport.now() + pause_s > began + TOLD_AFTER_S:
                 warned = True
@@ -149,3 +210,9 @@ def is_retryable(again: bool, error: ClientError) -> bool:
             return True
         return again and error.code >= 500
     return False
+
+
+def is_outage(error: ClientError) -> bool:
+    """Whether the error may end by itself, so that a long-lived operation waits for that."""
+    is_permanent = isinstance(error, RemoteSessionError) or error_texts.MISCONFIGURED.matches(error)
+    return is_retryable(True, error) and not is_permanent

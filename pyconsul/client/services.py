@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from pyconsul.client.arguments import Strings, list_of_tags
+from pyconsul.client.recipes.registration import AsyncRegistration
 from pyconsul.client.requests import Requests, objects
+from pyconsul.codec.duration import format_seconds
 
 
 class Instance(NamedTuple):
@@ -26,7 +29,7 @@ class AsyncServices:
         self._requests = requests
 
     async def register(
-        self, name: str, *, port: int = 0, address: str = "", id: str = "", tags: Sequence[str] = (),  # noqa: A002
+        self, name: str, *, port: int = 0, address: str = "", id: str = "", tags: Strings = (),  # noqa: A002
         meta: Mapping[str, str] | None = None, check: Mapping[str, Any] | None = None,
     ) -> None:  # fmt: skip
         """Registers a service at the agent, or replaces the one with this id.
@@ -34,12 +37,20 @@ class AsyncServices:
         ``check``: as in the HTTP API, for example ``{"HTTP": "http://127.0.0.1:80/health", "Interval": "10s"}`` or
         ``{"TTL": "30s"}``, which ``report`` keeps passing.
         """
-        body: dict[str, Any] = {"Name": name, "Port": port, "Address": address, "Tags": list(tags), "Meta": meta or {}}
-        if id:
-            body["ID"] = id
-        if check:
-            body["Check"] = {"CheckID": f"service:{id or name}", **check}
+        body = _definition(name, port, address, id, tags, meta, check)
         await self._requests.put_json("/v1/agent/service/register", body)
+
+    def registered(
+        self, name: str, *, port: int = 0, address: str = "", id: str = "", tags: Strings = (),  # noqa: A002
+        meta: Mapping[str, str] | None = None, ttl_s: float = 15.0, deregister_after_s: float = 600.0,
+    ) -> AsyncRegistration:  # fmt: skip
+        """Keeps a service registered during a ``with`` block, with a TTL check that gets three heartbeats per
+        ``ttl_s``. If the process dies, the instance turns critical, and is removed ``deregister_after_s`` later.
+        """
+        if ttl_s <= 0:
+            raise ValueError(f"ttl_s must be positive, not {ttl_s:g}")
+        check = {"TTL": format_seconds(ttl_s), "DeregisterCriticalServiceAfter": format_seconds(deregister_after_s)}
+        return AsyncRegistration(self._requests, _definition(name, port, address, id or name, tags, meta, check), ttl_s)
 
     async def deregister(self, id: str) -> None:  # noqa: A002
         await self._requests.send("PUT", f"/v1/agent/service/deregister/{id}")
@@ -65,6 +76,18 @@ class AsyncServices:
             if found != known:
                 known = found
                 yield found
+
+
+def _definition(
+    name: str, port: int, address: str, service_id: str, tags: Strings, meta: Mapping[str, str] | None,
+    check: Mapping[str, Any] | None,
+) -> dict[str, Any]:  # fmt: skip
+    body = {"Name": name, "Port": port, "Address": address, "Tags": list_of_tags(tags), "Meta": dict(meta or {})}
+    if service_id:
+        body["ID"] = service_id
+    if check:
+        body["Check"] = {"CheckID": f"service:{service_id or name}", **check}
+    return body
 
 
 def _health_request(name: str, tag: str, passing: bool) -> tuple[str, list[tuple[str, str]]]:

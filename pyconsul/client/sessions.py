@@ -6,8 +6,10 @@ import math
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 
+from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
-from pyconsul.client.requests import Requests
+from pyconsul.client.kv import Value, encoded
+from pyconsul.client.requests import RemoteSessionError, Requests, encode, is_outage, is_retryable
 from pyconsul.client.transport import Helper, Transport
 from pyconsul.codec.duration import format_seconds
 from pyconsul.system.retry import RetryPolicy
@@ -29,12 +31,13 @@ class AsyncSession:
 
     def __init__(
         self, requests: Requests, name: str = "", ttl_s: float = TTL_S, *, delete: bool = False,
-        on_lost: Callable[[], None] = lambda: None,
+        on_lost: Callable[[], None] = lambda: None, lock_delay_s: float | None = None,
     ) -> None:  # fmt: skip
         """``on_lost`` is called when ``alive`` becomes False, by whatever renews the session."""
         self._requests = requests
         self._name = name
         self._ttl_s = ttl_s
+        self._lock_delay_s = lock_delay_s
         self._behavior = "delete" if delete else "release"
         self._on_lost = on_lost
         self._helper: Helper | None = None
@@ -43,16 +46,42 @@ class AsyncSession:
 
     @property
     def alive(self) -> bool:
-        return bool(self.id) and self._requests.transport.now() < self._alive_until
+        return self.remaining_s > 0
+
+    @property
+    def remaining_s(self) -> float:
+        """What is left of the TTL, counted from when the last successful renewal was sent."""
+        return max(self._alive_until - self._requests.transport.now(), 0.0) if self.id else 0.0
 
     async def begin(self) -> None:
+        await self._requests.retry(self._create, _may_create_again)
+        self._helper = self._requests.transport.beside(self._renew)
+
+    async def _create(self) -> None:
         requests = self._requests
-        began = requests.transport.now()
         body = {"Name": self._name, "TTL": format_seconds(self._ttl_s), "Behavior": self._behavior}
-        response = await requests.put_json("/v1/session/create", body)
+        if self._lock_delay_s is not None:
+            body["LockDelay"] = format_seconds(self._lock_delay_s)
+        began = requests.transport.now()
+        try:
+            response = await requests.send("PUT", "/v1/session/create", (), encode(body), retry_s=0)
+        except StatusError as error:
+            if error_texts.NO_NODE.matches(error) and await _is_remote(requests):
+                remote = RemoteSessionError(error.code, error.body)
+                remote.add_note(f"A session belongs to its agent's node: use an agent in {requests.datacenter}")
+                raise remote from None
+            raise
         self.id = response.json_object()["ID"]
         self._alive_until = began + self._ttl_s
-        self._helper = requests.transport.beside(self._renew)
+
+    async def put(self, key: str, value: Value = b"") -> bool:
+        """Writes a key and binds it to the session. Returns False, and writes nothing, if another session has the key
+        or its lock-delay is running.
+        """
+        if not self.id:
+            raise RuntimeError("the session has not begun, or has ended: call put() within its with block")
+        response = await self._requests.send("PUT", f"/v1/kv/{key}", (("acquire", self.id),), encoded(value))
+        return response.body.strip() == b"true"
 
     async def end(self) -> None:
         """Releases, or deletes, all keys that it has locked. If this is interrupted, they are free after the TTL."""
@@ -77,18 +106,32 @@ class AsyncSession:
         decides.
         """
         part_s = self._ttl_s / 3
-        requests = self._requests.beside(transport, part_s)
         path = f"/v1/session/renew/{self.id}"
-        pause_s = part_s
-        while self.alive:
-            await transport.pause(pause_s)
-            began = transport.now()
+        pause_s = self.remaining_s - 2 * part_s
+        while True:
+            await transport.pause(max(min(pause_s, self.remaining_s), 0.0))
+            began, remaining_s = transport.now(), self.remaining_s
+            if not remaining_s:
+                break
             try:
-                await requests.send("PUT", path)
+                await self._requests.beside(transport, min(part_s, remaining_s)).send("PUT", path)
                 self._alive_until = began + self._ttl_s
-                pause_s = part_s
+                pause_s = self.remaining_s - 2 * part_s
             except ClientError as error:
                 if isinstance(error, StatusError) and error.code == 404:
                     self._alive_until = -math.inf
                 pause_s = min(RETRY.delay(), part_s)
         self._on_lost()
+
+
+def _may_create_again(error: ClientError) -> bool:
+    return is_retryable(False, error) or (is_outage(error) and error_texts.NODE_NOT_READY.matches(error))
+
+
+async def _is_remote(requests: Requests) -> bool:
+    """Whether the requests go to another datacenter than the agent's. Its servers tell, and need no permission."""
+    if not requests.datacenter:
+        return False
+    own = (await requests.local().send("GET", "/v1/status/peers")).json_strings()
+    named = (await requests.send("GET", "/v1/status/peers", retry_s=0)).json_strings()
+    return bool(own and named) and set(own).isdisjoint(named)

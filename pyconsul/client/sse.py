@@ -28,6 +28,8 @@ class Parser:
         self._fields: dict[bytes, bytearray] = {}
         self._after_cr = False
         self._at_start = True
+        self.comments = 0
+        """How many there were after the first line."""
 
     def feed(self, chunk: bytes) -> list[Message]:
         """The messages that this chunk completes. Raises AnswerError if an incomplete one exceeds ``size_max``."""
@@ -41,6 +43,7 @@ class Parser:
         if lines:
             lines[0] = bytes(self._line + lines[0]).removeprefix(BOM_UTF8 if self._at_start else b"")
             self._line.clear()
+            self.comments += sum(line.startswith(b":") for line in lines[self._at_start :])
             self._at_start = False
         self._line += rest
         messages = []

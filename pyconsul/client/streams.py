@@ -24,8 +24,13 @@ Decode = Callable[[str, dict[str, Any]], T]
 """Takes the type of an event and its data."""
 
 RETRY = RetryPolicy(0.1, 1.0, jitter=0.5)
+HEARTBEAT_S = 10.0
+"""The shortest interval of a server's heartbeats."""
 SILENCE_S = 25.0
-"""Agents send a heartbeat every 10 s. A connection that is silent for this long counts as lost."""
+"""A connection that is silent for this long counts as lost."""
+SERVER_LAG_S = 4.0
+"""A server that is cut off or behind ends its streams within this time."""
+HEARTBEAT_LAG_MAX_S = 5.0
 EVENT_STREAM = "text/event-stream"
 KINDS = (b"snapshot", b"end-of-snapshot", b"change", b"reset", b"timeline")
 NO_STREAM = (
@@ -106,13 +111,18 @@ class _Position:
         self.last_id = str(index) if index else ""
         self.timeline = timeline
 
+    @property
+    def has_state(self) -> bool:
+        """False before and within a snapshot."""
+        return self.last_id not in ("", "0")
+
     def accepts(self, first: Message) -> bool:
         """Checks the first message of a response. If it is False, the next request asks for a reset.
 
         A server that knows timelines begins a resumed stream with its own. An older one accepts any index, although
         it cannot belong to a cluster with a timeline.
         """
-        if self.last_id not in ("", "0") and first.event not in (b"timeline", b"reset"):
+        if self.has_state and first.event not in (b"timeline", b"reset"):
             if self.timeline not in ("", NO_TIMELINE):
                 self.last_id = "0"
                 return False
@@ -137,11 +147,45 @@ class _Position:
         return None if kind == "timeline" else decode(kind, data)
 
 
-class Streams:
-    """The streams of one client."""
+class _Freshness:
+    """Up to which time one response has delivered all changes.
 
-    def __init__(self, requests: Requests) -> None:
+    The arrival of a heartbeat proves nothing: it may have lain in a buffer, or this process was paused. But the n-th
+    was sent no earlier than n intervals after the request.
+    """
+
+    def __init__(self, now: Callable[[], float], on_current: Callable[[float], None]) -> None:
+        self._now = now
+        self._on_current = on_current
+        self._requested_at = now()
+        self._heartbeats = 0
+
+    def snapshot_ended(self) -> None:
+        self._on_current(self._requested_at - SERVER_LAG_S)
+
+    def keeps_up(self, heartbeats: int) -> bool:
+        """Takes their number so far. False: it has fallen behind the clock, and a new request would prove more."""
+        if heartbeats == self._heartbeats:
+            return True
+        self._heartbeats = heartbeats
+        sent_at = min(self._requested_at + heartbeats * HEARTBEAT_S, self._now())
+        self._on_current(sent_at - SERVER_LAG_S)
+        return self._now() - sent_at <= HEARTBEAT_LAG_MAX_S
+
+
+class Streams:
+    """The streams of one client.
+
+    ``on_current``: gets each time up to which all changes are known to have been yielded. ``has_fallback``: status 404
+    is raised at once, without a search or a wait for an agent that has streams.
+    """
+
+    def __init__(
+        self, requests: Requests, on_current: Callable[[float], None] | None = None, has_fallback: bool = False
+    ) -> None:
         self._requests = requests
+        self._on_current = on_current
+        self._has_fallback = has_fallback
         self._open: set[Stream] = set()
         self._closings = 0
 
@@ -154,19 +198,20 @@ class Streams:
     def follow(
         self, query: Query, index: int, decode: Decode[T], addresses: Sequence[str] = (), timeline: str = ""
     ) -> AsyncGenerator[T, None]:
-        """``addresses``: of further agents, beside the transport's own. ``timeline``: that of ``index``, if known."""
+        """``addresses``: of further agents, beside the client's. ``timeline``: that of ``index``, if known."""
         closings = self._closings
         return self._events(query, _Position(index, timeline), decode, addresses, lambda: self._closings != closings)
 
     async def _events(
         self, query: Query, position: _Position, decode: Decode[T], addresses: Sequence[str], closed: Callable[[], bool]
     ) -> AsyncGenerator[T, None]:
-        retry = _Retry(self._requests, ["", *addresses])
+        retry = _Retry(self._requests, [*self._requests.failover.in_order(), *addresses], self._has_fallback)
         while not closed():
             try:
                 call = self._requests.call("GET", "/v1/stream", [*query, ("timeline", position.timeline)])
                 last_id = [("Last-Event-ID", position.last_id)] if position.last_id else []
                 headers = [("Accept", EVENT_STREAM), *last_id]
+                freshness = _Freshness(self._requests.transport.now, self._on_current) if self._on_current else None
                 stream = await self._requests.transport.open(call, headers, retry.address, SILENCE_S)
                 self._open.add(stream)
                 try:
@@ -183,7 +228,12 @@ class Streams:
                             is_first = False
                             if (event := position.advance(message, decode)) is not None:
                                 yield event
-                    raise RequestError(f'Get "{stream.url}": the agent ended the stream', sent=True)
+                            if freshness and message.event == b"end-of-snapshot":
+                                freshness.snapshot_ended()
+                        if freshness and position.has_state and not freshness.keeps_up(parser.comments):
+                            break
+                    else:
+                        raise RequestError(f'Get "{stream.url}": the agent ended the stream', sent=True)
                 finally:
                     self._open.discard(stream)
                     stream.close()
@@ -202,7 +252,8 @@ def _require_events(head: Answer) -> None:
 class _Retry:
     """Where and when to connect again: to each address in turn, at once in the first round, then with backoff."""
 
-    def __init__(self, requests: Requests, addresses: Sequence[str]) -> None:
+    def __init__(self, requests: Requests, addresses: Sequence[str], has_fallback: bool) -> None:
+        self._has_fallback = has_fallback
         self._requests = requests
         self._addresses = list(dict.fromkeys(addresses))
         self._now = requests.transport.now
@@ -237,6 +288,7 @@ class _Retry:
         if kind == MISSING:  # during an upgrade, another agent may have the endpoint, or the newer server comes back
             self._without_stream.add(address)
             mendable = self._was_connected or len(self._without_stream) < count
+            mendable = mendable and not self._has_fallback
         else:
             mendable = is_retryable(True, error)
         if not mendable or (self._failures >= count and self._now() >= self._deadline):

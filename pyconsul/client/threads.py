@@ -43,25 +43,32 @@ class ThreadTransport:
 
     def __init__(self, connect: Callable[[], Client]) -> None:
         self._connect = connect
-        self._idle: list[Client] = []
+        self._idle: dict[str, list[Client]] = {}
         self._busy: set[Client] = set()
         self._stopped = threading.Event()
         weakref.finalize(self, _close_all, self._idle)  # for callers that never close the client
 
+    def _client_at(self, address: str) -> Client:
+        own = self._connect()
+        return Client(own.settings.at(address) if address else own.settings, own.query, own.read_query)
+
+    def _raise_if_stopped(self) -> None:
+        if self._stopped.is_set():
+            raise Stopped from None
+
     async def request(self, call: Call) -> Answer:
+        idle = self._idle.setdefault(call.address, [])
         try:
-            client = self._idle.pop()
+            client = idle.pop()
         except IndexError:
-            client = self._connect()
+            client = self._client_at(call.address) if call.address else self._connect()
         client.timeout_s = call.timeout_s
         self._busy.add(client)  # before checking ``_stopped``, which ``stop`` sets before it reads this
         try:
-            if self._stopped.is_set():
-                raise Stopped
+            self._raise_if_stopped()
             return client.request(call.method, call.path, call.query, call.body)
         except RequestError as error:
-            if self._stopped.is_set():
-                raise Stopped from None
+            self._raise_if_stopped()
             with_remedy(error, client.settings)
             raise
         except BaseException:  # such as Ctrl-C, in the middle of a response
@@ -69,18 +76,29 @@ class ThreadTransport:
             raise
         finally:
             self._busy.discard(client)
-            self._idle.append(client)
+            idle.append(client)
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> ThreadStream:
-        own = self._connect()
-        client = Client(own.settings.at(address) if address else own.settings, own.query, own.read_query)
+        client = self._client_at(address)
         client.timeout_s = call.timeout_s
+        self._busy.add(client)
         try:
-            return ThreadStream(client, call, *client.open(call.method, call.path, call.query, headers, silence_s))
+            self._raise_if_stopped()
+            head, chunks = client.open(call.method, call.path, call.query, headers, silence_s)
+            return ThreadStream(client, call, head, self._until_stopped(chunks), self._busy.discard)
         except BaseException as error:
+            self._busy.discard(client)
             client.close()
             if isinstance(error, RequestError):
+                self._raise_if_stopped()
                 with_remedy(error, client.settings)
+            raise
+
+    def _until_stopped(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        try:
+            yield from chunks
+        except RequestError:
+            self._raise_if_stopped()
             raise
 
     async def pause(self, seconds: float) -> None:
@@ -88,26 +106,35 @@ class ThreadTransport:
             raise Stopped
 
     def beside(self, work: Callable[[Transport], Awaitable[None]]) -> ThreadHelper:
-        return ThreadHelper(ThreadTransport(self._connect), work)
+        return ThreadHelper(self.sibling(), work)
+
+    def sibling(self) -> ThreadTransport:
+        """A transport to the same agents, which is stopped separately."""
+        return ThreadTransport(self._connect)
 
     async def close(self) -> None:
         _close_all(self._idle)
 
     def stop(self) -> None:
-        """Makes requests and pauses raise ``Stopped``. For another thread."""
+        """Makes requests, streams and pauses raise ``Stopped``. For another thread."""
         self._stopped.set()
         for client in list(self._busy):
             client.abort()
 
 
-def _close_all(clients: list[Client]) -> None:
-    with suppress(IndexError):
-        while True:
-            clients.pop().close()
+def _close_all(idle: dict[str, list[Client]]) -> None:
+    for clients in list(idle.values()):
+        with suppress(IndexError):
+            while True:
+                clients.pop().close()
 
 
 class ThreadStream:
-    def __init__(self, client: Client, call: Call, head: Answer, chunks: Iterator[bytes]) -> None:
+    def __init__(
+        self, client: Client, call: Call, head: Answer, chunks: Iterator[bytes],
+        on_close: Callable[[Client], None] = lambda _: None,
+    ) -> None:  # fmt: skip
+        self._on_close = on_close
         self.url = client.url(call.path, call.query)
         self.head = head
         self._client = client
@@ -120,6 +147,7 @@ class ThreadStream:
         self._client.abort()
 
     def close(self) -> None:
+        self._on_close(self._client)
         self._client.close()
 
 

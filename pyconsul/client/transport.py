@@ -22,13 +22,17 @@ def now() -> float:
 
 
 class Call(NamedTuple):
-    """A request. ``path`` is not escaped. ``timeout_s``: the timeout for the whole response."""
+    """A request. ``path`` is not escaped. ``timeout_s``: the timeout for the whole response.
+
+    ``address``: of another agent than the transport's own, or empty.
+    """
 
     method: str
     path: str
     query: Query
     body: bytes | None
     timeout_s: float
+    address: str = ""
 
 
 class Stream(Protocol):

@@ -27,3 +27,20 @@ with pyconsul.testing.server() as consul:
     print(consul.client.kv["a"].decode())
 """
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "1\n"
+
+
+def test_the_clients_load_nothing_of_the_server() -> None:
+    code = """
+import sys, pyconsul
+for name in set(pyconsul.__all__) - {"Server"}:
+    getattr(pyconsul, name)
+pyconsul.Client()
+print(*sys.modules)
+pyconsul.AsyncClient()
+print(*sys.modules)
+"""
+    output = subprocess.check_output([sys.executable, "-c", code], text=True)
+    blocking, both = (set(line.split()) for line in output.splitlines())
+    assert not blocking & {"asyncio", "aiohttp"}
+    assert not both & {"cryptography", "re2", "h2", "hpack", "msgpack", "msgspec", "jwt", "sortedcontainers", "uvloop"}
+    assert not both & {f"pyconsul.{name}" for name in ("agent", "api", "server", "state", "raft", "gossip", "config")}

@@ -11,7 +11,7 @@ import threading
 from pyconsul.client.blocking import Lock
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError
-from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError
+from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError, command_key
 from pyconsul.client.requests import Requests
 from pyconsul.client.threads import ThreadTransport
 from pyconsul.codec.duration import SECOND
@@ -93,7 +93,7 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
     }
     requests = Requests(ThreadTransport(context.client), timeout_s=TIMEOUT_SECONDS, retry_s=0)
     if limit == 1:
-        key = f"{prefix.rstrip('/')}/.lock" if prefix else ".lock"
+        key = command_key(context.args[0])
         _verbose(context, f"Setting up lock at path: {key}")
         return Lock(AsyncLock(requests, key, **more))
     _verbose(context, f"Setting up semaphore (limit {limit}) at prefix: {prefix}")

@@ -28,8 +28,9 @@ NO_SERVERS = ErrorText("No known Consul servers")
 NO_PATH = ErrorText("No path to datacenter")
 DATACENTER_UNREACHABLE = ErrorText(*NO_PATH.words, "Remote DC has no server currently reachable")
 NOTHING_DONE = ErrorText(
-    *NO_LEADER.words, *NO_PATH.words, "rpc error getting client:", "node is not the leader",
-    "leadership transfer in progress", "rate limit exceeded",
+    *NO_LEADER.words, *NO_SERVERS.words, *DATACENTER_UNREACHABLE.words, "rpc error getting client:",
+    "node is not the leader", "leadership transfer in progress", "leadership is being transferred",
+    "rate limit exceeded", "writes are waiting", "bytes wait to be committed", "too many requests of this client agent",
 )  # fmt: skip
 """No server has executed the request."""
 DIVERGED = ErrorText("state differs")
@@ -44,6 +45,10 @@ PERMISSION_DENIED = ErrorText("Permission denied")
 CONNECT_DISABLED = ErrorText("Connect must be enabled")
 NO_GOSSIP_KEY = ErrorText("Keyring is empty")
 NO_NODE = ErrorText("Missing node registration")
+NODE_NOT_READY = ErrorText(*NO_NODE.words, "Missing check 'serfHealth'", "Check 'serfHealth' is in critical state")
+"""No session was created, because the servers do not list the agent as alive."""
+INVALID_SESSION = ErrorText("invalid session")
+UNKNOWN_CHECK = ErrorText("Unknown check", "does not have associated TTL")
 UNKNOWN_SERVICE = ErrorText("Unknown service ID")
 UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
 UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
@@ -68,3 +73,9 @@ NO_HTTP_RESPONSE = ErrorText(": EOF", "connection reset by peer", "malformed HTT
 UNKNOWN_CA = ErrorText("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
 NEEDS_HTTP = ErrorText("server gave HTTP response to HTTPS client")
 TLS_REFUSED = ErrorText("remote error: tls:")
+
+MISCONFIGURED = ErrorText(
+    "Session TTL", *PERMISSION_DENIED.words, *UNKNOWN_TOKEN.words, *UNKNOWN_CA.words, *NEEDS_HTTP.words,
+    *TLS_REFUSED.words, "x509:", "WRONG_VERSION_NUMBER", "[SSL: TLSV1",
+)  # fmt: skip
+"""These can come with status 500 or without a response, as an outage does, but waiting does not help."""

@@ -8,6 +8,7 @@ import inspect
 import logging
 import queue
 import socket
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -30,6 +31,7 @@ from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.memory_server import server
+from tests.support.recipes import use_all_recipes
 
 
 @pytest.fixture
@@ -432,3 +434,20 @@ def test_the_blocking_client_has_every_operation(blocking: type[Any], twin: type
     for name, operation in inspect.getmembers(twin, inspect.isfunction):
         if not name.startswith("_"):
             assert getattr(blocking, name)._operation is operation
+
+
+def test_the_blocking_recipes_work_and_leave_no_thread_or_warning(client, caplog) -> None:
+    before = set(threading.enumerate())
+    use_all_recipes(client)
+    assert [each for each in set(threading.enumerate()) - before if each.name == "pyconsul"] == []
+    assert [each for each in caplog.records if each.name == "pyconsul"] == []
+
+
+def test_a_string_of_tags_and_a_dict_of_parameters_are_refused(client) -> None:
+    for register in (client.services.register, client.services.registered):
+        with pytest.raises(TypeError, match=r"write tags=\['v1'\]"):
+            register("web", tags="v1")
+    for query in ({"dc": "paris"}, ("dc", "eu"), "dc=paris"):
+        with pytest.raises(TypeError, match="list of pairs"):
+            client.request("PUT", "/v1/kv/a", query)
+    assert client.kv.keys() == []

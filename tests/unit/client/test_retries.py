@@ -140,6 +140,20 @@ def test_a_waiter_whose_session_has_expired_creates_another() -> None:
     assert run(lock.acquire()) and lock.held and lock.session == "second"
 
 
+def test_a_session_waits_for_its_node_and_counts_its_ttl_from_the_last_attempt() -> None:
+    script = Alone(*[Answer(500, {}, b"Missing node registration")] * 10, Answer(200, {}, b'{"ID":"1"}'))
+    session = AsyncClient(transport=script).session()
+    run(session.begin())
+    assert script.time > 5 and session.remaining_s == pytest.approx(15)
+
+
+def test_a_lock_in_another_datacenter_does_not_wait_for_its_node() -> None:
+    peers = [Answer(200, {}, each) for each in (b'["own:8300"]', b'["remote:8300"]')]
+    script = Alone(Answer(500, {}, b"Missing node registration"), *peers)
+    with pytest.raises(StatusError, match="use an agent in paris"):
+        run(AsyncClient(datacenter="paris", transport=script).lock("a").acquire())
+
+
 def test_an_agent_that_cannot_forget_is_not_asked_to_delete() -> None:
     script = Script(Answer(404, {}, b"Invalid URL path"))
     with pytest.raises(StatusError, match="Nothing was deleted"):

@@ -1,0 +1,33 @@
+"""Checks of arguments that iteration would misread: a string yields its letters, and a dict its keys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+from pyconsul.client.transport import Query
+
+if TYPE_CHECKING:
+
+    class Strings(Protocol):
+        """Any collection of strings but ``str`` itself, whose ``__contains__`` takes only strings."""
+
+        def __iter__(self) -> Iterator[str]: ...
+
+        def __contains__(self, value: object, /) -> bool: ...
+
+else:
+    Strings = Sequence[str]
+
+
+def list_of_tags(tags: Iterable[str]) -> list[str]:
+    if tags and isinstance(tags, str):
+        raise TypeError(f"tags is a list of strings, not one string: write tags=[{tags!r}]")
+    return list(tags)
+
+
+def list_of_parameters(query: Query) -> Query:
+    pairs = list(query)
+    if any(isinstance(pair, str) or len(pair) != 2 for pair in pairs):
+        raise TypeError('query is a list of pairs, such as [("dc", "paris")]: for a dict, write list(query.items())')
+    return pairs

@@ -1,0 +1,1 @@
+"""Long-lived operations that outlast outages: a registered service, an election, an ephemeral key, a live view."""

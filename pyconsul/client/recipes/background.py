@@ -1,0 +1,110 @@
+"""What the recipes share: work in a task or thread during a ``with`` block, and how its errors reach the caller."""
+
+from __future__ import annotations
+
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Self
+
+from pyconsul.client.http.errors import ClientError
+from pyconsul.client.requests import Requests
+from pyconsul.client.threads import ThreadTransport
+from pyconsul.client.transport import Helper, Transport
+
+
+class Latch:
+    """An event that is set once, for threads or for tasks, as the transport needs it."""
+
+    def __init__(self, transport: Transport) -> None:
+        import asyncio  # takes long to import, and most blocking programs never get here
+
+        self._event = threading.Event() if isinstance(transport, ThreadTransport) else asyncio.Event()
+        self.set = self._event.set
+        self.is_set = self._event.is_set
+
+    async def wait(self, timeout_s: float | None = None) -> None:
+        import asyncio
+
+        if isinstance(self._event, threading.Event):
+            self._event.wait(timeout_s)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._event.wait()
+
+
+@contextmanager
+def best_effort(requests: Requests, subject: str) -> Iterator[None]:
+    """For a cleanup that a TTL makes up for: its error is a warning."""
+    try:
+        yield
+    except ClientError as error:
+        requests.warn([f"{subject} is left to its TTL: {error}"])
+
+
+class AsyncRecipe(ABC):
+    """Runs ``_maintain`` during a ``with`` block. An error that ends it is logged at once, and raised by ``wait`` and
+    at the end of the block.
+    """
+
+    def __init__(self, requests: Requests, subject: str) -> None:
+        self._requests = requests
+        self._subject = subject
+        self._helper: Helper | None = None
+        self._error: Exception | None = None
+        self._ready = Latch(requests.transport)
+        self._ended = Latch(requests.transport)
+
+    @abstractmethod
+    async def _maintain(self, transport: Transport) -> None:
+        """Sets ``_ready`` when the block may begin, and goes on until it is stopped."""
+
+    @abstractmethod
+    async def _clean_up(self) -> None: ...
+
+    async def __aenter__(self) -> Self:
+        if self._helper is not None:
+            raise RuntimeError(f"{self._subject} was entered before: make another one")
+        self._helper = self._requests.transport.beside(self._run)
+        try:
+            await self._ready.wait()
+            self._raise_if_failed()
+        except BaseException as error:
+            await self.__aexit__(type(error))
+            raise
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._end()
+        try:
+            if self._helper is not None:
+                await self._helper.stop()
+        finally:
+            with best_effort(self._requests, self._subject):
+                await self._clean_up()
+        if kind is None:
+            self._raise_if_failed()
+
+    async def wait(self, timeout_s: float | None = None) -> None:
+        """Waits until the block ends, or for ``timeout_s``. Raises a permanent error as soon as there is one."""
+        await self._ended.wait(timeout_s)
+        self._raise_if_failed()
+
+    async def _run(self, transport: Transport) -> None:
+        try:
+            await self._maintain(transport)
+        except Exception as error:
+            self._error = error
+            if self._ready.is_set():
+                self._requests.warn([f"{self._subject} has failed for good: {error}"])
+            self._end()
+
+    def _end(self) -> None:
+        self._ended.set()
+        self._ready.set()
+
+    def _raise_if_failed(self) -> None:
+        if self._error is not None:
+            raise self._error

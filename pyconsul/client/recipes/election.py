@@ -1,0 +1,178 @@
+"""Leader election: a lock that is contended for again and again, with a fencing token for each term.
+
+A leader stops less than one TTL after it sent its last successful renewal. Its session cannot expire before that. It
+can be invalidated, as when its agent leaves, but only after that renewal, and then the lock-delay of one TTL follows.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
+from typing import NamedTuple
+
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import ClientError
+from pyconsul.client.kv import entry_of
+from pyconsul.client.locks import RecipeLock
+from pyconsul.client.recipes.background import Latch, best_effort
+from pyconsul.client.requests import Requests, is_outage, objects
+from pyconsul.client.transport import Transport
+from pyconsul.system.retry import RetryPolicy
+
+MARGIN = 0.2
+"""The share of the TTL that is left when a term ends: for the work to stop, and for clock drift."""
+LOCK_DELAY_MAX_S = 60.0
+"""Servers cut a longer one."""
+CLOCK_CHECK_S = 1.0
+"""Timers stand still while the host is suspended, so a sleeper reads the clock this often."""
+BETWEEN_TERMS = RetryPolicy(1.0)
+CONSISTENT = (("consistent", ""),)
+
+
+class Leader(NamedTuple):
+    """The candidate that holds the key of an election, and its fencing token."""
+
+    name: str
+    token: int
+
+
+class _Candidacy(RecipeLock):
+    """The lock of one term."""
+
+    KIND = "election"
+
+    def __init__(self, requests: Requests, key: str, name: str, ttl_s: float) -> None:
+        super().__init__(requests, key, name, ttl_s, lock_delay_s=ttl_s)
+        self.token = 0
+        self.ended = Latch(requests.transport)
+        self._on_lost = self.ended.set
+
+    @property
+    def remaining_s(self) -> float:
+        return self._session.remaining_s - MARGIN * self._ttl_s
+
+    async def _try_acquire(self, response: Answer) -> bool:
+        """The token is the key's modify index. Its lock index would begin again after a deletion."""
+        if not self._is_holder(response):
+            if not await super()._try_acquire(response):
+                return False
+            response = await self._requests.read(*self._watched)
+        self.token = self._holders(response)[0]
+        return self._is_holder(response)
+
+    async def hand_over(self) -> None:
+        """Releases the key if the servers still have the session, which spares the next leader TTL and lock-delay."""
+        if self._is_holder(await self._requests.read(*self._watched)):
+            await self._release_key()
+
+
+class AsyncLeadership:
+    """One term of a leader. ``token``: the fencing token, which is greater than that of every earlier term."""
+
+    def __init__(self, candidacy: _Candidacy, now: Callable[[], float]) -> None:
+        self._candidacy = candidacy
+        self._now = now
+        self.token = candidacy.token
+
+    @property
+    def held(self) -> bool:
+        """Reads the clock, so it is also right after a pause of the process. Once False, it stays so."""
+        if self._candidacy.remaining_s <= 0:
+            self.end()
+        return not self._candidacy.ended.is_set()
+
+    def end(self) -> None:
+        self._candidacy.ended.set()
+
+    async def sleep(self, seconds: float = math.inf) -> None:
+        """Returns after this time, or as soon as the term ends."""
+        deadline = self._now() + seconds
+        while self.held and (left_s := deadline - self._now()) > 0:
+            await self._candidacy.ended.wait(min(left_s, self._candidacy.remaining_s, CLOCK_CHECK_S))
+
+
+Work = Callable[[AsyncLeadership], Awaitable[None]]
+
+
+class AsyncElection:
+    """A leader election. Its candidates and the holders of ``client.lock(key)`` exclude each other."""
+
+    def __init__(self, requests: Requests, key: str, name: str, ttl_s: float) -> None:
+        if not key:
+            raise ValueError("the key of an election must not be empty")
+        if not 0 < ttl_s <= LOCK_DELAY_MAX_S:
+            raise ValueError(f"ttl_s must be positive and at most {LOCK_DELAY_MAX_S:g}, not {ttl_s:g}")
+        self._requests = requests
+        self._key = key
+        self._new_candidacy = partial(_Candidacy, requests, key, name, ttl_s)
+        self._is_campaigning = False
+
+    async def leader(self) -> Leader | None:
+        """Who holds the key now; None if nobody does."""
+        return _leader_of(await self._requests.read(f"/v1/kv/{self._key}", CONSISTENT))
+
+    async def observe(self) -> AsyncIterator[Leader | None]:
+        """Yields the leader now, and again whenever it changes, forever."""
+        is_first, known = True, None
+        async for response in self._requests.watch(f"/v1/kv/{self._key}", CONSISTENT):
+            if (leader := _leader_of(response)) != known or is_first:
+                is_first, known = False, leader
+                yield leader
+
+    async def campaign(self, work: Work) -> None:
+        """Campaigns until it is cancelled. In each term, ``work`` runs as a task, which is cancelled at its end."""
+        await self.run_terms(partial(self._lead_in_task, work), self._requests.transport)
+
+    async def _lead_in_task(self, work: Work, leadership: AsyncLeadership) -> None:
+        import asyncio  # takes long to import, and blocking programs never get here
+
+        task = asyncio.ensure_future(work(leadership))
+        task.add_done_callback(lambda _: leadership.end())
+        is_cancelled = True
+        try:
+            await leadership.sleep()
+            is_cancelled = False
+        finally:
+            leadership.end()
+            task.cancel()
+            [result] = await asyncio.gather(task, return_exceptions=True)  # also waits if it is cancelled itself
+            if isinstance(result, Exception):
+                if not is_cancelled:
+                    raise result
+                self._requests.warn([f"The work of the leader of {self._key} failed while it stopped: {result!r}"])
+
+    async def run_terms(self, lead: Work, waits: Transport) -> None:
+        """The campaign of both clients. ``lead`` returns when the work has stopped; only then is the key released."""
+        if self._is_campaigning:
+            raise RuntimeError(f"this object campaigns for {self._key} already: make another one")
+        self._is_campaigning = True
+        try:
+            while True:
+                candidacy = self._new_candidacy()
+                await candidacy.contend(waits)
+                try:
+                    await self._run_term(lead, AsyncLeadership(candidacy, waits.now))
+                    await self._requests.on(waits).retry(candidacy.hand_over, is_outage, math.inf)
+                finally:
+                    with best_effort(self._requests, f"The session for {self._key}"):
+                        await candidacy.release()
+                await waits.pause(BETWEEN_TERMS.delay())
+        finally:
+            self._is_campaigning = False
+
+    async def _run_term(self, lead: Work, leadership: AsyncLeadership) -> None:
+        try:
+            if leadership.held:
+                await lead(leadership)
+        except ClientError as error:
+            if not is_outage(error):
+                raise
+            self._requests.warn([f"The work of the leader of {self._key} failed: {error}. Campaigning again"])
+        finally:
+            leadership.end()
+
+
+def _leader_of(response: Answer) -> Leader | None:
+    held = (entry for entry in map(entry_of, objects(response)) if entry.session)
+    return next((Leader(entry.value.decode(errors="replace"), entry.modify_index) for entry in held), None)

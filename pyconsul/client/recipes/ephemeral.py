@@ -1,0 +1,48 @@
+"""A key that exists as long as its owner does: a lock whose session deletes it."""
+
+from __future__ import annotations
+
+from pyconsul.client.kv import Value
+from pyconsul.client.locks import NotAcquired, RecipeLock
+from pyconsul.client.recipes.background import AsyncRecipe
+from pyconsul.client.requests import Requests
+from pyconsul.client.transport import Transport
+
+CHECK_INTERVAL_S = 0.5
+"""How often ``held`` is looked at, which also limits the rate at which a key is created again."""
+
+
+class _BoundKey(RecipeLock):
+    KIND = "ephemeral key"
+    DELETES = True
+
+    async def _release_key(self) -> None:
+        """The key stays bound, so that the end of the session deletes it."""
+
+
+class AsyncEphemeralKey(AsyncRecipe):
+    """A key that is kept bound to a session, and to a new one if that is lost."""
+
+    def __init__(self, requests: Requests, key: str, value: Value, timeout_s: float | None, ttl_s: float) -> None:
+        if not key or ttl_s <= 0:
+            raise ValueError(f"an ephemeral key needs a name and a positive ttl_s, not {key!r} and {ttl_s:g}")
+        super().__init__(requests, f"The ephemeral key {key}")
+        self._lock = _BoundKey(requests, key, value, ttl_s, lock_delay_s=0)
+        self._timeout_s = timeout_s
+
+    @property
+    def held(self) -> bool:
+        """False while the key is lost, or may be."""
+        return self._lock.held
+
+    async def _maintain(self, transport: Transport) -> None:
+        if not await self._lock.contend(transport, self._timeout_s):
+            raise NotAcquired(f"{self._lock.key} was not free within {self._timeout_s:g} s")
+        self._ready.set()
+        while True:
+            await transport.pause(CHECK_INTERVAL_S)
+            if not self.held:
+                await self._lock.contend(transport)
+
+    async def _clean_up(self) -> None:
+        await self._lock.release()

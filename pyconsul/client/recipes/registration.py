@@ -1,0 +1,75 @@
+"""A service that stays registered at its agent, with heartbeats for its TTL check."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from functools import partial
+from typing import Any, Literal, get_args
+
+from pyconsul.client.http import error_texts
+from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.client.recipes.background import AsyncRecipe
+from pyconsul.client.requests import MISSING, PermissionDenied, Requests, is_outage
+from pyconsul.client.transport import Transport
+
+Status = Literal["passing", "warning", "critical"]
+
+
+class AsyncRegistration(AsyncRecipe):
+    """A service that is kept registered. ``definition``: as the HTTP API takes it, with an ID and a TTL check."""
+
+    def __init__(self, requests: Requests, definition: dict[str, Any], ttl_s: float) -> None:
+        super().__init__(requests, f"The registration of {definition['ID']}")
+        self._definition = definition
+        self._interval_s = ttl_s / 3
+        self._health = {"Status": "passing", "Output": ""}
+        self._is_registered = False
+
+    async def report(self, status: Status, output: str = "") -> None:
+        """Sets the check's status, now and in all later heartbeats. During an outage, it is left to them."""
+        if status not in get_args(Status):
+            raise ValueError(f"status is passing, warning or critical, not {status!r}")
+        self._raise_if_failed()
+        self._health = {"Status": status, "Output": output}
+        with suppress(ClientError):  # the next heartbeat meets the same error, and handles it
+            await self._update_check(self._requests.local())
+
+    async def _maintain(self, transport: Transport) -> None:
+        requests = self._requests.on(transport)
+        heartbeat = partial(self._heartbeat, requests.local())
+        await requests.retry(heartbeat, is_outage)
+        self._ready.set()
+        while True:
+            await transport.pause(self._interval_s)
+            await requests.retry(heartbeat, is_outage, math.inf)
+
+    async def _heartbeat(self, agent: Requests) -> None:
+        try:
+            await self._sync(agent)
+        except PermissionDenied:
+            # An agent also denies a token that it cannot resolve, as after a restart. Then this raises the outage.
+            await agent.send("GET", "/v1/acl/token/self", refused=403)
+            await self._sync(agent)
+
+    async def _sync(self, agent: Requests) -> None:
+        if not (self._is_registered and await self._update_check(agent)):
+            check = {**self._definition["Check"], "Status": self._health["Status"]}
+            await agent.put_json("/v1/agent/service/register", {**self._definition, "Check": check})
+            self._is_registered = True
+            await self._update_check(agent)  # a check that was there before has kept its status
+
+    async def _update_check(self, agent: Requests) -> bool:
+        """Returns False if the agent has lost it."""
+        try:
+            await agent.put_json(f"/v1/agent/check/update/{self._definition['Check']['CheckID']}", self._health)
+        except StatusError as error:
+            if error.code == MISSING or error_texts.UNKNOWN_CHECK.matches(error):
+                return False
+            raise
+        return True
+
+    async def _clean_up(self) -> None:
+        if self._is_registered:
+            path = f"/v1/agent/service/deregister/{self._definition['ID']}"
+            await self._requests.local().send("PUT", path, refused=MISSING)

@@ -1,0 +1,219 @@
+"""Live views: local copies of keys or instances, kept current by a stream, or else by blocking queries."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import aclosing
+from functools import partial
+from types import MappingProxyType
+from typing import Any, Generic, Protocol, TypeVar
+
+from pyconsul.client.http.client import Answer
+from pyconsul.client.http.errors import StatusError
+from pyconsul.client.kv import Entry, entry_of
+from pyconsul.client.recipes.background import AsyncRecipe, Latch
+from pyconsul.client.requests import MISSING, Requests, is_outage, objects
+from pyconsul.client.services import Instance, instance_of
+from pyconsul.client.streams import StreamEvent, Streams, event_of
+from pyconsul.client.transport import Query, Transport
+from pyconsul.codec.timeline import NO_TIMELINE
+
+T_co = TypeVar("T_co", covariant=True)
+Rows = dict[Any, Any]
+Changes = Iterable[tuple[Any, Any]]
+"""Rows by their keys; None for one that is gone."""
+
+WAIT_S = 9.0
+"""Of a blocking query. A healthy view that uses them is at most two queries stale."""
+QUERY_PAUSE_S = 0.05
+"""Limits the rate of blocking queries, each of which transfers everything."""
+WITHOUT_STREAM = (MISSING, 400)
+"""The status of Consul or an older pyconsul, and that for another datacenter."""
+
+
+class Source(Protocol[T_co]):
+    """What a view copies: by the stream of ``topic``, or by reads of ``path`` with ``query``."""
+
+    topic: tuple[str, str]
+    path: str
+    query: Query
+
+    def of_event(self, event: StreamEvent) -> Changes: ...
+
+    def of_response(self, response: Answer) -> Changes: ...
+
+    def freeze(self, rows: Rows) -> T_co: ...
+
+
+class KvSource:
+    def __init__(self, prefix: str) -> None:
+        self.topic = ("kv", prefix)
+        self.path = f"/v1/kv/{prefix}"
+        self.query: Query = (("recurse", ""),)
+
+    def of_event(self, event: StreamEvent) -> Changes:
+        return event.keys
+
+    def of_response(self, response: Answer) -> Changes:
+        return ((pair["Key"], entry_of(pair)) for pair in objects(response))
+
+    def freeze(self, rows: Rows) -> Mapping[str, Entry]:
+        return MappingProxyType(rows.copy())
+
+
+class ServiceSource:
+    def __init__(self, name: str, tag: str, passing: bool) -> None:
+        self.topic = ("service", name)
+        self.path = f"/v1/health/service/{name}"
+        self.query: Query = ()
+        self._tag = tag.lower()
+        self._passing = passing
+
+    def _if_wanted(self, instance: Instance | None) -> Instance | None:
+        if instance is None or (self._passing and instance.status != "passing"):
+            return None
+        return instance if not self._tag or self._tag in map(str.lower, instance.tags) else None
+
+    def of_event(self, event: StreamEvent) -> Changes:
+        return (((each.node, each.id), self._if_wanted(each.instance)) for each in event.instances)
+
+    def of_response(self, response: Answer) -> Changes:
+        instances = (instance_of(row["Service"], row["Node"], row["Checks"]) for row in objects(response))
+        return (((each.node, each.id), self._if_wanted(each)) for each in instances)
+
+    def freeze(self, rows: Rows) -> Sequence[Instance]:
+        return tuple(rows[key] for key in sorted(rows))
+
+
+class AsyncView(AsyncRecipe, Generic[T_co]):
+    """A local copy that is kept current. ``rollbacks``: how often it has gone back, with a cluster that was restored
+    or rebuilt.
+    """
+
+    def __init__(self, requests: Requests, source: Source[T_co]) -> None:
+        super().__init__(requests, f"The view of {source.path}")
+        self._source = source
+        self._rows: Rows = {}
+        self._frozen: T_co | None = None
+        """Made by the first read after a change, so that a change costs no copy."""
+        self._changing = threading.Lock()
+        self._changed = Latch(requests.transport)
+        self._current_at = -math.inf
+        self.rollbacks = 0
+
+    @property
+    def value(self) -> T_co:
+        """An immutable copy of a state that the cluster had. Raises the permanent error that has ended the view."""
+        self._raise_if_failed()
+        if self._current_at == -math.inf:
+            raise RuntimeError(f"{self._subject} is not loaded: read it within its with block")
+        with self._changing:
+            if self._frozen is None:
+                self._frozen = self._source.freeze(self._rows)
+            return self._frozen
+
+    @property
+    def staleness_s(self) -> float:
+        """An upper bound: ``value`` has all writes that are older than this."""
+        return self._requests.transport.now() - self._current_at
+
+    async def watch(self) -> AsyncIterator[T_co]:
+        """Yields ``value`` now and after changes, until the block ends. A slow loop skips to the latest."""
+        while True:
+            changed = self._changed
+            if self._ended.is_set():
+                self._raise_if_failed()
+                return
+            yield self.value
+            await changed.wait()
+
+    async def _maintain(self, transport: Transport) -> None:
+        requests = self._requests.on(transport)
+        try:
+            await self._follow(requests)
+        except StatusError as error:
+            if error.code not in WITHOUT_STREAM:
+                raise
+        if self._ready.is_set():
+            requests.warn([f"{self._subject} is loaded again, from an agent without streams"])
+        await self._poll(requests)
+
+    async def _follow(self, requests: Requests) -> None:
+        streams = Streams(requests, self._confirm, has_fallback=True)
+        snapshot: Rows = {}  # readers keep the former state until this is complete
+        index, timeline = 0, NO_TIMELINE
+        async with aclosing(streams.follow([self._source.topic], 0, event_of)) as events:
+            async for event in events:
+                if event.kind == "reset":
+                    snapshot = {}
+                elif event.kind == "snapshot":
+                    _apply(self._source.of_event(event), snapshot)
+                elif event.kind == "end-of-snapshot":
+                    self._replace(snapshot, event.index < index or timeline not in (NO_TIMELINE, event.timeline))
+                    snapshot = {}
+                else:
+                    with self._changing:
+                        if _apply(self._source.of_event(event), self._rows):
+                            self._notify()
+                if event.index:
+                    index, timeline = event.index, event.timeline
+
+    async def _poll(self, requests: Requests) -> None:
+        """Reads are consistent: Consul's client agents serve others from a cache, whatever its age."""
+        read = partial(requests.changed, self._source.path, [*self._source.query, ("consistent", "")], retry_s=0)
+        index = waits_for = 0
+
+        async def refresh() -> None:
+            nonlocal index, waits_for
+            known, waits_for = waits_for, 0  # after an error, a read does not wait
+            sent_at = requests.transport.now()
+            response = await read(known, WAIT_S)
+            rows: Rows = {}
+            _apply(self._source.of_response(response), rows)
+            self._replace(rows, response.index < index)
+            self._confirm(sent_at)
+            index, waits_for = response.index, max(response.index, 1)
+
+        while True:
+            await requests.retry(refresh, is_outage, math.inf if self._ready.is_set() else None)
+            await requests.transport.pause(QUERY_PAUSE_S)
+
+    def _replace(self, rows: Rows, is_rollback: bool) -> None:
+        if rows == self._rows:
+            return
+        if is_rollback:
+            self.rollbacks += 1
+            self._requests.warn([f"{self._subject} may go back in time: the cluster was restored or rebuilt"])
+        with self._changing:
+            self._rows = rows
+            self._notify()
+
+    def _confirm(self, current_at: float) -> None:
+        self._current_at = max(self._current_at, current_at)
+        self._ready.set()
+
+    def _notify(self) -> None:
+        self._frozen = None
+        changed, self._changed = self._changed, Latch(self._requests.transport)
+        changed.set()
+
+    def _end(self) -> None:
+        super()._end()
+        self._changed.set()
+
+    async def _clean_up(self) -> None:
+        """A view leaves nothing at the agent."""
+
+
+def _apply(changes: Changes, rows: Rows) -> bool:
+    """Returns whether a row has changed."""
+    changed = False
+    for key, row in changes:
+        changed = changed or rows.get(key) != row
+        if row is None:
+            rows.pop(key, None)
+        else:
+            rows[key] = row
+    return changed
