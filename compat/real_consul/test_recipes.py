@@ -1,0 +1,24 @@
+"""The recipes of the Python client work with Consul's agents, which have no streams."""
+
+from __future__ import annotations
+
+import pytest
+
+import pyconsul
+from tests.support.example_service import three_copies
+from tests.support.recipes import use_all_recipes
+
+pytestmark = pytest.mark.timeout(3600)  # Consul may have to be built
+
+
+@pytest.mark.slow
+def test_the_recipes_work_with_a_server_of_consul(start):
+    server = start(real=True)
+    with pyconsul.Client(server.http_url, server.token) as client:
+        use_all_recipes(client)
+
+
+@pytest.mark.soak
+def test_the_example_service_survives_the_nemesis_with_agents_of_consul(consul, tmp_path):
+    with three_copies(tmp_path, (consul,)) as nemesis:
+        nemesis.run_all(rounds=1)

@@ -1,0 +1,87 @@
+"""A web service that registers itself, joins a group, follows its settings and its peers, and elects a leader.
+
+    python service.py NAME [AGENT ...]
+
+Start several, each with its own name, and restart their agents. GET / shows what a copy knows.
+"""
+
+import asyncio
+import logging
+import signal
+import socket
+import sys
+import time
+from contextlib import suppress
+
+from aiohttp import web
+
+import pyconsul
+from pyconsul.client import txn
+
+HOST = "127.0.0.1"
+LEADER_KEY = "shop/leader"
+TTL_S = 10.0
+
+
+async def lead(client: pyconsul.AsyncClient, leadership: pyconsul.AsyncLeadership) -> None:
+    """The work that only one copy may do. It is cancelled when the term ends."""
+    print("leading", leadership.token, time.monotonic(), flush=True)
+    try:
+        while True:
+            # The check fences the write: a leader that was paused and replaced changes nothing.
+            fence = txn.check(LEADER_KEY, leadership.token)
+            await client.transaction([fence, txn.put("shop/report", f"{leadership.token} {time.ctime()}")])
+            await asyncio.sleep(1)
+    except pyconsul.TransactionError as error:
+        logging.warning("The write was refused: %s", error)
+    finally:
+        print("stopped", leadership.token, time.monotonic(), flush=True)
+
+
+async def serve(client: pyconsul.AsyncClient, name: str, listener: socket.socket) -> None:
+    port: int = listener.getsockname()[1]
+    async with (
+        client.kv_view("shop/settings/") as settings,
+        client.kv_view("shop/members/") as members,
+        client.service_view("shop") as peers,
+        client.ephemeral_key(f"shop/members/{name}", name, ttl_s=TTL_S) as membership,
+        client.services.registered("shop", id=name, address=HOST, port=port, ttl_s=TTL_S) as registration,
+    ):
+
+        async def show(_request: web.BaseRequest) -> web.Response:
+            known = {
+                "settings": {key: entry.text for key, entry in settings.value.items()},
+                "members": sorted(entry.text for entry in members.value.values()),
+                "peers": sorted(instance.id for instance in peers.value),
+                "staleness_s": max(view.staleness_s for view in (settings, members, peers)),
+            }
+            return web.json_response(known)
+
+        runner = web.ServerRunner(web.Server(show))
+        await runner.setup()
+        try:
+            await web.SockSite(runner, listener).start()
+            print("listening", HOST, port, flush=True)
+            election = client.election(LEADER_KEY, name, ttl_s=TTL_S)
+            async with asyncio.TaskGroup() as tasks:  # a permanent error, such as a revoked token, ends the service
+                tasks.create_task(election.campaign(lambda leadership: lead(client, leadership)))
+                for recipe in (settings, members, peers, membership, registration):
+                    tasks.create_task(recipe.wait())
+        finally:
+            await runner.cleanup()
+
+
+async def main(name: str, agents: list[str]) -> None:
+    with socket.create_server((HOST, 0)) as listener:
+        async with pyconsul.AsyncClient(agents) as client:
+            serving = asyncio.create_task(serve(client, name, listener))
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, serving.cancel)
+            with suppress(asyncio.CancelledError):
+                await serving
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 2:
+        sys.exit(__doc__)
+    logging.basicConfig(format="%(asctime)s %(message)s")
+    asyncio.run(main(sys.argv[1], sys.argv[2:]))

@@ -1,0 +1,47 @@
+"""The example service keeps one leader and current views through faults, and passes a strict type check."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.example_service import PROGRAM, three_copies
+from tests.support.paths import ROOT
+
+CALLS = """
+from collections.abc import Mapping, Sequence
+from typing import assert_type
+import pyconsul
+
+def calls(client: pyconsul.Client, tags: Sequence[str]) -> None:
+    client.services.register("web", tags=tags)
+    client.services.register("web", tags="v1")  # type: ignore[arg-type]
+    client.request("GET", "/", {"dc": "paris"})  # type: ignore[arg-type]
+    with client.services.registered("web", tags=["v1"]) as registration, client.kv_view("a/") as view:
+        registration.report("pass")  # type: ignore[arg-type]
+        assert_type(view.value, Mapping[str, pyconsul.Entry])
+"""
+
+
+@pytest.mark.slow
+def test_mypy_accepts_the_example_and_rejects_wrong_arguments(tmp_path):
+    (tmp_path / "calls.py").write_text(CALLS)  # an ignore that is not needed is an error
+    command = [sys.executable, "-m", "mypy", "--strict", PROGRAM, tmp_path / "calls.py"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_three_copies_survive_agent_restarts_and_a_lost_quorum(tmp_path):
+    with three_copies(tmp_path) as nemesis:
+        nemesis.run(nemesis.restart_agents, nemesis.lose_quorum)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(3600)
+def test_three_copies_survive_all_faults_of_the_nemesis(tmp_path):
+    with three_copies(tmp_path) as nemesis:
+        nemesis.run_all(rounds=3)
