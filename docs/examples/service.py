@@ -32,8 +32,6 @@ async def lead(client: pyconsul.AsyncClient, leadership: pyconsul.AsyncLeadershi
             fence = txn.check(LEADER_KEY, leadership.token)
             await client.transaction([fence, txn.put("shop/report", f"{leadership.token} {time.ctime()}")])
             await asyncio.sleep(1)
-    except pyconsul.TransactionError as error:
-        logging.warning("The write was refused: %s", error)
     finally:
         print("stopped", leadership.token, time.monotonic(), flush=True)
 

@@ -214,5 +214,5 @@ def is_retryable(again: bool, error: ClientError) -> bool:
 
 def is_outage(error: ClientError) -> bool:
     """Whether the error may end by itself, so that a long-lived operation waits for that."""
-    is_permanent = isinstance(error, RemoteSessionError) or error_texts.MISCONFIGURED.matches(error)
-    return is_retryable(True, error) and not is_permanent
+    permanent = error_texts.TLS_MISMATCH if isinstance(error, RequestError) else error_texts.CALLERS_FAULT
+    return is_retryable(True, error) and not permanent.matches(error) and not isinstance(error, RemoteSessionError)

@@ -48,6 +48,8 @@ NO_NODE = ErrorText("Missing node registration")
 NODE_NOT_READY = ErrorText(*NO_NODE.words, "Missing check 'serfHealth'", "Check 'serfHealth' is in critical state")
 """No session was created, because the servers do not list the agent as alive."""
 INVALID_SESSION = ErrorText("invalid session")
+CALLERS_FAULT = ErrorText("Session TTL", *PERMISSION_DENIED.words, *UNKNOWN_TOKEN.words)
+"""These can come with status 500, as an outage does."""
 UNKNOWN_CHECK = ErrorText("Unknown check", "does not have associated TTL")
 UNKNOWN_SERVICE = ErrorText("Unknown service ID")
 UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
@@ -73,9 +75,6 @@ NO_HTTP_RESPONSE = ErrorText(": EOF", "connection reset by peer", "malformed HTT
 UNKNOWN_CA = ErrorText("signed by unknown authority", "CERTIFICATE_VERIFY_FAILED")
 NEEDS_HTTP = ErrorText("server gave HTTP response to HTTPS client")
 TLS_REFUSED = ErrorText("remote error: tls:")
-
-MISCONFIGURED = ErrorText(
-    "Session TTL", *PERMISSION_DENIED.words, *UNKNOWN_TOKEN.words, *UNKNOWN_CA.words, *NEEDS_HTTP.words,
-    *TLS_REFUSED.words, "x509:", "WRONG_VERSION_NUMBER", "[SSL: TLSV1",
-)  # fmt: skip
-"""These can come with status 500 or without a response, as an outage does, but waiting does not help."""
+TLS_MISMATCH = ErrorText(
+    *UNKNOWN_CA.words, *NEEDS_HTTP.words, *TLS_REFUSED.words, "x509:", "WRONG_VERSION_NUMBER", "[SSL: TLSV1"
+)

@@ -18,6 +18,7 @@ from pyconsul.client.locks import RecipeLock
 from pyconsul.client.recipes.background import Latch, best_effort
 from pyconsul.client.requests import Requests, is_outage, objects
 from pyconsul.client.transport import Transport
+from pyconsul.client.txn import TransactionError
 from pyconsul.system.retry import RetryPolicy
 
 MARGIN = 0.2
@@ -60,6 +61,10 @@ class _Candidacy(RecipeLock):
             response = await self._requests.read(*self._watched)
         self.token = self._holders(response)[0]
         return self._is_holder(response)
+
+    async def is_current(self) -> bool:
+        """Whether the key still passes a check of the fencing token."""
+        return self._holders(await self._requests.read(*self._watched))[0] == self.token
 
     async def hand_over(self) -> None:
         """Releases the key if the servers still have the session, which spares the next leader TTL and lock-delay."""
@@ -152,8 +157,7 @@ class AsyncElection:
                 candidacy = self._new_candidacy()
                 await candidacy.contend(waits)
                 try:
-                    await self._run_term(lead, AsyncLeadership(candidacy, waits.now))
-                    await self._requests.on(waits).retry(candidacy.hand_over, is_outage, math.inf)
+                    await self._run_term(lead, candidacy, self._requests.on(waits))
                 finally:
                     with best_effort(self._requests, f"The session for {self._key}"):
                         await candidacy.release()
@@ -161,16 +165,21 @@ class AsyncElection:
         finally:
             self._is_campaigning = False
 
-    async def _run_term(self, lead: Work, leadership: AsyncLeadership) -> None:
+    async def _run_term(self, lead: Work, candidacy: _Candidacy, waits: Requests) -> None:
+        """An outage and a transaction that the fence has refused end only the term. Other errors are raised."""
+        leadership = AsyncLeadership(candidacy, waits.transport.now)
+        persist = partial(waits.retry, may_retry=is_outage, retry_s=math.inf)
         try:
             if leadership.held:
                 await lead(leadership)
         except ClientError as error:
-            if not is_outage(error):
+            is_fenced = isinstance(error, TransactionError) and not await persist(candidacy.is_current)
+            if not (is_fenced or is_outage(error)):
                 raise
-            self._requests.warn([f"The work of the leader of {self._key} failed: {error}. Campaigning again"])
+            waits.warn([f"The work of the leader of {self._key} failed: {error}. Campaigning again"])
         finally:
             leadership.end()
+        await persist(candidacy.hand_over)
 
 
 def _leader_of(response: Answer) -> Leader | None:

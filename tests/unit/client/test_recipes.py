@@ -8,6 +8,7 @@ import pytest
 
 import pyconsul
 from pyconsul import Answer
+from pyconsul.client import txn
 from tests.kit.memory import MemoryAgent
 from tests.kit.virtual_time import block, elapsed, until
 from tests.unit.client.memory_transport import MemoryTransport, in_background
@@ -164,6 +165,18 @@ async def test_an_error_of_the_work_ends_the_campaign_unless_it_is_an_outage(oth
     with pytest.raises(KeyError):
         await election.campaign(work)
     assert await election.leader() is None
+
+
+async def test_a_fenced_transaction_ends_only_the_term_and_any_other_the_campaign(link, other):
+    async def work(leadership):
+        if await other.kv.cas("first", "", 0):
+            link.delay_seconds = 0.1  # it has not noticed yet
+            await other.kv.delete("leader")
+        await other.transaction([txn.check("leader", leadership.token)])
+        await other.transaction([txn.check("missing", 1)])
+
+    with pytest.raises(pyconsul.TransactionError, match="missing"):
+        await link.client.election("leader").campaign(work)
 
 
 # Registrations and keys

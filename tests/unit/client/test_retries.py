@@ -154,6 +154,13 @@ def test_a_lock_in_another_datacenter_does_not_wait_for_its_node() -> None:
         run(AsyncClient(datacenter="paris", transport=script).lock("a").acquire())
 
 
+def test_a_lock_waits_through_tls_errors_of_the_agent_but_not_through_its_own() -> None:
+    text = "x509: certificate signed by unknown authority"
+    script = Alone(*[Answer(500, {}, f"rpc error getting client: {text}".encode())] * 100, RequestError(text))
+    with pytest.raises(RequestError):
+        run(AsyncClient(transport=script).lock("a").acquire())
+
+
 def test_an_agent_that_cannot_forget_is_not_asked_to_delete() -> None:
     script = Script(Answer(404, {}, b"Invalid URL path"))
     with pytest.raises(StatusError, match="Nothing was deleted"):
