@@ -175,7 +175,7 @@ class AsyncLock:
             await self.prepare()
             await waits.pause(0)  # a thread may have been stopped meanwhile
         try:
-            return await self._try_acquire(response) and self._session.alive
+            return await self._try_acquire(response) and (self._session.alive or not self._ttl_s)
         except StatusError as error:
             if error_texts.INVALID_SESSION.matches(error):  # it has ended since its last renewal
                 await self._session.end()

@@ -150,6 +150,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                     snapshot = {}
                 elif event.kind == "snapshot":
                     _apply(self._source.of_event(event), snapshot)
+                    await requests.transport.pause(0)  # reads from a full buffer would let no other task run
                 elif event.kind == "end-of-snapshot":
                     self._replace(snapshot, event.index < index or timeline not in (NO_TIMELINE, event.timeline))
                     snapshot = {}

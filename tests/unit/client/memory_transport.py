@@ -35,7 +35,7 @@ class MemoryTransport:
         if self.fault:
             return self.fault
         reply = await self.agent.fetch(call.method, f"{call.path}?{encode_query(call.query)}", call.body, self.token)
-        await asyncio.sleep(self.delay_seconds)
+        await self.pause(self.delay_seconds)
         if self.loses in dict(call.query):
             self.loses = None
             raise RequestError("EOF", sent=True)
@@ -71,7 +71,7 @@ class MemoryStream:
 
     async def read(self):
         piece = await self._buffer.get()
-        await asyncio.sleep(self._transport.delay_seconds)
+        await self._transport.pause(self._transport.delay_seconds)
         return None if self._transport.fault else piece
 
 

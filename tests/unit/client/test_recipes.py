@@ -97,6 +97,11 @@ async def test_a_ttl_that_servers_refuse_is_no_outage(other):
         await asyncio.wait_for(other.lock("a", ttl_s=1).acquire(), 1)
 
 
+async def test_a_lock_whose_session_has_no_ttl_is_acquired(other):
+    async with other.lock("a", ttl_s=0, timeout_s=1):
+        assert not await other.lock("a").acquire(0)
+
+
 # Elections
 
 
