@@ -97,7 +97,7 @@ class LogSubscription(Subscription):
         self._heartbeat = False
 
     def heartbeat(self) -> None:
-        """Writes something even if nothing has changed."""
+        """Writes something even if nothing has changed, once the subscriber has all changes."""
         self._heartbeat = True
         self.wake()
 
@@ -194,7 +194,7 @@ class LogSubscription(Subscription):
                 parts.append(encoded.data)
                 self._announced = event.index
         self._publisher.delivered.total += len(parts)
-        if self._heartbeat and not pending:
+        if self._heartbeat and not self._is_behind():
             parts.append(heartbeat_at(self._index) if self._index > self._announced else HEARTBEAT)
             self._heartbeat, self._announced = False, self._index
         return timeline + b"".join(parts)

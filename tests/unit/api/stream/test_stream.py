@@ -369,3 +369,19 @@ async def test_a_client_agent_relays_a_stream_until_it_stops(follow: Follow) -> 
         assert (list(reader.view), "reset" in reader.names) == ([("a/1",), ("a/2",), ("a/3",)], False)
         reader.response.hurry()
         await reader.task
+
+
+async def test_no_heartbeat_is_sent_before_the_reader_has_caught_up(server, follow: Follow) -> None:
+    """Clients take a heartbeat as proof that they have all earlier changes."""
+    reader = await follow(server)
+    reader.reading.clear()
+    for number in range(600):
+        server.apply(KVSet(b"a/%d" % number, b"new"))
+        if number == 300:  # the subscription takes these, and stalls
+            await server.settle()
+    (subscription,) = server.publisher._all.members
+    subscription.heartbeat()
+    reader.seen.clear()
+    reader.reading.set()
+    assert (await reader.got("")) is reader.seen[-1]
+    assert reader.last_id == server.consensus.store.state_index
