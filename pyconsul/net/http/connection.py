@@ -31,6 +31,7 @@ from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.head import HeaderBlock, InvalidRequest, has_request_line, read_head
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
+from pyconsul.net.http.style import PLAIN
 from pyconsul.system.time_slices import TimeSlices
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -209,7 +210,7 @@ class ServerConnection:
             raise InvalidRequest(400)
         length = tail.length
         request = self.request = Request(
-            method, target, tail.headers, b"", length, self.peer, tail.from_page, self._time_slices
+            method, target, tail.headers, b"", length, self.peer, tail.from_page, None, PLAIN, None, self._time_slices
         )
         if length == 0:
             self._at = end

@@ -38,10 +38,10 @@ class Request(msgspec.Struct, eq=False):
     announced: int | None = None
     peer: str = ""
     from_page: bool = False
-    time_slices: TimeSlices | None = None
     stream: AsyncIterator[bytes] | None = None
     style: ResponseStyle = PLAIN
     subject: object = None
+    time_slices: TimeSlices | None = None
 
     @property
     def is_abortable(self) -> bool:
