@@ -24,7 +24,7 @@ BENCHMARKS = {
     "stream": ("stream", "watching a prefix"),
     "pages": ("pages", "pages of keys"),
     "web-ui": ("web_ui", "a tab of the web UI"),
-    "churn": ("churn", "memory over an hour"),
+    "idle": ("idle", "CPU time, wake-ups and memory of idle agents, beside Consul or another build"),
     "history-rate": ("history_rate", "writes per second with and without the key history"),
     "history-cost": ("history_cost", "the key history's CPU time per write, and its size after a day"),
     "history-load": ("history_load", "searching, undoing and forgetting in a full key history"),

@@ -83,9 +83,9 @@ def test_all_groups_of_requests_are_measured(bench, tmp_path):
 
 
 @pytest.mark.slow
-def test_churn_shows_the_memory_of_each_agent(bench):
-    (row,) = bench("churn", "--minutes=0").values()
-    assert all(10 < row[role] < 200 for role in ("leader", "follower", "client"))
+def test_the_costs_of_idle_agents_are_shown(bench):
+    rows = bench("idle", "--settle=0", "--seconds=3", "--rounds=1")
+    assert len(rows) == 12 and all(row["pyconsul"] > 0 for row in rows.values())
 
 
 @pytest.mark.slow

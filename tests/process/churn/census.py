@@ -1,0 +1,89 @@
+"""Counts the objects of this process, and finds the counts that keep growing."""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import sys
+import traceback
+from collections import Counter, deque
+from pathlib import Path
+from types import ModuleType
+
+import msgspec
+
+from pyconsul.system.memory import memory_bytes
+
+CONTAINERS = (dict, list, set, deque, bytearray)
+BLOCKS, RSS = "allocated blocks", "RSS in KiB"
+NOISE = 200
+NOISE_OF = {BLOCKS: 5000, RSS: 3072, "builtins.str": 1000, "builtins.int": 1000, "open files": 20}
+"""By how much a count may rise without a leak."""
+
+
+def write_census(path):
+    """Writes the counts as JSON. A forked process does the counting, which takes time and memory."""
+    gc.collect()
+    totals = {BLOCKS: sys.getallocatedblocks(), RSS: memory_bytes()[1] // 1024}
+    totals["open files"] = len(list(Path("/proc/self/fd").iterdir()))
+    if os.fork() == 0:
+        try:
+            gc.disable()
+            path.write_text(json.dumps({**totals, **_count_objects()}))
+        except Exception:
+            traceback.print_exc()
+        finally:
+            os._exit(0)
+
+
+def _count_objects():
+    """The objects by type, and the items of containers by the attribute that holds them.
+
+    ``gc.get_objects`` omits frozen and untracked objects. Frozen garbage is counted, because an agent never frees it.
+    """
+    counts = Counter()
+    gc.unfreeze()
+    found = gc.get_objects()
+    seen = set(map(id, found))
+    for each in found:  # the list grows meanwhile
+        kind = type(each)
+        name = f"{kind.__module__}.{kind.__qualname__}"
+        counts[name] += 1
+        referents = gc.get_referents(each)
+        if issubclass(kind, CONTAINERS):
+            counts[f"items of each {name}"] += len(each)
+        if issubclass(kind, dict):
+            referents += each  # the collector skips keys that are all strings
+        owner = each.__name__ if kind is ModuleType else name
+        if owner.startswith(("pyconsul", "tests")):
+            for attribute, value in _attributes(each).items():
+                referents.append(value)
+                if issubclass(type(value), CONTAINERS):
+                    counts[f"items of {owner}.{attribute}"] += len(value)
+        for referent in referents:
+            if id(referent) not in seen:
+                seen.add(id(referent))
+                found.append(referent)
+    return counts
+
+
+def _attributes(owner):
+    if isinstance(owner, msgspec.Struct):
+        return msgspec.structs.asdict(owner)
+    slots = (slot for kind in type(owner).__mro__ for slot in vars(kind).get("__slots__", ()))
+    return {slot: getattr(owner, slot, None) for slot in slots} | dict(getattr(owner, "__dict__", {}))
+
+
+def growing(censuses):
+    """The counts whose lowest value in the last third is well above their highest in the first, with all their values.
+
+    So a buffer that fills and empties in turns is none of them.
+    """
+    third = len(censuses) // 3
+    series = {name: [each.get(name, 0) for each in censuses] for name in censuses[-1]}
+    return {
+        name: values
+        for name, values in series.items()
+        if min(values[-third:]) - max(values[:third]) > NOISE_OF.get(name, NOISE)
+    }

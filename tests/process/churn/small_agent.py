@@ -1,0 +1,73 @@
+"""The program ``pyconsul`` with buffers that are full, and lifetimes that are over, within seconds.
+
+Every object is frozen before the collector sees it, as may happen to any on a large server: each reference cycle leaks.
+At SIGWINCH, it writes a census to the file that the variable CENSUS names. With PLANT_LEAK, it leaks.
+"""
+
+from __future__ import annotations
+
+import functools
+import gc
+import os
+import signal
+import sys
+from pathlib import Path
+from unittest.mock import patch
+
+from tests.process.churn.census import write_census
+
+ENTRIES, BYTES, SECONDS = 16, 32 * 1024, 1
+LIMITS = {
+    "acl.authorizer.CACHED_DECISIONS_MAX": ENTRIES,
+    "api.acl.tokens.MINUTE": 0,  # the shortest lifetime of a token
+    "api.agent_cache.EMPTY_ENTRIES_MAX": ENTRIES,
+    "api.agent_cache.ENTRIES_MAX": ENTRIES,
+    "api.agent_cache.VITAL_ENTRIES_MAX": ENTRIES,
+    "api.cached.REQUESTS_MAX": ENTRIES,
+    "api.context.CACHE_BYTES_MAX": BYTES,
+    "api.event_encoder.CACHE_BYTES_MAX": BYTES,
+    "api.keys.audit.CACHE_SIZE": ENTRIES,
+    "api.shared_results.BYTES_MAX": BYTES,
+    "dns.responder.CACHE_BYTES_MAX": BYTES,
+    "dns.search.CACHE_BYTES_MAX": BYTES,
+    "local.leaf_certificates.CERTIFICATES_MAX": ENTRIES,
+    "rpc.forwarding.ca.ROOT_WAIT_SECONDS": SECONDS,
+    "rpc.forwarding.tokens.CACHE_ENTRIES_MAX": 4 * ENTRIES,
+    "server.leadership.acl_duties.REAP_SECONDS": SECONDS,
+    "server.leadership.expiry.TOMBSTONE_GRANULARITY_SECONDS": SECONDS,
+    "server.leadership.expiry.TOMBSTONE_SECONDS": SECONDS,
+    "server.leadership.history_expiry.GRACE_SECONDS": SECONDS,
+    "server.leadership.history_retention.CHECK_SECONDS": SECONDS,
+    "server.tokens.AUTHORIZERS_MAX": ENTRIES,
+    "server.tokens.CACHE_MAX": 4 * ENTRIES,
+    "state.changed_rows.CHANGES_MAX": ENTRIES,
+    "state.feed.BUFFER_BYTES_MAX": 4 * BYTES,
+    "state.history.COALESCED_KEYS_MAX": ENTRIES,
+    "state.history.OPEN_MAX": 8 * ENTRIES,
+    "state.recent_changes.RECENT_BYTES_MAX": BYTES,
+    "telemetry.metrics.RETAINED_MAX": ENTRIES,
+}
+
+
+def small_lru_cache(maxsize=128, typed=False, lru_cache=functools.lru_cache):
+    return lru_cache(min(maxsize, 4 * ENTRIES) if isinstance(maxsize, int) else maxsize, typed)
+
+
+def main():
+    from pyconsul.system.clock import GracePeriod
+
+    functools.lru_cache = small_lru_cache  # before the modules that use it are imported
+    GracePeriod.__init__.__defaults__ = (SECONDS,)
+    for name, value in LIMITS.items():
+        patch(f"pyconsul.{name}", value).start()
+    gc.callbacks.append(lambda *_: gc.freeze())
+    if os.environ["PLANT_LEAK"]:
+        patch("pyconsul.server.leadership.lock_delays.LockDelays._expire", lambda *_: None).start()
+    signal.signal(signal.SIGWINCH, lambda *_: write_census(Path(os.environ["CENSUS"])))
+    from pyconsul_cli.main import main as run
+
+    return run()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
