@@ -29,7 +29,7 @@ import dns.message
 from compat.bench.results import Results, Table
 from pyconsul import Server
 from pyconsul.acl.rules import parse_rules
-from pyconsul.agent.gc_tuning import tune_gc
+from pyconsul.agent.gc_tuning import INTERVAL_SECONDS, GcPacer, tune_gc
 from pyconsul.model.acl import Policy, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery
@@ -304,8 +304,13 @@ async def too_long(is_wanted: Callable[[str], bool], table: Table) -> list[str]:
     return found
 
 
+def collect_regularly(pacer: GcPacer) -> None:
+    asyncio.get_running_loop().call_later(INTERVAL_SECONDS / 4, collect_regularly, pacer)
+    pacer.tick()
+
+
 async def too_long_each_time(parts: Sequence[str], table: Table) -> list[str]:
-    tune_gc()
+    collect_regularly(tune_gc())
     found = await too_long(lambda name: all(part in name for part in parts), table)
     for _ in range(ATTEMPTS - 1):
         found = await too_long(found.__contains__, table) if found else []

@@ -5,12 +5,12 @@ are frozen (``gc.freeze``) and never visited again. Reference counting still fre
 them would leak, so a connection must leave none when it closes.
 
 Python starts a collection when the number of containers has grown. While new connections replace old ones it does not
-grow, and the next collection would find all of them at once. So collections also start by time.
+grow, and the next collection would find all of them at once. So collections also start by time, unless the
+event loop is idle.
 """
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import time
 from collections.abc import Callable, Mapping
@@ -30,7 +30,7 @@ class GcPacer:
     ) -> None:
         self._cpu_time = cpu_time
         self._freeze = freeze
-        self._began = 0.0
+        self._began = self._next_collection = 0.0
         self._young_seconds = 0.0
         """The time of young collections since the last full one: about what they have added to the next."""
 
@@ -54,15 +54,17 @@ class GcPacer:
         """The generation to collect next."""
         return FULL if self._young_seconds > PASS_SECONDS_MAX / 2 else YOUNG
 
-    def collect_regularly(self) -> None:
-        asyncio.get_running_loop().call_later(INTERVAL_SECONDS, self.collect_regularly)
-        gc.collect(self.due)
+    def tick(self) -> None:
+        """Call this often while the event loop has work. It collects once in ``INTERVAL_SECONDS``."""
+        if (now := time.monotonic()) >= self._next_collection:
+            self._next_collection = now + INTERVAL_SECONDS
+            gc.collect(self.due)
 
 
-def tune_gc() -> None:
-    """Call this on the event loop, once everything is loaded. Until then, the collector may be disabled."""
+def tune_gc() -> GcPacer:
+    """Call this once everything is loaded. Until then, the collector may be disabled."""
     gc.freeze()
     gc.enable()
     pacer = GcPacer()
     gc.callbacks.append(pacer)
-    pacer.collect_regularly()
+    return pacer

@@ -205,7 +205,7 @@ class _Process:
         before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(agent.telemetry.dump, STDERR))
         thread_hook, threading.excepthook = threading.excepthook, partial(self._thread_died, loop)
         try:
-            return await self._run_agent(agent)
+            return await self._run_agent(agent, watchdog)
         finally:
             threading.excepthook = thread_hook
             signal.signal(signal.SIGUSR1, before)
@@ -221,7 +221,7 @@ class _Process:
             keys = ", ".join(config.without_effect)
             self._logger.warning("Configuration keys without effect in this version", extra=pairs(keys=keys))
 
-    async def _run_agent(self, agent: MemberAgent) -> int:
+    async def _run_agent(self, agent: MemberAgent, watchdog: LoopWatchdog) -> int:
         logger = self._logger
         try:
             check_after_banner(self._config)
@@ -237,7 +237,7 @@ class _Process:
             logger.info("Exit code", extra=pairs(code=1))
             return 1
         try:
-            code = await self._serve(agent) if started else 1
+            code = await self._serve(agent, watchdog) if started else 1
         except Exception as error:
             code = 1
             if error is not agent.failure:
@@ -250,8 +250,8 @@ class _Process:
         logger.info("Exit code", extra=pairs(code=code))
         return code
 
-    async def _serve(self, agent: MemberAgent) -> int:
-        tune_gc()
+    async def _serve(self, agent: MemberAgent, watchdog: LoopWatchdog) -> int:
+        watchdog.on_tick = tune_gc().tick
         self._systemd.ready()
         self._systemd.start_watchdog()
         if self._config.auto_reload:

@@ -4,15 +4,19 @@ A timer on the loop fires forty times a second. If it is late, nothing else coul
 requests. To find the code responsible, each tick postpones a signal (an alarm). If the loop is blocked, the signal
 interrupts the main thread, and the handler records the call stack. Only processor time of the loop's thread counts, not
 pauses of the process or waiting for a processor. Therefore waiting for a disk or a lock is not detected.
+
+While the loop is nearly idle, the timer is suspended. A block uses processor time, so the kernel's profiling timer,
+which counts only that, requests the next tick.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import signal
 import time
-from pathlib import Path
+from collections.abc import Callable
 from types import CodeType, FrameType
 from typing import NamedTuple
 
@@ -21,6 +25,12 @@ from pyconsul.system.log import pairs
 TICK_SECONDS = 0.025
 LIMIT_SECONDS = 0.05
 """No input may block the loop for longer."""
+IDLE_SHARE = 0.05
+"""The loop is idle if it has used less of a core since the last tick."""
+RESUME_CPU_SECONDS = 0.01
+"""The processor time after which an idle loop ticks. With the kernel's rounding, it is below ``TICK_SECONDS``."""
+COUNTDOWN_SECONDS = 86400.0
+"""The profiling timer restarts with this value when it fires, and so tells the processor time since then."""
 REPORT_INTERVAL_SECONDS = 1.0
 MESSAGE = "The event loop was blocked"
 FRAMES_MAX = 8
@@ -46,15 +56,19 @@ class StallCounter:
     def __init__(self, start: ClockSample) -> None:
         self.count = 0
         self.longest_seconds = 0.0
+        self.is_idle = False
+        """Whether the loop has done little before the last tick, and no stall waits for its report."""
         self._last = start
         self._unreported: Stall | None = None
         self._unreported_count = 0
         self._reported_seconds = start.now - REPORT_INTERVAL_SECONDS
 
-    def tick(self, moment: ClockSample, stack: str) -> None:
+    def tick(self, moment: ClockSample, stack: str, late_seconds_max: float = math.inf) -> None:
         """Handles a tick. ``stack``: the calls sampled since the last one."""
         last, self._last = self._last, moment
-        seconds = min(moment.now - last.now - TICK_SECONDS, moment.cpu_time - last.cpu_time)
+        elapsed, used = moment.now - last.now, moment.cpu_time - last.cpu_time
+        seconds = min(elapsed - TICK_SECONDS, used, late_seconds_max)
+        self.is_idle = used < IDLE_SHARE * elapsed and seconds < LIMIT_SECONDS and self._unreported is None
         if seconds < LIMIT_SECONDS:
             return
         self.count += 1
@@ -80,14 +94,19 @@ class LoopWatchdog:
         self._logger = logger
         self._loop = asyncio.get_running_loop()
         self._stack = ""
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: asyncio.Handle | None = None
+        """None while it is suspended."""
         self.stalls = StallCounter(_measure())
+        self.on_tick: Callable[[], None] = lambda: None
 
     def start(self) -> None:
         signal.signal(signal.SIGALRM, self._sample_stack)
         self._arm()
+        signal.signal(signal.SIGPROF, self._resume)
 
     def stop(self) -> None:
+        signal.signal(signal.SIGPROF, lambda *_: None)
+        signal.setitimer(signal.ITIMER_PROF, 0)
         signal.setitimer(signal.ITIMER_REAL, 0)
         if self._timer is not None:
             self._timer.cancel()
@@ -96,16 +115,37 @@ class LoopWatchdog:
         self._timer = self._loop.call_later(TICK_SECONDS, self._tick)
         signal.setitimer(signal.ITIMER_REAL, TICK_SECONDS + LIMIT_SECONDS / 2)
 
-    def _tick(self) -> None:
+    def _suspend(self) -> None:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        self._timer = None
+        signal.setitimer(signal.ITIMER_PROF, RESUME_CPU_SECONDS, COUNTDOWN_SECONDS)
+
+    def _resume(self, number: int, frame: FrameType | None) -> None:
+        """Python runs this handler only after a long call of C code has returned, so it samples the stack, too."""
+        if self._timer is None:
+            self._timer = self._loop.call_soon_threadsafe(self._tick_after_suspension)
+            self._sample_stack(number, frame)
+            signal.setitimer(signal.ITIMER_REAL, LIMIT_SECONDS / 2)
+
+    def _tick_after_suspension(self) -> None:
+        left, _ = signal.setitimer(signal.ITIMER_PROF, 0)
+        has_fired = left > COUNTDOWN_SECONDS / 2  # else the signal came from another process
+        self._tick(COUNTDOWN_SECONDS - left if has_fired else 0.0)
+
+    def _tick(self, late_seconds_max: float = math.inf) -> None:
         moment = _measure()
         doing, self._stack = self._stack, ""
-        self._arm()
-        self.stalls.tick(moment, doing)
+        self.stalls.tick(moment, doing, late_seconds_max)
+        if self.stalls.is_idle:
+            self._suspend()
+        else:
+            self._arm()
         found = self.stalls.take(moment.now)
         if found is not None:
             block, count = found
             fields = {"ms": round(block.seconds * 1000), "in": block.stack, "count": count}
             self._logger.warning(MESSAGE, extra=pairs(**fields))
+        self.on_tick()
 
     def _sample_stack(self, number: int, frame: FrameType | None) -> None:
         frames: list[str] = []
@@ -120,5 +160,5 @@ def _measure() -> ClockSample:
 
 
 def _frame_text(code: CodeType, line: int) -> str:
-    path = Path(code.co_filename)
-    return f"{code.co_qualname}({path.parent.name}/{path.name}:{line})"
+    path = "/".join(code.co_filename.split("/")[-2:])
+    return f"{code.co_qualname}({path}:{line})"

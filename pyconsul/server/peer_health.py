@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary
 from pyconsul.model.server_health import BEHIND, DISK_FULL, NO_LEADER, STARVED, HealthReport, Problem
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.raft.messages import Configuration, Server
+from pyconsul.raft.messages import Server
 from pyconsul.raft.progress import Progress
 from pyconsul.server.backend import HealthApi
 from pyconsul.server.health import REASONS
@@ -23,10 +24,8 @@ from pyconsul.server.rpc_methods import EXCHANGE_HEALTH, HAS_DISK_SPACE, RpcPool
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-from pyconsul.system.tasks import poll_until
 
 POLL_SECONDS = 1.0
-NEWCOMER_SECONDS = 0.125
 CALL_SECONDS_MAX, STARVED_CALL_SECONDS_MAX = 1.0, 5.0
 """The second: while this server is starved, and so is itself the slow one."""
 
@@ -77,22 +76,23 @@ class PeerHealth:
 
     async def watch(self) -> None:
         """Keeps the reports current while this server leads, until it is cancelled."""
-        core, changed = self._raft.core, asyncio.Event()
+        changed = asyncio.Event()
         self._own.watch(changed.set)
         while True:
-            servers = core.configuration
+            self._raft.reconfigured.clear()
             await self.refresh()
             if self._raft.is_leader:
-                await self._pause(servers)
+                await self._pause()
             else:
                 self._reports.clear()
                 changed.clear()
                 await changed.wait()
 
-    async def _pause(self, servers: Configuration) -> None:
+    async def _pause(self) -> None:
         """A new server is asked at once, before autopilot would promote it."""
-        core = self._raft.core
-        await poll_until(lambda: core.configuration != servers, POLL_SECONDS, self._clock, NEWCOMER_SECONDS)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(POLL_SECONDS):
+                await self._raft.reconfigured.wait()
 
     async def refresh(self) -> set[str]:
         """Asks the servers that are in contact, and returns the IDs of those that have replied.

@@ -1,44 +1,77 @@
-"""The watchdog in a process whose event loop is really blocked."""
+"""The watchdog in a process whose event loop is really idle, busy or blocked."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
 
+import pytest
+
 from pyconsul.logs.loop_watchdog import MESSAGE
 from pyconsul.testing.processes import blocked_ms
 
-HELD_UP = """
-import asyncio, logging, sys, time
+PROGRAM = """
+import asyncio, collections, itertools, logging, signal, time, uvloop
+from pyconsul.logs import loop_watchdog
 from pyconsul.logs.log_lines import text_line
-from pyconsul.logs.loop_watchdog import LoopWatchdog
 
 class Printed(logging.Handler):
     def emit(self, record):
         print(text_line(record))
-        asyncio.get_running_loop().stop()
 
-def compute_for_long():
-    end = time.thread_time() + 0.3
+def compute_in_python(seconds):
+    end = time.thread_time() + seconds
     while time.thread_time() < end:
         pass
 
-def begin():
-    logger = logging.getLogger("agent")
-    logger.addHandler(Printed())
-    watch = LoopWatchdog(logger)
-    watch.start()
-    asyncio.get_running_loop().call_later(0.1, compute_for_long)
+def compute_in_c(seconds):
+    end = time.thread_time() + seconds
+    collections.deque(itertools.takewhile(end.__gt__, iter(time.thread_time, None)), 0)
 
-import uvloop
-loop = uvloop.new_event_loop()
-loop.call_soon(begin)
-loop.run_forever()
+async def work_in_steps(count):
+    for _ in range(count):
+        compute_in_python(0.002)
+        await asyncio.sleep(0.001)
+
+async def main():
+    logger, ticks = logging.getLogger("agent"), asyncio.Queue()
+    logger.addHandler(Printed())
+    watch = loop_watchdog.LoopWatchdog(logger)
+    watch.on_tick = lambda: ticks.put_nowait(None)
+    watch.start()
+    while not watch.stalls.is_idle:
+        await ticks.get()
+    %s
+    watch.stop()
+
+uvloop.run(main())
 """
 
 
-def test_a_blocked_event_loop_is_logged_with_the_blocking_function() -> None:
-    run = subprocess.run([sys.executable, "-c", HELD_UP], capture_output=True, text=True, timeout=60, check=False)
-    assert MESSAGE in run.stdout, run
-    assert "compute_for_long" in run.stdout
-    assert blocked_ms(run.stdout) >= 200
+def output_after_idling(*lines: str) -> str:
+    command = [sys.executable, "-c", PROGRAM % "\n    ".join(lines)]
+    run = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert (run.returncode, run.stderr) == (0, "")
+    return run.stdout
+
+
+@pytest.mark.parametrize("function", ["compute_in_python", "compute_in_c"])
+@pytest.mark.parametrize(
+    "before", ["pass", "loop_watchdog.IDLE_SHARE = 0; await work_in_steps(30)"], ids=["idle", "busy"]
+)
+def test_a_blocked_event_loop_is_logged_with_the_blocking_function(before: str, function: str) -> None:
+    output = output_after_idling(before, f"{function}(0.3)", "while not watch.stalls.count: await ticks.get()")
+    assert MESSAGE in output and function in output
+    assert blocked_ms(output) >= 200
+
+
+def test_short_steps_after_an_idle_time_resume_the_ticks_and_are_no_block() -> None:
+    assert int(output_after_idling("await work_in_steps(150)", "print(ticks.qsize())")) > 1
+
+
+def test_an_idle_event_loop_gets_no_ticks() -> None:
+    assert output_after_idling("await asyncio.sleep(0.5)", "print(ticks.qsize())") == "0\n"
+
+
+def test_sigprof_from_elsewhere_causes_one_tick_and_no_report() -> None:
+    assert output_after_idling("signal.raise_signal(signal.SIGPROF)", "await ticks.get()") == ""

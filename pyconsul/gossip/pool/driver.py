@@ -50,6 +50,8 @@ EVENT_OVERHEAD = 512
 LATE_SECONDS = 0.1
 READ_SECONDS = 0.01
 """How long a timer that is late waits for datagrams."""
+TIMER_RESOLUTION_SECONDS = 0.001
+"""uvloop rounds delays to this. A timer that fires early finds nothing due, and would spin until the deadline."""
 
 NOT_RUNNING = "gossip is not running"
 
@@ -185,7 +187,8 @@ class CoreDriver:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        delay = max(0.0, deadline - self._clock.monotonic())
+        left = deadline - self._clock.monotonic()
+        delay = left + TIMER_RESOLUTION_SECONDS if left > 0 else 0.0
         self._timer_when = deadline
         self._timer = asyncio.get_running_loop().call_later(delay, self._on_timer)
 

@@ -133,6 +133,8 @@ class RaftLoop:
         self.on_soft_state: Callable[[SoftState], None] = _ignore
         self.on_applied: Callable[[], None] = _nothing
         self.on_configuration: Callable[[], None] = _nothing
+        self.reconfigured = asyncio.Event()
+        """Set when the configuration has changed. ``PeerHealth`` clears it."""
         self.on_tick: Callable[[], None] = _nothing
         self.on_noop: Callable[[], None] = _nothing
         """Called when the state is exactly at a no-op entry."""
@@ -412,6 +414,7 @@ class RaftLoop:
             self._configuration_index = core.configuration_index
             self.peers.configuration_changed()
             self.on_configuration()
+            self.reconfigured.set()
         deadline = self._clock.monotonic() + APPLY_SECONDS_MAX
         while (ready := core.ready()) is not None:
             self._handle(ready)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import gc
+from types import SimpleNamespace
 
 import pytest
 
 from pyconsul.agent import gc_tuning
-from pyconsul.agent.gc_tuning import FULL, PASS_SECONDS_MAX, YOUNG, GcPacer
+from pyconsul.agent.gc_tuning import FULL, INTERVAL_SECONDS, PASS_SECONDS_MAX, YOUNG, GcPacer
 
 
 class Collector:
@@ -42,9 +42,11 @@ def test_a_full_pass_is_due_before_young_ones_have_left_much_for_it() -> None:
     assert due == 2 * [YOUNG, YOUNG, FULL]
 
 
-async def test_collections_start_by_time_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    collected: asyncio.Queue[int] = asyncio.Queue()
-    monkeypatch.setattr(gc_tuning, "INTERVAL_SECONDS", 0.001)
-    monkeypatch.setattr(gc, "collect", collected.put_nowait)
-    Collector().pacer.collect_regularly()
-    assert [await asyncio.wait_for(collected.get(), 30) for _ in range(3)] == 3 * [YOUNG]
+def test_collections_start_by_time_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    collector, collected = Collector(), []
+    monkeypatch.setattr(gc_tuning, "time", SimpleNamespace(monotonic=lambda: collector.now))
+    monkeypatch.setattr(gc, "collect", collected.append)
+    for _ in range(9):
+        collector.pacer.tick()
+        collector.now += 0.4 * INTERVAL_SECONDS
+    assert collected == 3 * [YOUNG]

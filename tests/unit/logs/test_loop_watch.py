@@ -51,3 +51,18 @@ def test_the_longest_block_of_each_second_is_logged_after_it() -> None:
     told.append(blocks.take(calm.now))
     assert [(found[0].stack, found[1]) for found in told if found is not None] == [("first", 1), ("longest", 4)]
     assert blocks.count == 5
+
+
+def test_work_before_a_suspended_tick_was_requested_is_no_block() -> None:
+    blocks = StallCounter(START)
+    blocks.tick(after(60.0, 0.2), "", late_seconds_max=0.004)
+    assert blocks.count == 0 and blocks.is_idle
+
+
+def test_the_loop_is_not_idle_while_it_works_or_a_block_waits_for_its_report() -> None:
+    blocks, last, idle = StallCounter(START), START, []
+    for late, cpu_time in ((0.0, 0.01), (60.0, 0.1), (0.1, 0.1), (0.0, 0.0), (1.0, 0.0), (0.0, 0.0)):
+        blocks.tick(last := after(late, cpu_time, last), "")
+        idle.append(blocks.is_idle)
+        blocks.take(last.now)
+    assert idle == 5 * [False] + [True]
