@@ -164,13 +164,12 @@ class Snapshotter:
 
     def _compact(self, steps: Iterator[int]) -> None:
         """Compacts the log. Each step queues behind the writes that came meanwhile: deleting a large file is slow."""
-        writer = self.raft.writer
 
         def step() -> None:
             if next(steps, None) is not None:
-                writer.free(step)
+                self._compact(steps)  # if ``step`` named itself, it would be a reference cycle
 
-        writer.free(step)
+        self.raft.writer.free(step)
 
     # Sending
 

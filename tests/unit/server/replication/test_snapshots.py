@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import errno
+import gc
+import weakref
 from collections.abc import Iterator
 from typing import Any
 from unittest import mock
@@ -103,6 +105,21 @@ def test_the_first_snapshot_is_due_when_the_bytes_in_the_log_reach_the_limit(
     monkeypatch.setattr(snapshot_policy, "LOG_BYTES", server.core.log.bytes_added + missing)
     cluster.tick()
     assert len(server.snapshot_files()) == snapshots
+
+
+def test_the_compaction_after_a_snapshot_is_freed_without_the_collector(cluster: ReplicaSet) -> None:
+    [server] = cluster.start("a")
+    server.write(*keys(2 * TRAILING))
+    unstarted = [(step for step in range(3))]
+    steps = weakref.ref(unstarted[0])
+    server.storage.compact_in_steps = lambda up_to: unstarted.pop()
+    gc.disable()
+    try:
+        server.take_snapshot()
+        cluster.tick(3)
+        assert steps() is None
+    finally:
+        gc.enable()
 
 
 def test_no_snapshot_is_taken_while_a_restore_is_only_partly_in_the_log(cluster: ReplicaSet) -> None:
