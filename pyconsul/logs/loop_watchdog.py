@@ -64,7 +64,10 @@ class StallCounter:
         self._reported_seconds = start.now - REPORT_INTERVAL_SECONDS
 
     def tick(self, moment: ClockSample, stack: str, late_seconds_max: float = math.inf) -> None:
-        """Handles a tick. ``stack``: the calls sampled since the last one."""
+        """Handles a tick. ``stack``: the calls sampled since the last one.
+
+        ``late_seconds_max``: after a suspension, the processor time since the tick was requested.
+        """
         last, self._last = self._last, moment
         elapsed, used = moment.now - last.now, moment.cpu_time - last.cpu_time
         seconds = min(elapsed - TICK_SECONDS, used, late_seconds_max)

@@ -47,6 +47,8 @@ LIMITS = {
     "state.recent_changes.RECENT_BYTES_MAX": BYTES,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,
 }
+PATIENCE = {"rpc.forwarding.server_monitor.PATIENCE_SECONDS_MIN": 600, "server.health.STARVED_SHARE": -1}
+"""On an overloaded machine, nobody leaves a slow server: the writes in flight would fail."""
 
 
 def small_lru_cache(maxsize=128, typed=False, lru_cache=functools.lru_cache):
@@ -58,7 +60,7 @@ def main():
 
     functools.lru_cache = small_lru_cache  # before the modules that use it are imported
     GracePeriod.__init__.__defaults__ = (SECONDS,)
-    for name, value in LIMITS.items():
+    for name, value in (LIMITS | PATIENCE).items():
         patch(f"pyconsul.{name}", value).start()
     gc.callbacks.append(lambda *_: gc.freeze())
     if os.environ["PLANT_LEAK"]:
