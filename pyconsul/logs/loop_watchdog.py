@@ -27,8 +27,8 @@ LIMIT_SECONDS = 0.05
 """No input may block the loop for longer."""
 IDLE_SHARE = 0.05
 """The loop is idle if it has used less of a core since the last tick."""
-RESUME_CPU_SECONDS = 0.01
-"""The processor time after which an idle loop ticks. With the kernel's rounding, it is below ``TICK_SECONDS``."""
+RESUME_CPU_SECONDS = 0.0001
+"""The processor time after which an idle loop ticks. Linux rounds it up to two jiffies, 2 to 20 ms."""
 COUNTDOWN_SECONDS = 86400.0
 """The profiling timer restarts with this value when it fires, and so tells the processor time since then."""
 REPORT_INTERVAL_SECONDS = 1.0
@@ -126,14 +126,15 @@ class LoopWatchdog:
     def _resume(self, number: int, frame: FrameType | None) -> None:
         """Python runs this handler only after a long call of C code has returned, so it samples the stack, too."""
         if self._timer is None:
-            self._timer = self._loop.call_soon_threadsafe(self._tick_after_suspension)
+            self._timer = self._loop.call_soon_threadsafe(self._tick_after_suspension, time.thread_time())
             self._sample_stack(number, frame)
             signal.setitimer(signal.ITIMER_REAL, LIMIT_SECONDS / 2)
 
-    def _tick_after_suspension(self) -> None:
+    def _tick_after_suspension(self, handled_cpu_time: float) -> None:
+        """The time since the signal was handled is exact. The timer's is only sampled, but includes a call of C."""
         left, _ = signal.setitimer(signal.ITIMER_PROF, 0)
         has_fired = left > COUNTDOWN_SECONDS / 2  # else the signal came from another process
-        self._tick(COUNTDOWN_SECONDS - left if has_fired else 0.0)
+        self._tick(max(time.thread_time() - handled_cpu_time, COUNTDOWN_SECONDS - left if has_fired else 0.0))
 
     def _tick(self, late_seconds_max: float = math.inf) -> None:
         moment = _measure()

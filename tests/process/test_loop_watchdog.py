@@ -22,11 +22,12 @@ class Printed(logging.Handler):
 def compute_in_python(seconds):
     end = time.thread_time() + seconds
     while time.thread_time() < end:
-        pass
+        sum(range(50_000))
 
 def compute_in_c(seconds):
     end = time.thread_time() + seconds
-    collections.deque(itertools.takewhile(end.__gt__, iter(time.thread_time, None)), 0)
+    times = itertools.compress(iter(time.thread_time, None), map(sum, itertools.repeat(range(1_000_000))))
+    collections.deque(itertools.takewhile(end.__gt__, times), 0)
 
 async def work_in_steps(count):
     for _ in range(count):
@@ -60,17 +61,22 @@ def output_after_idling(*lines: str) -> str:
     "before", ["pass", "loop_watchdog.IDLE_SHARE = 0; await work_in_steps(30)"], ids=["idle", "busy"]
 )
 def test_a_blocked_event_loop_is_logged_with_the_blocking_function(before: str, function: str) -> None:
-    output = output_after_idling(before, f"{function}(0.3)", "while not watch.stalls.count: await ticks.get()")
+    output = output_after_idling(before, f"{function}(0.4)", "while not watch.stalls.count: await ticks.get()")
     assert MESSAGE in output and function in output
     assert blocked_ms(output) >= 200
+
+
+def test_a_block_has_its_length_although_the_samples_of_the_profiling_timer_miss_it() -> None:
+    blind = "signal.setitimer = lambda *values, real=signal.setitimer: real(*values) and (0, 0)"
+    assert blocked_ms(output_after_idling(blind, "compute_in_python(0.3)", "await ticks.get()")) >= 200
 
 
 def test_short_steps_after_an_idle_time_resume_the_ticks_and_are_no_block() -> None:
     assert int(output_after_idling("await work_in_steps(150)", "print(ticks.qsize())")) > 1
 
 
-def test_an_idle_event_loop_gets_no_ticks() -> None:
-    assert output_after_idling("await asyncio.sleep(0.5)", "print(ticks.qsize())") == "0\n"
+def test_an_idle_event_loop_gets_no_regular_ticks() -> None:
+    assert int(output_after_idling("await asyncio.sleep(0.5)", "print(ticks.qsize())")) <= 1
 
 
 def test_sigprof_from_elsewhere_causes_one_tick_and_no_report() -> None:
