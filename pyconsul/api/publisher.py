@@ -289,6 +289,8 @@ class Subscription(ABC):
         elif isinstance(error, CallerError) and subscriber.index:  # its view may be from before the revocation
             subscriber.stream.write(subscriber.format.new_snapshot)
         self._publisher.api.meter.count_error(self.label, error.status if isinstance(error, CallerError) else 0)
+        if isinstance(error, PyconsulError):  # the subscriber keeps it, and its frames would close a reference cycle
+            error.__traceback__ = error.__cause__ = error.__context__ = None
         subscriber.on_end(error)
 
     # The token

@@ -33,6 +33,8 @@ LIMITS = {
     "local.leaf_certificates.CERTIFICATES_MAX": ENTRIES,
     "rpc.forwarding.ca.ROOT_WAIT_SECONDS": SECONDS,
     "rpc.forwarding.tokens.CACHE_ENTRIES_MAX": 4 * ENTRIES,
+    "rpc.forwarding.views.IDLE_SECONDS": SECONDS / 4,
+    "rpc.forwarding.views.VIEWS_MAX": ENTRIES,
     "server.leadership.acl_duties.REAP_SECONDS": SECONDS,
     "server.leadership.expiry.TOMBSTONE_GRANULARITY_SECONDS": SECONDS,
     "server.leadership.expiry.TOMBSTONE_SECONDS": SECONDS,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 
@@ -219,6 +220,23 @@ async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follo
     assert ending["Status"] == 403 and ending["Error"].endswith("ACL not found")
     await reader.task
     assert (reader.names[-2:], reader.names.count("change")) == (["end-of-snapshot", "end"], 1)
+
+
+async def test_a_stream_that_ends_with_its_token_is_freed_without_the_collector(follow: Follow) -> None:
+    def subscriptions() -> int:
+        return sum(type(each) is subscription.LogSubscription for each in gc.get_objects())
+
+    gc.disable()
+    try:
+        before, server = subscriptions(), guarded('key_prefix "" { policy = "read" }')
+        reader = await follow(server, token="t")
+        server.apply(AclDelete(TOKENS, ["t"]))
+        await reader.task
+        del reader.response
+        await server.settle()
+        assert subscriptions() <= before
+    finally:
+        gc.enable()
 
 
 async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
