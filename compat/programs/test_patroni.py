@@ -81,7 +81,8 @@ def test_patroni_fails_over_to_another_host(three_servers: Cluster, folder: Path
     with ExitStack() as stack:
         patronis = {}
         for name, host in hosts.items():
-            command = ["env", f"HOME={folder}", "patroni", str(configure(folder, name, host, host))]
+            environment = ["-u", "CONSUL_HTTP_ADDR", f"HOME={folder}"]  # its client prefers that to the configured host
+            command = ["env", *environment, "patroni", str(configure(folder, name, host, host))]
             patronis[name] = stack.enter_context(running(command, folder / f"{name}.log", user="postgres"))
             if name == "db1":
                 wait_for("the first primary", lambda: roles(hosts).get("db1") == "master", 120)

@@ -127,7 +127,7 @@ def test_the_executable_contains_every_imported_module(host: BareHost) -> None:
                 found |= {name.name for name in node.names}
             elif isinstance(node, ast.ImportFrom) and node.module:
                 found.add(node.module)
-    found -= {"pytest", "pyconsul.testing.outside_server"}  # for tests of programs that have it
+    found -= {"pytest", "pyconsul.testing.isolation", "pyconsul.testing.outside_server"}  # for programs that have it
     assert host.run("pyconsul", "version").returncode == 0
     [folder] = unpacked(host)
     python = f"/{folder.relative_to(host.root)}/bin/python"
