@@ -15,6 +15,7 @@ import ssl
 import sys
 import time
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, TypeVar
@@ -50,6 +51,8 @@ T = TypeVar("T")
 
 HOLD_SECONDS = 7.0
 ALIVE = 1
+HANDSHAKES_MAX = 300
+"""This one process could not finish more TLS handshakes within the timeout of a dial."""
 STAMP = re.compile(rb'"Output":"(\d+)"')
 (HEALTH,) = (route.endpoints[b"GET"] for route in ROUTES if route.template == VIEWED_PATH)
 
@@ -163,6 +166,7 @@ class Fleet:
         self.counts = Counts()
         self._plan = plan
         self._tasks = tasks
+        self._dialing = asyncio.Semaphore(HANDSHAKES_MAX)
         tls = tls_context(plan.certificates) if plan.certificates else None
         caller = MemoryAgent(agent_config(use_streaming_backend=plan.protocol != "forwarding")).caller
         self._agents = [Agent(plan, number, tls, self.counts, caller) for number in range(plan.agents)]
@@ -182,7 +186,8 @@ class Fleet:
     async def _register(self, number: int) -> None:
         for slot in range(self._plan.per_agent):
             service = (number * self._plan.per_agent + slot) % self._services
-            await self._agents[number].register(service, slot, "passing", 0)
+            async with nullcontext() if slot or not self._plan.certificates else self._dialing:
+                await self._agents[number].register(service, slot, "passing", 0)
 
     async def _follow(self) -> None:
         count = self._plan.agents
