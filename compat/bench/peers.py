@@ -21,6 +21,11 @@ START_SECONDS_MAX = 40.0
 HTTPS_PORT = 8501
 
 
+def processor_seconds_of(pid: int) -> float:
+    """What the process has used so far, in user space and in the kernel (Linux)."""
+    return time.clock_gettime(~pid << 3 | 2)  # the clock of clock_getcpuclockid(3)
+
+
 class PeerProcess:
     """One process of a peer. ``address`` is the host part; all servers of a peer use the same ports."""
 
@@ -52,9 +57,8 @@ class PeerProcess:
         raise RuntimeError(f"no {name}")
 
     def processor_seconds(self) -> float:
-        """What the process has used so far, in user space and in the kernel (Linux)."""
         assert self.process is not None
-        return time.clock_gettime(~self.process.pid << 3 | 2)  # the clock of clock_getcpuclockid(3)
+        return processor_seconds_of(self.process.pid)
 
     def forget_peak(self) -> None:
         """Peaks count from now on (proc(5), clear_refs)."""

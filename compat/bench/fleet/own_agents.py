@@ -37,7 +37,7 @@ from pyconsul.rpc.forwarding.consensus import ClientConsensus
 from pyconsul.rpc.forwarding.http_messages import HttpAnswer
 from pyconsul.rpc.forwarding.routes import ViewedEndpoint
 from pyconsul.rpc.forwarding.server_list import ServerList
-from pyconsul.rpc.forwarding.server_monitor import POLL_SECONDS, POLLS_PER_SERVER_MAX
+from pyconsul.rpc.forwarding.server_monitor import poll_seconds
 from pyconsul.rpc.forwarding.view_messages import VIEWED_PATH
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.rpc_methods import SERVER_HEALTH
@@ -191,11 +191,10 @@ class Fleet:
 
     async def _follow(self) -> None:
         count = self._plan.agents
-        poll_seconds = max(POLL_SECONDS, count / len(self._plan.servers) / POLLS_PER_SERVER_MAX)
         for number, agent in enumerate(self._agents):
             self._tasks.create_task(every(max(15, count / 64), agent.send_coordinate))
             self._tasks.create_task(every(60 * (1 + ((count - 1) // 128).bit_length()), agent.read_own_node))
-            self._tasks.create_task(every(poll_seconds, agent.poll_servers))
+            self._tasks.create_task(every(poll_seconds(count, len(self._plan.servers)), agent.poll_servers))
             for watch in range(self._plan.watches):
                 self._watchers.append(Watcher(watch and (number * 7 + watch * 13) % self._services))
                 self._tasks.create_task(agent.follow(self._watchers[-1]))

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from compat.bench.fleet.plan import OWN_PROTOCOLS, Plan, Tally
+from compat.bench.peers import processor_seconds_of
 from compat.fetching import cache_folder, fetch, go
 from compat.real_consul import consul_release
 
@@ -43,15 +43,14 @@ def playing(plan: Plan, quick_build: bool = False) -> Iterator[Callable[[str], T
     command = OWN_AGENTS if plan.protocol in OWN_PROTOCOLS else [consul_agents(quick_build)]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, cwd=HERE.parents[2], stdin=pipe, stdout=pipe, text=True) as process:
-        cpu_clock = ~process.pid << 3 | 2  # as clock_getcpuclockid(3) returns it
 
         def play(phase: str) -> Tally:
             assert process.stdout is not None
-            before = time.clock_gettime(cpu_clock)
+            before = processor_seconds_of(process.pid)
             print(phase, file=process.stdin, flush=True)
             if not (line := process.stdout.readline()):
                 raise RuntimeError(f"the player ended with {process.wait()} in the phase {phase!r}")
-            used = time.clock_gettime(cpu_clock) - before
+            used = processor_seconds_of(process.pid) - before
             return msgspec.structs.replace(msgspec.json.decode(line, type=Tally), cpu_seconds=used)
 
         try:

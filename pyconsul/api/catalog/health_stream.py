@@ -156,10 +156,14 @@ class InstanceRows:
         return values[-1] if values and isinstance(values[-1], int) else None
 
     def _set(self, key: tuple[str, str], row: bytes | None) -> None:
-        begin = bisect_left(self._keys, key)
-        old = slice(begin, begin + (key in self._keys[begin : begin + 1]))
-        self.size += len(row or b"") - sum(map(len, self._rows[old]))
-        self._keys[old], self._rows[old] = ([], []) if row is None else ([key], [row])
+        position = bisect_left(self._keys, key)
+        if position < len(self._keys) and self._keys[position] == key:
+            del self._keys[position]
+            self.size -= len(self._rows.pop(position))
+        if row is not None:
+            self._keys.insert(position, key)
+            self._rows.insert(position, row)
+            self.size += len(row)
 
     def as_json(self) -> bytes:
         return _json_list(self._rows)

@@ -50,6 +50,11 @@ UNREACHABLE = Sickness("it cannot be reached", True)
 LEADERLESS = Sickness("it knows no leader", True)
 
 
+def poll_seconds(agents: int, servers: int) -> float:
+    """The interval at which each agent of a datacenter polls its server's health."""
+    return max(POLL_SECONDS, agents / max(1, servers) / POLLS_PER_SERVER_MAX)
+
+
 class ServerMonitor:
     """``node``: this agent's name. ``members()``: the number of agents in the datacenter."""
 
@@ -70,7 +75,7 @@ class ServerMonitor:
         """An agent without requests polls nothing."""
         rpc, sent = self._rpc, 0
         while True:
-            await asyncio.sleep(max(POLL_SECONDS, self._members() / max(1, len(rpc.servers)) / POLLS_PER_SERVER_MAX))
+            await asyncio.sleep(poll_seconds(self._members(), len(rpc.servers)))
             if rpc.clock.monotonic() >= self._settled_from:
                 self._patience = PATIENCE_SECONDS_MIN
             used, current = rpc.addresses_in_use(), rpc.servers.current
