@@ -24,7 +24,7 @@ SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
 BLOCK = 2
 
-# Each of these showed a bug once (docs/design/regressions.md).
+# Each of these showed a bug once.
 REMARKABLE = [24, 39, 64, 105, 159, 175]
 
 
@@ -56,6 +56,7 @@ def test_seeds_that_once_found_a_bug_pass(seed: int) -> None:
 
 @pytest.mark.slow
 def test_the_same_seed_gives_the_same_trace() -> None:
+    """Fails, for example, if what the simulated disk keeps after a crash depends on the order of a set."""
     stories = []
     for _ in range(2):
         cluster = ServerSimulation(3, story=True)

@@ -34,6 +34,12 @@ class SessionBook:
     given_up: bool = False
     ended_at: float | None = None
 
+    def check_end(self, session: str) -> None:
+        if self.ended_at is not None and self.ended_at < self.alive_until and not self.given_up:
+            raise Violation(
+                f"session {session} has ended at {self.ended_at:.3f}, it was promised until {self.alive_until:.3f}"
+            )
+
 
 @dataclass
 class Hold:
@@ -198,15 +204,10 @@ class Checker:
     # Sessions and locks
 
     def session_alive(self, session: str, ttl_seconds: float, asked_at: float) -> None:
-        """Created, or renewed: the client was told."""
+        """A creation or renewal was acknowledged. The TTL counts from the request, however late the response is."""
         book = self.sessions.setdefault(session, SessionBook(ttl_seconds, 0.0))
-        if book.ended_at is not None and book.ended_at < asked_at and not book.given_up:
-            raise Violation(f"session {session} was renewed at {asked_at:.3f}, it ended at {book.ended_at:.3f}")
-        if book.ended_at is None or book.given_up:
-            book.alive_until = max(book.alive_until, asked_at + ttl_seconds)
-        else:
-            # It ended while the renewal was under way, and the client was told that it lives.
-            raise Violation(f"session {session}: a renewal was acknowledged, and it has ended at {book.ended_at:.3f}")
+        book.alive_until = max(book.alive_until, asked_at + ttl_seconds)
+        book.check_end(session)
         self.count("sessions created or renewed")
 
     def effects(self, node: Node, effects: list[Any], leads: bool) -> None:
@@ -221,10 +222,7 @@ class Checker:
             if book is None or book.ended_at is not None:
                 continue
             book.ended_at = now
-            if not book.given_up and now < book.alive_until:
-                raise Violation(
-                    f"session {effect.session.id} has ended at {now:.3f}, it was promised until {book.alive_until:.3f}"
-                )
+            book.check_end(effect.session.id)
             self.count("sessions ended")
 
     def acquired(self, key: bytes, session: str, called: float) -> None:
