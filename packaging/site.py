@@ -1,22 +1,24 @@
 """Makes ``dist/site``: the documentation as a site, to open there or to copy to any web server.
 
-Every page in docs/ gets a place. The pages are plain Markdown, which can be read without the site.
+The navigation follows the index, docs/README.md. The pages are plain Markdown, readable without the site.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
-from fnmatch import fnmatch
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-FROM_ROOT = {"README.md": "index.md"} | {name: name for name in ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")}
-"""Pages outside of docs/ that belong to the site, and their names there."""
+DOCS = ROOT / "docs"
+FRONT_PAGE, INDEX = ROOT / "README.md", DOCS / "README.md"
+RENAMED = {FRONT_PAGE: "index.md", INDEX: "manual.md"}
+LINKED_FILE = re.compile(r"(?<=\]\()[^)#\s]+")
 
 HELPER = "https://unpkg.com/iframe-worker/shim"
 WORKER = """\
@@ -27,72 +29,43 @@ if (location.protocol === "file:") {
 }
 """
 
-SECTIONS = {
-    "Guides": (
-        "tutorial/install.md",
-        "tutorial/lock-a-job.md",
-        "tutorial/share-configuration.md",
-        "tutorial/find-services.md",
-        "tutorial/test-your-program.md",
-        "tutorial/python.md",
-        "tutorial/docker-hosts.md",
-        "tutorial/*",
-    ),
-    "Use it with": ("use-with/*",),
-    "Operation": (
-        "reference/operator.md",
-        "reference/repair.md",
-        "reference/top.md",
-        "reference/access-control.md",
-        "reference/systemd.md",
-        "reference/process.md",
-        "reference/container.md",
-        "reference/metrics.md",
-        "guarantees.md",
-        "performance.md",
-        "sizing.md",
-        "SECURITY.md",
-    ),
-    "Reference": (
-        "reference/cli.md",
-        "reference/configuration.md",
-        "reference/addresses.md",
-        "reference/*",
-        "glossary.md",
-        "compatibility*",
-        "CHANGELOG.md",
-    ),
-    "Design": ("design/architecture.md", "CONTRIBUTING.md", "design/*"),
-    "Decisions": ("decisions/*",),
-    "More": ("*",),
-}
-"""A page stands at the first pattern that it matches."""
+
+def name_on_site(file: Path) -> str:
+    return RENAMED.get(file) or file.relative_to(DOCS if file.is_relative_to(DOCS) else ROOT).as_posix()
 
 
-def copy_pages(folder: Path) -> None:
-    shutil.copytree(ROOT / "docs", folder)
-    for name, there in FROM_ROOT.items():
-        (folder / there).write_text((ROOT / name).read_text().replace("](docs/", "]("))
-    for page in folder.rglob("*.md"):
-        text = re.sub(r"^(```\w+) .*$", r"\1", page.read_text(), flags=re.MULTILINE)  # marks for the tests
-        up = "../" * (len(page.relative_to(folder).parts) - 1)
-        for name, there in FROM_ROOT.items():
-            text = text.replace(f"]({up}../{name}", f"]({up}{there}")
-        page.write_text(text)
+def place(file: Path, folder: Path) -> Path:
+    """Where a file of the repository belongs in ``folder``. Creates the directories."""
+    there = folder / name_on_site(file)
+    there.parent.mkdir(parents=True, exist_ok=True)
+    return there
 
 
-def navigation(folder: Path) -> list[dict[str, str | list[str]]]:
-    left = sorted(page.relative_to(folder).as_posix() for page in folder.rglob("*.md"))
-    left.remove("index.md")
-    found: list[dict[str, str | list[str]]] = [{"Start": "index.md"}]
-    for title, patterns in SECTIONS.items():
-        section: list[str] = []
-        for pattern in patterns:
-            section += [page for page in left if fnmatch(page, pattern)]
-            left = [page for page in left if page not in section]
-        if section:
-            found.append({title: section})
-    return found
+def copy_page(page: Path, folder: Path) -> None:
+    """Copies a page, with the images and other files that it links to."""
+    there = place(page, folder)
+
+    def relocated(link: re.Match[str]) -> str:
+        target = (page.parent / link[0]).resolve()
+        if not target.is_file():  # code that looks like a link, or a dead link, which the build reports
+            return link[0]
+        if target.suffix != ".md":
+            shutil.copy(target, place(target, folder))
+        return Path(os.path.relpath(place(target, folder), there.parent)).as_posix()
+
+    text = re.sub(r"^(```\w+) .*$", r"\1", page.read_text(), flags=re.MULTILINE)  # marks for the tests
+    there.write_text(LINKED_FILE.sub(relocated, text))
+
+
+def navigation() -> list[dict[str, str | list[str]]]:
+    """A tab for each section of the index. A page belongs to the first section that links to it without an anchor."""
+    tabs: list[dict[str, str | list[str]]] = [{"Home": RENAMED[FRONT_PAGE]}, {"Manual": RENAMED[INDEX]}]
+    placed = set(RENAMED.values())
+    for section in INDEX.read_text().split("\n## ")[1:]:
+        linked = [name_on_site((DOCS / link).resolve()) for link in re.findall(r"\]\(([^)]+\.md)\)", section)]
+        tabs.append({section.partition("\n")[0]: [page for page in dict.fromkeys(linked) if page not in placed]})
+        placed.update(linked)
+    return tabs
 
 
 def search_without_server(site: Path) -> None:
@@ -110,9 +83,10 @@ def main(target: Path = ROOT / "dist" / "site") -> int:
     """Fails when a link leads nowhere."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        copy_pages(folder / "pages")
+        for page in (*ROOT.glob("*.md"), *DOCS.rglob("*.md")):
+            copy_page(page, folder / "pages")
         settings = (ROOT / "packaging" / "site.yml").read_text()
-        (folder / "mkdocs.yml").write_text(f"{settings}\nnav: {json.dumps(navigation(folder / 'pages'))}\n")
+        (folder / "mkdocs.yml").write_text(f"{settings}\nnav: {json.dumps(navigation())}\n")
         command = [str(Path(sys.executable).with_name("zensical")), "build", "--strict"]
         code = subprocess.run(command, cwd=folder, check=False).returncode
         if code == 0:

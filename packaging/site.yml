@@ -1,4 +1,4 @@
-# Settings of the documentation's site, which packaging/site.py builds. The list of pages is in that file.
+# Settings of the documentation's site, which packaging/site.py builds. The list of pages is docs/README.md.
 site_name: pyconsul
 site_description: Service discovery, health checks, DNS and a consistent KV store, compatible with Consul
 docs_dir: pages

@@ -89,34 +89,6 @@ def test_the_examples_that_need_a_cluster_pass_against_one(request: pytest.Fixtu
     test(request.getfixturevalue("consul_cluster"))
 
 
-def without_code(page: Path) -> str:
-    return re.sub(r"^ *```.*?^ *```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
-
-
-def anchors(page: Path) -> set[str]:
-    """Of its headings, as Markdown's readers make them."""
-    titles = re.findall(r"^#+ (.+)$", without_code(page), re.MULTILINE)
-    words = [re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", title).lower() for title in titles]
-    return {re.sub(r"[^\w -]", "", each).replace(" ", "-") for each in words}
-
-
-def is_on_the_site(page: Path) -> bool:
-    return page.resolve().parent == ROOT or page.resolve().is_relative_to(DOCS)
-
-
-def test_links_lead_to_pages_and_headings() -> None:
-    dead = []
-    for page in (*ROOT.glob("*.md"), *DOCS.rglob("*.md")):
-        for link in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", without_code(page))):
-            file, _, heading = link.partition("#")
-            target = page.parent / file if file else page
-            if "://" not in link and not (target.exists() and (not heading or heading in anchors(target))):
-                dead.append(f"{page.relative_to(ROOT)}: {link}")
-            elif "://" not in link and target.suffix == ".md" and not is_on_the_site(target):
-                dead.append(f"{page.relative_to(ROOT)}: {link} is not on the site")
-    assert dead == []
-
-
 def test_the_generated_references_are_current(tmp_path: Path) -> None:
     """The generator gets each page with only the part that is written by hand, and must restore the rest."""
     pages = [DOCS / "reference" / f"{name}.md" for name in ("cli", "configuration", "metrics", "python")]
@@ -146,7 +118,15 @@ def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     built = {page.relative_to(tmp_path / "site").with_suffix(".md") for page in (tmp_path / "site").rglob("*.html")}
-    assert {page.relative_to(DOCS) for page in DOCS.rglob("*.md")} <= built
+    assert {page.relative_to(DOCS) for page in DOCS.rglob("*.md")} - built == {Path("README.md")}
+    assert {Path("index.md"), Path("manual.md")} <= built
+    dead = [
+        f"{page.name}: {link}"
+        for page in (tmp_path / "site").rglob("*.html")
+        for link in set(re.findall(r'<(?:a|img)[^>]* (?:href|src)="(?!/|\w+:)([^"#]+)', page.read_text()))
+        if not (page.parent / link).exists()
+    ]
+    assert dead == []
     loaded = re.findall(
         r'<(?:script|link|img)[^>]* (?:src|href)="(https?://[^"]*)', (tmp_path / "site/index.html").read_text()
     )

@@ -1,0 +1,110 @@
+"""The manual's structure: a complete index, no dead link or path, no unused image, and no page that is too long."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.support.paths import ROOT
+
+WORDS_MAX = 3000
+GENERATED = re.compile(r"<!--[^>]*do not edit\. -->.*", re.DOTALL)
+SOURCE_FOLDERS = ("pyconsul", "cli", "packaging", "ui/src", "compat", "tests", ".ci")
+SOURCE_SUFFIXES = {"", ".py", ".md", ".yml", ".yaml", ".go", ".js", ".ts", ".tsx", ".service"}
+
+
+def pages(root):
+    return sorted((*root.glob("*.md"), *root.glob("docs/**/*.md")))
+
+
+def without_code_blocks(page):
+    return re.sub(r"(?ms)^ *```.*?^ *```", "", page.read_text())
+
+
+def anchors(page):
+    titles = re.findall(r"(?m)^#+ (.+)$", without_code_blocks(page))
+    words = [re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", title).lower() for title in titles]
+    return {re.sub(r"[^\w -]", "", each).replace(" ", "-") for each in words}
+
+
+def links(page):
+    """The target and the anchor of each link within the repository."""
+    for link in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"`[^`]*`", "", without_code_blocks(page))):
+        file, _, anchor = link.partition("#")
+        if "://" not in link:
+            yield (page.parent / file).resolve() if file else page, anchor
+
+
+def is_dead(target, anchor):
+    return not target.is_file() or bool(anchor and anchor not in anchors(target))
+
+
+def pages_outside_the_index(root):
+    """A link with an anchor does not count: the site's navigation ignores it."""
+    index = root / "docs/README.md"
+    listed = {target for target, anchor in links(index) if not anchor}
+    return set(pages(root)) - listed - {index, root / "README.md"}
+
+
+def dead_links(root):
+    """Also links to Markdown files that are not on the site."""
+    on_site = pages(root)
+    return [
+        f"{page.name}: {target}#{anchor}"
+        for page in on_site
+        for target, anchor in links(page)
+        if is_dead(target, anchor) or (target.suffix == ".md" and target not in on_site)
+    ]
+
+
+def dead_paths_in_source(root):
+    """Messages, alert rules and comments name pages by their path."""
+    files = [file for folder in SOURCE_FOLDERS for file in (root / folder).rglob("*") if file.suffix in SOURCE_SUFFIXES]
+    return [
+        f"{file}: {path}#{anchor}"
+        for file in files
+        if file.is_file() and file != Path(__file__).resolve()
+        for path, anchor in re.findall(r"(docs/[\w/-]+\.md)(?:#([\w-]+))?", file.read_text(errors="replace"))
+        if is_dead(root / path, anchor)
+    ]
+
+
+def unused_images(root):
+    return set(root.glob("docs/images/**/*.*")) - {target for page in pages(root) for target, _ in links(page)}
+
+
+def long_pages(root):
+    """Generated text does not count. The changelog grows for ever, so each of its releases counts as a page."""
+    return [
+        f"{page.name}: {len(text.split())} words"
+        for page in pages(root)
+        for whole in [GENERATED.sub("", page.read_text())]
+        for text in (whole.split("\n## ") if page.name == "CHANGELOG.md" else [whole])
+        if len(text.split()) > WORDS_MAX
+    ]
+
+
+@pytest.mark.parametrize("find", [pages_outside_the_index, dead_links, dead_paths_in_source, unused_images, long_pages])
+def test_the_manual_is_free_of(find):
+    assert not find(ROOT), "\n".join(map(str, find(ROOT)))
+
+
+@pytest.mark.parametrize(
+    ("find", "file", "text"),
+    [
+        (pages_outside_the_index, "docs/more/new.md", "# New"),
+        (dead_links, "README.md", "[gone](docs/gone.md)"),
+        (dead_links, "README.md", "[gone](docs/README.md#gone)"),
+        (dead_paths_in_source, "pyconsul/errors.py", "See docs/gone.md."),
+        (dead_paths_in_source, "packaging/alerts.yml", "runbook: docs/README.md#gone"),
+        (unused_images, "docs/images/unused.png", ""),
+        pytest.param(long_pages, "README.md", "word " * (WORDS_MAX + 1), id="long_pages"),
+    ],
+)
+def test_a_mistake_in_a_manual_is_found(find, file, text, tmp_path):
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/README.md").write_text("# Index\n\n[Top](#index)")
+    assert not find(tmp_path)
+    (tmp_path / file).parent.mkdir(exist_ok=True)
+    (tmp_path / file).write_text(text)
+    assert find(tmp_path)
