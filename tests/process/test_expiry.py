@@ -1,4 +1,4 @@
-"""Weeks pass for whole agents, twice, while a program reads and writes (docs/guarantees.md, "What expires").
+"""Weeks pass for whole agents, twice, while a program reads and writes (docs/reference/expiry.md).
 
 Each case is a generator, and yields the seconds after which it goes on. All cases share the agents and their clocks
 (shifted_agent.py). They run twice; the second time, the server restarts when all have come to their first ``yield``.

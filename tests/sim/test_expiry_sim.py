@@ -1,4 +1,4 @@
-"""What ends or wraps around in Raft and gossip (docs/guarantees.md, "What expires").
+"""What ends or wraps around in Raft and gossip (docs/reference/expiry.md).
 
 Three servers cross each limit twice while clients read and write, and the leader restarts in between.
 """

@@ -1,4 +1,4 @@
-"""The table "What expires" in docs/guarantees.md and those of docs/design/regressions.md name tests that are there."""
+"""The tables of docs/reference/expiry.md name tests that exist."""
 
 import re
 from pathlib import Path
@@ -7,19 +7,18 @@ import pytest
 
 from tests.support.paths import ROOT
 
-SECTION = (ROOT / "docs" / "guarantees.md").read_text().partition("## What expires\n")[2].partition("\n## ")[0]
-ROWS = [line.strip("|").split("|") for line in SECTION.splitlines() if line.startswith("|")][2:]
-REGRESSIONS = (ROOT / "docs" / "design" / "regressions.md").read_text()
-ROWS += [line.strip("|").split("|") for line in re.findall(r"^\| (?!mistake |---).*", REGRESSIONS, re.MULTILINE)]
+PAGE = (ROOT / "docs" / "reference" / "expiry.md").read_text()
+ROWS = [
+    line.strip("|").split("|") for table in re.findall(r"(?m)(?:^\|.*\n)+", PAGE) for line in table.splitlines()[2:]
+]
 SOURCES = [path for folder in ("tests", "compat") for path in (ROOT / folder).rglob("*.py")]
 NAMED = re.compile(r"`([\w/]+\.py)::(\w+)`")
 
 
 def names_in(source: str) -> set[str]:
-    """Of tests, and of the cases and deliberate bugs that a test runs."""
+    """Of tests, and of the cases that a test runs."""
     tests = re.findall(r"^(?:async )?def (test_\w+)\(", source, re.MULTILINE)
-    bugs = re.findall(r"^@bug\ndef (\w+)\(", source, re.MULTILINE)
-    return {*tests, *bugs, *cases_in(source)}
+    return {*tests, *cases_in(source)}
 
 
 def cases_in(source: str) -> set[str]:
@@ -38,4 +37,4 @@ def test_a_row_names_tests_that_are_there(row: list[str]) -> None:
 def test_every_case_has_a_row() -> None:
     cases = cases_in((ROOT / "tests" / "process" / "test_expiry.py").read_text())
     assert cases
-    assert cases <= {name for _, name in NAMED.findall(SECTION)}
+    assert cases <= {name for _, name in NAMED.findall(PAGE)}

@@ -1,1 +1,1 @@
-"""The fleet benchmark: what thousands of client agents cost three servers. The method is in docs/sizing.md."""
+"""The fleet benchmark: what thousands of client agents cost three servers. README.md has the method."""

@@ -1,4 +1,4 @@
-// The phases of a gossip pool, as far as servers notice them. docs/sizing.md says what is modelled.
+// The phases of a gossip pool, as far as servers notice them. ../README.md says what is modelled.
 
 package main
 
