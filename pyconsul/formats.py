@@ -29,9 +29,15 @@ FORMAT_3 = 3
 """0.2.0."""
 
 FORMAT_4 = 4
-"""0.3.0."""
+"""0.3.0. Older servers ignore the settings and the cache requests that client agents send from this format on."""
 
 FORMAT_5 = 5
+# 0.4.0. Besides the features in docs/design/formats.md, it has these changes:
+# - Changes of a key are not coalesced across a clock that was set back.
+# - A token or role that has the same link twice can be changed.
+# - Autopilot's state has each server's health, and the format of the data.
+# - Gossip tags advertise that an agent cannot sync, and some of its settings (server/tags.py).
+# Older versions ignore the new files in raft/ and checks/owners/, and are not asked to verify or to measure their load.
 
 FORMAT = 5
 """What this version writes, and the newest that it reads."""

@@ -53,6 +53,9 @@ class AddressChange:
     """Probes the address of ``node``, and gives its name to the rival if nothing lives there.
 
     ``claim``: the rival's latest one.
+
+    Pings name their target, so another member at the old address does not ack. A clone gets no second decision while it
+    runs, so the original can restart. Servers that all move at once have no records of each other, and need no probes.
     """
 
     def __init__(self, serf: SerfBase, node: SwimNode, claim: Alive, count_rivals: Callable[[str], int]) -> None:

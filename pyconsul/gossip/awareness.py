@@ -1,4 +1,7 @@
-"""Lifeguard's local health awareness: a member that misses acks suspects itself, and probes more slowly."""
+"""Lifeguard's local health awareness: a member that misses acks suspects itself, and probes more slowly.
+
+Missing nacks, and claims that it has to refute, suggest that its own connection is bad. Acks lower the score again.
+"""
 
 from __future__ import annotations
 

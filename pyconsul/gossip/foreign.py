@@ -2,6 +2,16 @@
 
 Consul's client agents may join our servers, but the servers of the two cannot work together. Source:
 docs/design/gossip.md, "Clusters of Consul stay apart".
+
+How our agents hide their members from a cluster of Consul (core.py, swim.py, pool/exchanges.py):
+
+- Each join, rejoin and reconnect has the sentinel. If the reply shows an agent of Consul without servers, the join is
+  repeated without it. That is how ``pyconsul migrate -agents`` gives agents other servers.
+- A peer that knows servers of Consul gets the sentinel in reply to a join, and an empty state in reply to a periodic
+  push/pull. Nothing of its state is merged.
+- The ack to an agent that is no member carries no gossip.
+- The join of an unknown agent that has ``restarted_alone`` is held, and is refused if it finds its former servers
+  meanwhile. Serf flushes its snapshot only with a later change, so an agent that was killed may not be recognized.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 Our agents ignore Consul's servers, but Consul's client agents tell each side of the other. A claim about such a server
 may be stale, so it only gives leads: addresses whose members a server then reads. Source: docs/design/gossip.md,
 "Clusters of Consul stay apart".
+
+The leads are the claim's sender and that server. The pool is mixed as long as the members of a lead include both a
+server of Consul and the reader. The pauses between reads grow with the pool, like the push/pull interval.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """MessagePack as memberlist and Serf encode it: the old format, with one raw type for text and bytes.
 
 Writes no ``bin`` type, and reads every format. Strings are returned as ``bytes``. Text is UTF-8 and not validated;
-invalid bytes are preserved as surrogate escapes. Source: docs/design/gossip.md, "Codec".
+invalid bytes are preserved as surrogate escapes.
 """
 
 from __future__ import annotations

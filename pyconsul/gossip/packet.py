@@ -30,6 +30,8 @@ class Security(msgspec.Struct):
     """The settings for encryption and the label. ``ring`` may change its keys at any time.
 
     ``nonce(n)`` returns n unpredictable bytes. ``version``: the encryption version for sending; both are accepted.
+
+    Encryption also authenticates the label, and on streams the frame's header.
     """
 
     nonce: Callable[[int], bytes]

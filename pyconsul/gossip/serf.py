@@ -1,6 +1,10 @@
 """Serf on top of SWIM: distinguishes leaving members from failed ones, and adds tags and events.
 
-Source: docs/design/gossip.md, "Serf". User events are in user_events.py, queries in queries.py.
+User events are in user_events.py, queries in queries.py.
+
+Intents say why a member disappears: one that is dead after a leave intent has left, and any other has failed. A join
+intent cancels a leave intent, which is how a member refutes it. The later Lamport time wins. Force-leave is a leave
+intent on behalf of another member; with prune, that member is also reaped.
 """
 
 from __future__ import annotations

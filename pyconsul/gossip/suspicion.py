@@ -8,7 +8,11 @@ from pyconsul.gossip.timings import Timings
 
 
 def bounds(timings: Timings, members: int) -> tuple[int, float, float]:
-    """The expected confirmations, and the minimum and maximum timeout in seconds, for a cluster of this size."""
+    """The expected confirmations, and the minimum and maximum timeout in seconds, for a cluster of this size.
+
+    With the LAN defaults and 4 to 10 members, the timeout is 24 s without a confirmation, 11.4 s with one, and 4 s with
+    two. A smaller pool has too few members to confirm, so the minimum applies from the start.
+    """
     expected = timings.suspicion_mult - 2
     if members - 2 < expected:
         expected = 0

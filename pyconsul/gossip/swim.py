@@ -2,7 +2,16 @@
 
 A claim says that a member is alive, suspect or dead. It has an incarnation number that only the member itself
 increases. So a member can refute false claims, and old claims never replace newer ones. Source: "SWIM" (Das, Gupta,
-Motivala 2002) and docs/design/gossip.md, "Claims".
+Motivala 2002).
+
+- An alive claim needs a higher incarnation than the record. It updates address, tags and versions, and ends a
+  suspicion.
+- A suspect claim needs at least the same incarnation. It starts a suspicion of an alive member, or confirms that of
+  another accuser.
+- A dead claim needs at least the same incarnation. If the member made the claim itself, it has left.
+
+An accepted claim is rebroadcast (queue.py), and replaces a queued one about the same member. Addresses and tags are
+passed on as their original bytes, because members compare bytes.
 """
 
 from __future__ import annotations

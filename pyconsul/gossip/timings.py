@@ -1,4 +1,4 @@
-"""Intervals, timeouts and limits of gossip, in seconds unless noted. Source: docs/design/gossip.md, "Timings"."""
+"""Intervals, timeouts and limits of gossip, in seconds unless noted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""User events: small messages to all members, each delivered once per member, ordered by a Lamport clock."""
+"""User events: small messages to all members, each delivered once per member, ordered by a Lamport clock.
+
+A member that has missed events gets them with its next push/pull.
+"""
 
 from __future__ import annotations
 

@@ -104,6 +104,10 @@ class Log:
         A leader's log does contain it (Raft dissertation, section 3.6), unless a recovery has declared entries
         committed that the leader lacks. Outside of the committed entries in memory, the nearest one is the evidence:
         terms never decrease along a log.
+
+        The entries to check are the one before an append, those in it, the last one of a snapshot, and a read index.
+        Late and repeated messages pass, because they name entries of the same log. Vote requests and messages of
+        earlier terms are not checked.
         """
         nearest = self.commit if index > self.commit else max(index, self.offset)
         own = self.known_term(nearest)

@@ -157,7 +157,10 @@ class Incoming:
 
 
 class Backoff:
-    """Exponential backoff before a follower accepts a snapshot again, after a corrupt one or a full disk."""
+    """Exponential backoff before a follower accepts a snapshot again, after a corrupt one or a full disk.
+
+    The pause begins at one election timeout, and doubles up to ``DOUBLED_MAX`` of them.
+    """
 
     __slots__ = ("pause", "tick")
 

@@ -12,6 +12,9 @@ class SendState(Enum):
     - PROBE: the last common entry is unknown. Send one message and wait for the reply.
     - REPLICATE: it is known. Send several messages without waiting.
     - SNAPSHOT: the entries it needs are no longer in the log. Send a snapshot, one part at a time.
+
+    An accepted probe leads to REPLICATE, and a rejection or a broken connection from there back to PROBE. An installed
+    snapshot leads to PROBE, too.
     """
 
     PROBE = "probe"

@@ -1,4 +1,15 @@
-"""The roles of a server."""
+"""The roles of a server.
+
+The transitions, with the sections of the Raft dissertation:
+
+- Follower to precandidate: it heard no leader for an election timeout, and ``may_campaign`` allows it (3.4, 9.6).
+- Precandidate to candidate: a majority would vote for it. It increases the term, and votes for itself.
+- Follower to candidate: the leader has sent TimeoutNow (3.10).
+- Candidate to leader: a majority has voted for it. It appends a no-op entry of its term (3.6.2, 6.4).
+- Precandidate or candidate to follower: a majority refuses, or this term has a leader.
+- Leader to follower: no majority replied for ``election_ticks`` (6.2), or its own removal is committed (4.2.2).
+- Any role to follower: a message has a later term, unless it requests a vote while a leader is alive (4.2.3).
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Decides when the servers of a new cluster hold their first election (``-bootstrap-expect``). No IO.
 
-Rules: design/gossip.md, "Bootstrap". A server that already has a log or a leader never bootstraps.
+A server that already has a log or a leader never bootstraps.
+
+Any other server decides anew at each join. If one of the expected servers has Raft peers, a cluster exists, and its
+leader will add this one. Otherwise several servers may bootstrap at once, because they write the same configuration.
 """
 
 from __future__ import annotations

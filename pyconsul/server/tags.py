@@ -1,6 +1,7 @@
 """Consul's gossip tags: what a server announces, and how others recognize it.
 
-Rules: design/gossip.md, "Tags".
+Other modules add tags: ``format`` and ``pyconsul`` (formats.py), ``sync_refused`` (model/sync.py), and the settings
+``translate_wan_addrs``, ``kv_max_value_size`` and ``txn_max_req_len`` if they are enabled or raised.
 """
 
 from __future__ import annotations

@@ -82,7 +82,11 @@ def spelling_of(instance: Health) -> tuple[str, str, str]:
 
 
 class Catalog:
-    """The keys of the tables are in lower case: node, (node, service ID), (node, check ID)."""
+    """The keys of the tables are in lower case: node, (node, service ID), (node, check ID).
+
+    The index table has ``service/<name>`` exactly while the service has instances, and ``connect/<name>`` while it has
+    Connect instances. Services without instances share ``extinction_index``, so their blocking queries wake together.
+    """
 
     def __init__(self, journal: Journal, watches: Watches, index_table: IndexTable, entries: ConfigEntries) -> None:
         self._entries = entries

@@ -2,6 +2,9 @@
 
 Tables mark the items that they touch. After the whole entry, each marked item is read and compared with its last
 published value, so a change costs the same in a topic of any size.
+
+Renames, changes of a node and transactions need no code of their own. Only a gateway of many services is read later,
+topic by topic (``ChangeFeed.refresh``).
 """
 
 from __future__ import annotations

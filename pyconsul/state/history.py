@@ -132,7 +132,10 @@ class History:
         self.exclude(index, at, excluded)
 
     def keeps(self, entry: KVEntry) -> bool:
-        """Whether it is certain to have the value of an entry that was written since ``load``, and replaced since."""
+        """Whether it is certain to have the value of an entry that was written since ``load``, and replaced since.
+
+        It reads no page, so that a resuming stream can ask it about every change that it replays.
+        """
         key, index = entry.key, entry.modify_index
         return (
             self.on

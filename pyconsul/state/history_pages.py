@@ -107,7 +107,10 @@ class HistorySegment:
 
 
 class Page(HistorySegment):
-    """``data`` is None once the page is on disk, where ``load`` reads it. Another thread sets both, ``load`` first."""
+    """``data`` is None once the page is on disk, where ``load`` reads it. Another thread sets both, ``load`` first.
+
+    Its summary also has two bytes of each key's hash, so that a search for one key skips most pages.
+    """
 
     __slots__ = ("__weakref__", "_checksum", "_hashes", "data", "load")
 

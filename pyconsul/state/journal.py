@@ -16,7 +16,7 @@ Undo = Callable[[Any, Any], None]
 
 
 class Journal:
-    """The undo log. All tables of a store share it."""
+    """The undo log. All tables of a store share it. Transactions cannot be nested."""
 
     __slots__ = ("_entries", "record")
 

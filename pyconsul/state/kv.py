@@ -167,6 +167,8 @@ class KVTable:
         """Deletes all keys with the prefix and leaves one tombstone. Returns the number of deleted keys.
 
         Fast for any number of keys: the work per key is deferred to ``tidy``.
+
+        There is no tombstone if nothing was deleted, or for the empty prefix.
         """
         removed = self._rows.remove_under(prefix)
         if not removed:

@@ -32,7 +32,17 @@ def is_unconfirmed(config: DatacenterSettings) -> bool:
 
 
 def keeps_own_data(config: DatacenterSettings, store: Store) -> bool:
-    """Whether the datacenter is its own primary although another one is configured."""
+    """Whether the datacenter is its own primary although another one is configured.
+
+    The first rule that matches decides:
+
+    - With ``primary_datacenter_confirmed``, or a certificate that the primary's root has signed, it is a secondary.
+    - With a CA root of its own, it is its own primary, unless that root was created after the key history began.
+    - With format 3 or later, it is a secondary.
+    - With a blank state, it is a secondary. A server first catches up with the leader.
+    - With policies but no ACL bootstrap, it is a secondary, unless it has exactly one token, the anonymous one.
+    - Otherwise it is its own primary.
+    """
     if not is_unconfirmed(config):
         return False
     ca, history = store.ca.current, store.history

@@ -106,6 +106,9 @@ class RecentChanges(Feed[Topic]):
 
     Readers that keep up share the events of these topics. Their buffer is not that of ``ChangeFeed``: a burst of writes
     must not evict what client agents wait for.
+
+    The topics have no items, so a prefix of a million keys costs no memory. A reader that resumes, falls behind its
+    topics, or meets a log entry that is in several of them gets events that are built for it from the records.
     """
 
     def __init__(self) -> None:

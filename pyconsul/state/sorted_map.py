@@ -157,6 +157,8 @@ class SortedMap(Generic[V]):
 
     ``_newest_of_group`` caches the largest index in each run of ``GROUP_BLOCKS`` blocks, by the run's number. A change
     of a block drops its entry; adding or removing a block drops all.
+
+    No block is empty, unless it is the only one.
     """
 
     __slots__ = ("_blocks", "_bounds", "_index_of", "_newest_of_group", "_size")

@@ -1,6 +1,11 @@
 """The timeline: the identity of the sequence of states that an index refers to (docs/design/change-feed.md).
 
 Indexes repeat after a cluster was rebuilt or recovered, so a reader resumes from an index and a timeline.
+
+From format 5 on, the ID is replicated, and is in Raft's snapshots but not in archives. The leader chooses a random one
+with ``TimelineSet``, and a restore brings its own in the entry that swaps the state. Before format 5 it is ``none``,
+because nothing in older data is both constant and unique to a cluster. That stays valid for the indexes up to the first
+``TimelineSet``, so that readers which were away need no reset.
 """
 
 from __future__ import annotations

@@ -118,6 +118,9 @@ class Watches:
     """All watches of a store. The ``wake`` callbacks must not raise. They may register new watches.
 
     Names of nodes, services and sessions are case-insensitive.
+
+    A blocking query watches what its result depends on, which may be less than its index covers. A query for a missing
+    key, an empty list or one session has the index of the whole table, but sleeps while other rows change.
     """
 
     def __init__(self) -> None:

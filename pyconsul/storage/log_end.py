@@ -2,6 +2,10 @@
 
 See docs/design/storage.md, "A truncated log". Versions before 0.4.0 ignore the file. They only make the log longer,
 so what it says stays true.
+
+With the file ``accept-loss``, one start skips the check. It drops a last segment without a complete batch, continues
+after the last batch or the newest snapshot, and deletes that file. This is only safe for a single server: in a cluster,
+others rely on the votes and entries that it forgets.
 """
 
 from __future__ import annotations

@@ -76,6 +76,8 @@ class RaftStorage:
         """Takes the lock, replays the log, truncates a torn tail. ``progress(done, total)`` counts bytes.
 
         Raises LockedError, CorruptionError, DiskFullError, StorageError.
+
+        Each segment is in memory as a whole while it is read. The entries in ``recovered`` stay in memory.
         """
         path = Path(path)
         files = Files() if files is None else files
@@ -115,7 +117,7 @@ class RaftStorage:
     def compact(self, index: int) -> None:
         """Deletes segments all of whose entries are at ``index`` or before it. A snapshot there or later must exist.
 
-        Raises StorageError.
+        It needs no free space, so a nearly full disk recovers as long as a snapshot still fits. Raises StorageError.
         """
         for _ in self.compact_in_steps(index):
             pass

@@ -1,5 +1,25 @@
 """Replays the log at startup. Which corruption is repaired and which is fatal: docs/design/storage.md, "After a
 crash".
+
+What a crash leaves at each point, and what the next start makes of it:
+
+- Creating a segment: a temporary file, which is removed, or a segment without entries. The state is the old one.
+- Writing a batch, or truncating a failed one: any subset of its sectors. A complete batch counts, and any other is
+  truncated. If only the process died, the batch may be in the page cache alone, so ``Wal`` syncs it before use.
+- Deleting segments: some of the oldest are gone, and a snapshot covers them.
+- Writing or receiving a snapshot: a temporary file, which is removed, or the new snapshot. The log still has all its
+  entries, and an interrupted transfer starts again.
+- Before the RESET frame: a snapshot that the log does not lead to. The log is discarded, and continues after it.
+- Removing older snapshots: a third one, or a damaged older one. The newest counts, and the next one removes the rest.
+
+Before anything but temporary files is changed, this module and raft_storage.py raise CorruptionError unless:
+
+- Each segment's name matches its header, so that an old file which reappears is not taken for the current one.
+- Serial and batch numbers continue across segments, and each CONTINUE frame names the last entry read.
+- Indexes have no gaps, and terms never decrease.
+- The log begins at index 1, or no later than directly after the newest snapshot, and reaches as far as ``log-end``.
+- The log or the snapshot reaches the commit index of the hard state.
+- There is a log if there are snapshots. Otherwise the server would have forgotten its vote.
 """
 
 from __future__ import annotations
@@ -91,7 +111,11 @@ class Replay:
         return CorruptionError(f"{path} is damaged at byte {offset}: {reason}; {advice}")
 
     def check_end(self, known: LogEnd | None) -> None:
-        """Raises CorruptionError if the log, replayed to its end, lacks batches that were on disk."""
+        """Raises CorruptionError if the log, replayed to its end, lacks batches that were on disk.
+
+        It passes if ``log-end`` is missing or damaged (``Wal`` writes it again), or does not name the last segment:
+        then a version before 0.4.0 has rotated the log, or begun another one.
+        """
         self.known_end = known
         last = self.segments[-1].path if self.segments else None
         if known is None or self.sequence >= known.batches:

@@ -1,8 +1,10 @@
 """The format of a log segment: header, frames, batches. Pure functions without IO.
 
-The byte tables are in docs/design/storage.md, "The log". In short: a segment is a header followed by batches. A batch
+The byte layout is in docs/design/storage.md, "The log". In short: a segment is a header followed by batches. A batch
 has the data of one save, and ends with a commit frame that numbers it and has a checksum of all of it. A batch is
 written only after the one before it was synced, so only the last batch of the last segment can be incomplete.
+
+tests/unit/storage/test_segment.py pins the layout.
 """
 
 from __future__ import annotations

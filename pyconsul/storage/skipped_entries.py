@@ -1,4 +1,7 @@
-"""The file that remembers which log entries the operator has set to be skipped, so that the setting can be removed."""
+"""The file that remembers which log entries the operator has set to be skipped, so that the setting can be removed.
+
+A server that skips an entry takes a snapshot and drops its log up to there, so that later servers get the snapshot.
+"""
 
 from __future__ import annotations
 

@@ -98,6 +98,8 @@ def lan_merge_check(own_name: str, own_id: str, datacenter: str) -> MergeCheck:
     """Consul's rules for the LAN pool: all members share the datacenter, none has a segment, and node IDs are unique.
 
     In addition, all servers must be pyconsul's.
+
+    Members of a WAN pool are refused. Plain Serf agents and Consul's client agents are admitted.
     """
 
     def check(members: Sequence[Member]) -> str | None:

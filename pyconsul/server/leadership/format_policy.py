@@ -71,6 +71,12 @@ class FormatPolicy:
         return FormatStatus(current, DELAY, oldest, max(0, int(left)))
 
     def _is_due(self, number: int) -> bool:
+        """Whether the leader may begin to use this format.
+
+        It may not while the key history is disabled, or while a server is too old or unknown to gossip. The founder of
+        a cluster may at once. Any other leader waits until all servers have read the format for ``upgrade_delay`` of
+        its leadership, also with an empty store, and after a restore or a recovery.
+        """
         oldest = self._oldest_reader()
         if self._founders_read is None:
             self._founders_read = oldest

@@ -21,6 +21,14 @@ class HistoryExpiry:
     """For one leadership. Call ``due`` regularly: each call is a reading of the clocks.
 
     The wall clock must agree for ``GRACE_SECONDS`` of monotonic time, at most ``max_age``, that a change has expired.
+
+    Dropping cannot be undone, so no single reading decides it:
+
+    - If the clock jumps ahead, the earliest time counts that any reading in the grace period implies.
+    - A new leader's clock may be ahead already, so it drops nothing during its first grace period.
+    - A change that was stamped too early stays until all changes with a smaller index have expired.
+    - A change that was stamped in the future holds back no others, and goes with the next later one that expires.
+    - If the clock is set back, changes stay longer. The size limit does not depend on the clock.
     """
 
     def __init__(self, clock: Clock, logger: logging.Logger, max_age_seconds: float) -> None:

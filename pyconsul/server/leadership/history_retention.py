@@ -69,6 +69,7 @@ class HistoryRetention:
             self._logger.info("the history of keys begins")
 
     async def _exclude(self) -> None:
+        """Replicates ``exclude_prefixes``. While a server is too old for that, each check forgets these keys."""
         changes = self._consensus.store.history.excluded != self._excluded
         try:
             await self._consensus.write(HistoryExclude(list(self._excluded), self._now_ms()))

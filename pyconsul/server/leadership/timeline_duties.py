@@ -19,7 +19,10 @@ WAITS = "the timeline of the cluster waits"
 
 
 async def begin_timeline(consensus: ConsensusApi, formats: FormatPolicy) -> None:
-    """Sets a timeline if there is none, and the data format allows it. This takes a cluster to format 5."""
+    """Sets a timeline if there is none, and the data format allows it. This takes a cluster to format 5.
+
+    The other features of that format only look at ``store.format``.
+    """
     if not consensus.store.timeline.is_set and await formats.may_use(FORMAT_5):
         await consensus.write(TimelineSet(random_uuid(), inherits=not formats.was_founded_with(FORMAT_5)))
 

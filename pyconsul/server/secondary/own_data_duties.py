@@ -1,4 +1,9 @@
-"""What the leader writes to make the decision of ``own_data.py`` permanent."""
+"""What the leader writes to make the decision of ``own_data.py`` permanent.
+
+It uses commands that exist anyway. A secondary datacenter writes ``FormatSet`` as the first command of a new cluster,
+and always before it replicates. One that keeps its own data creates a CA root: before ``FormatPolicy`` allows a newer
+format, when the primary turns out to have other data, and for a restored snapshot with another ACL bootstrap.
+"""
 
 from __future__ import annotations
 

@@ -108,7 +108,10 @@ class Verifier:
             self._request()
 
     def _wait_seconds(self) -> float:
-        """Between two verifications; 0: none follows."""
+        """Between two verifications; 0: none follows.
+
+        A single server has nothing to compare with, so it does not verify periodically.
+        """
         interval = self.settings.interval_seconds
         if self._failures and (interval or self.repair.is_quarantined):
             return min(RETRY.delay(self._failures), interval or RETRY.max_seconds)

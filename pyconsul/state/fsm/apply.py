@@ -27,7 +27,10 @@ def from_newer_version(index: int) -> StorageError:
 
 
 class StateMachine:
-    """Applies commands to a store. Nothing else writes to the store."""
+    """Applies commands to a store. Nothing else writes to the store.
+
+    The leader applies the command object that it proposed, so a write is encoded once, and not decoded there.
+    """
 
     def __init__(self, store: Store) -> None:
         self.store = store

@@ -1,4 +1,4 @@
-"""Serf's member status, events and queries (docs/design/gossip.md, "Serf")."""
+"""Serf's member status, events and queries (pyconsul/gossip/serf.py)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rules by which claims are merged (docs/design/gossip.md, "Claims"), one test per rule."""
+"""The rules by which claims are merged (pyconsul/gossip/swim.py), one test per rule."""
 
 from __future__ import annotations
 
