@@ -1,6 +1,6 @@
 """Every route below ``/v1/agent/`` at a client agent during an outage, beside Consul's.
 
-The result must be the table in docs/design/agent-cache.md. Each cell that differs is explained there.
+The result must be the table in docs/reference/agent-cache.md. Each cell that differs is explained there.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.support.permissions_table import TABLE, TOKENS, Asked
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
-PAGE = ROOT / "docs" / "design" / "agent-cache.md"
+PAGE = ROOT / "docs" / "reference" / "agent-cache.md"
 NAMES = [
     f"{method.decode()} {route.template}"
     for route in ROUTES
@@ -166,13 +166,17 @@ def observe(program: Sequence[str], folder: Path) -> list[Statuses]:
 
 
 def table(ours: list[Statuses], consuls: list[Statuses]) -> str:
+    """Routes with the same statuses share a row."""
+
     def cell(own: int | None, other: int | None) -> str:
         return str(own or "") if own == other else f"**{own}** (Consul: {other})"
 
-    rows = [["route", *COLUMNS], ["---"] * (1 + len(COLUMNS))]
+    routes: dict[tuple[str, ...], list[str]] = {}
     for name in NAMES:
-        cells = (cell(own.get(name), other.get(name)) for own, other in zip(ours, consuls, strict=True))
-        rows.append([f"`{name.replace('/v1/agent/', '')}`", *cells])
+        cells = tuple(cell(own.get(name), other.get(name)) for own, other in zip(ours, consuls, strict=True))
+        routes.setdefault(cells, []).append(f"`{name.replace('/v1/agent/', '')}`")
+    rows = [["routes", *COLUMNS], ["---"] * (1 + len(COLUMNS))]
+    rows += ([", ".join(names), *cells] for cells, names in routes.items())
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
 

@@ -1,7 +1,10 @@
 """The agent's cache of responses from elsewhere: the servers for a client agent, remote datacenters for a server.
 
-It serves ``?cached``, ``dns_config.use_cache`` and Connect, also while those are away. Design:
-docs/design/agent-cache.md.
+It serves ``?cached``, ``dns_config.use_cache`` and Connect, also during an outage: docs/reference/agent-cache.md.
+Its readers are cached_requests.py, cached_connect.py and agent/cached_lookups.py.
+
+An entry is a response body. It is fetched through the agent's own API, with ``stale`` in place of ``cached``, so
+forwarding, ``?dc=`` and ACLs need no second implementation.
 """
 
 from __future__ import annotations
@@ -206,7 +209,10 @@ class AgentCache:
         return self.age(entry) < min(control.max_age, AGE_SECONDS_MAX)
 
     def _check_token(self, entry: CacheEntry) -> None:
-        """A blocking query does not return when permissions change, so it is repeated after the token TTL."""
+        """A blocking query does not return when permissions change, so it is repeated after the token TTL.
+
+        The reader does not wait for that. The entry reveals nothing new: each change was authorized when it was sent.
+        """
         acl = self._api.config.acl
         is_due = entry.checked_at is not None and self._now() - entry.checked_at >= acl.token_ttl_seconds
         if is_due and (acl.enabled or entry.key.token) and (entry.task is None or entry.is_blocked):
@@ -309,6 +315,7 @@ class AgentCache:
         entry.task = self._tasks.supervise("cache refresh", partial(self._refresh, entry), log)
 
     async def _refresh(self, entry: CacheEntry) -> None:
+        """A stream that ends or loses its server is reopened at once. A second end within a second backs off."""
         index, failures, was_lost = 0, 0, False
         while True:
             if entry.rate is not None and not entry.rate.take(self._now()):
@@ -342,7 +349,11 @@ class AgentCache:
             self._evict(entry)
 
     async def _fetch(self, entry: CacheEntry, index: int) -> int:
-        """One request, which blocks unless ``index`` is 0. Returns the index for the next one."""
+        """One request, which blocks unless ``index`` is 0. Returns the index for the next one.
+
+        A server that cannot stream this read ignores ``SUBSCRIBE``, so mixed versions need no negotiation. A stream
+        ends after ten minutes, like a blocking query, so that the next request can follow a rebalancing.
+        """
         request = _request(entry.key, index)
         if entry.wants_current or entry.key.vital:
             request.headers[FILLS_CACHE], entry.wants_current = b"", False

@@ -1,4 +1,7 @@
-"""The HTTP application of an agent: routes a request to its endpoint. HTTP reference, "Order of processing"."""
+"""The HTTP application of an agent: routes a request to its endpoint.
+
+See docs/reference/http/conventions.md, "Order of processing".
+"""
 
 from __future__ import annotations
 

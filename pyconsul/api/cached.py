@@ -1,4 +1,6 @@
-"""Reads with ``?cached``: the headers, and what a server does for its own datacenter. HTTP reference, "Cached reads".
+"""Reads with ``?cached``: the headers, and what a server does for its own datacenter.
+
+See docs/reference/agent-cache.md, "Cached reads".
 
 A server has the whole state in memory, and replication keeps it fresh: that is its cache. A repeated request is served
 from it as a stale read, and ``X-Cache`` reports a hit. Only the responses of prepared queries are kept.

@@ -1,4 +1,4 @@
-"""Serves ``/v1/agent/connect/…`` from a client agent's cache. docs/design/agent-cache.md, "Connect".
+"""Serves ``/v1/agent/connect/…`` from a client agent's cache. docs/reference/agent-cache.md, "Connect".
 
 Both functions are an ``Endpoint.from_cache``, and may raise CallerError.
 """

@@ -1,4 +1,4 @@
-"""Serves requests with ``?cached`` from the agent's cache. HTTP reference, "Cached reads"."""
+"""Serves requests with ``?cached`` from the agent's cache. docs/reference/agent-cache.md, "Cached reads"."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Endpoints: what they declare, and the checks that every call passes before its handler runs.
 
-A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and ACLs, so handlers need not (HTTP
-reference, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
+A declared endpoint checks consistency mode, arguments, namespace, body, datacenter and ACLs, so handlers need not
+(docs/reference/http/conventions.md, "Order of processing"). How to add an endpoint: CONTRIBUTING.md.
 """
 
 from __future__ import annotations

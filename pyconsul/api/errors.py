@@ -1,4 +1,4 @@
-"""Maps exceptions to status codes and error texts. HTTP reference, "Errors"."""
+"""Maps exceptions to status codes and error texts. docs/reference/http/conventions.md, "Errors"."""
 
 from __future__ import annotations
 

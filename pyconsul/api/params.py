@@ -1,6 +1,6 @@
 """The parameters that all reads share.
 
-HTTP reference, "Parameters of reads".
+docs/reference/http/conventions.md, "Parameters of reads".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Query strings, parsed.
 
-HTTP reference, "Query".
+docs/reference/http/conventions.md, "Query strings".
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Runs queries against the state store. HTTP reference, "Parameters of reads" and "Blocking queries".
+"""Runs queries against the state store.
+
+See docs/reference/http/conventions.md, "Parameters of reads" and "Blocking queries".
 
 A blocking query is served from the current state when it wakes. That is correct for every consistency mode, because
 this state is newer than the request.

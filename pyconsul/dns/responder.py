@@ -1,4 +1,7 @@
-"""Handles one DNS message: serves it from the cache, the zone or a recursor, and applies the size limits."""
+"""Handles one DNS message: serves it from the cache, the zone or a recursor, and applies the size limits.
+
+Responses about nodes of this datacenter are cached as bytes, until any node or the token's permissions change.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The DNS listeners, over UDP and TCP. docs/design/dns.md."""
+"""The DNS listeners, over UDP and TCP.
+
+The event loop reads a limited number of datagrams in each iteration, so a flood cannot delay Raft's heartbeats.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers questions about the catalog. No IO: docs/design/dns.md.
+"""Answers questions about the catalog. No IO: the records are a pure function of the lookups' results.
 
 The caller still has to resolve external names through the recursors, and to truncate the answer.
 """

@@ -47,7 +47,8 @@ def test_an_event_source_resumes_after_the_agent_has_restarted(browser: Any, tmp
 
 
 def test_the_example_of_the_reference_is_reset_by_a_rebuilt_cluster(browser: Any, tmp_path: Path) -> None:
-    [example] = re.findall(r"```js\n(function follow.*?)```", (ROOT / "docs/reference/http-api.md").read_text(), re.S)
+    page = (ROOT / "docs/reference/http/stream.md").read_text()
+    [example] = re.findall(r"```js\n(function follow.*?)```", page, re.S)
     with whole_cluster(tmp_path, 1) as cluster, closing(browser.new_page()) as page:
         agent = cluster.agents[0]
         page.set_default_timeout(WAIT_MS)

@@ -1,4 +1,4 @@
-"""``/v1/internal/acl/authorize``: checks a token's permissions. HTTP reference, "Tokens, policies and roles"."""
+"""``/v1/internal/acl/authorize``: checks a token's permissions. docs/reference/http/acl.md."""
 
 from __future__ import annotations
 

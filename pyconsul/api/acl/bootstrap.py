@@ -1,4 +1,4 @@
-"""``/v1/acl/bootstrap``, ``replication``. HTTP reference, "Tokens, policies and roles"."""
+"""``/v1/acl/bootstrap``, ``replication``. docs/reference/http/acl.md."""
 
 from __future__ import annotations
 

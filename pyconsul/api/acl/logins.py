@@ -1,4 +1,4 @@
-"""``/v1/acl/login``, ``logout``, auth methods and binding rules. HTTP reference, "Tokens, policies and roles"."""
+"""``/v1/acl/login``, ``logout``, auth methods and binding rules. docs/reference/http/acl.md."""
 
 from __future__ import annotations
 

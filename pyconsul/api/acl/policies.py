@@ -1,4 +1,4 @@
-"""``/v1/acl/policy…``: policies. HTTP reference, "Tokens, policies and roles"."""
+"""``/v1/acl/policy…``: policies. docs/reference/http/acl.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/acl/token…``: tokens. HTTP reference, "Tokens, policies and roles"."""
+"""``/v1/acl/token…``: tokens. docs/reference/http/acl.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/agent/check…``: the checks of this agent. HTTP reference, "Checks of the agent"."""
+"""``/v1/agent/check…``: the checks of this agent. docs/reference/http/checks.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/event/…``. HTTP reference, "Events"."""
+"""``/v1/event/…``. docs/reference/http/agent.md, "Events"."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """``/v1/agent/health/service/…``: the health of this agent's services, as a status code.
 
-HTTP reference, "Services of the agent".
+docs/reference/http/agent.md, "Services of the agent".
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """``/debug/pprof/…``: CPU profile, heap profile, and the stacks of threads and tasks.
 
-Only with ``enable_debug``. HTTP reference, "Profiles".
+Only with ``enable_debug``. docs/reference/http/operator.md, "Profiles".
 """
 
 from __future__ import annotations

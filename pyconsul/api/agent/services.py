@@ -1,4 +1,4 @@
-"""``/v1/agent/service…``: the services of this agent. HTTP reference, "Services of the agent"."""
+"""``/v1/agent/service…``: the services of this agent. docs/reference/http/agent.md, "Services of the agent"."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Sidecar proxies, which are registered together with their service (``Connect.SidecarService``).
 
-HTTP reference, "Services of the agent".
+docs/reference/http/agent.md, "Services of the agent".
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Serializes nodes, services and checks, and makes them of requests. HTTP reference, "Data of the catalog"."""
+"""Serializes nodes, services and checks, and makes them of requests. docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 

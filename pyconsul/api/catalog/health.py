@@ -1,4 +1,4 @@
-"""``/v1/health/…``. HTTP reference, "Health"."""
+"""``/v1/health/…``. docs/reference/http/catalog.md, "Health"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Streams the change feed of a service's instances to the cache of a client agent (docs/design/agent-cache.md).
+"""Streams the change feed of a service's instances to the cache of a client agent (docs/reference/agent-cache.md).
 
 The client agent forwards an ordinary read with the header ``SUBSCRIBE``. The body of the response is then a sequence of
 MessagePack values (format 4): ``[node, service ID, JSON]`` sets an instance, with nil in place of the JSON it removes

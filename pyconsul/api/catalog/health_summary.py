@@ -1,6 +1,7 @@
-"""The effect of the failing checks on services, and the checks that flap (docs/design/status-history.md).
+"""The effect of the failing checks on services, and the checks that flap (docs/reference/http/ui.md).
 
-The web UI's overview and ``pyconsul health`` both show this summary, in its order.
+The web UI's overview and ``pyconsul health`` both show this summary, in its order. It is computed for each request,
+from one state, in time slices.
 """
 
 from __future__ import annotations

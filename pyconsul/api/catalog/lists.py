@@ -1,4 +1,4 @@
-"""``/v1/catalog/…``: nodes and services. HTTP reference, "Catalog"."""
+"""``/v1/catalog/…``: nodes and services. docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 

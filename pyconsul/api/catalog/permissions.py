@@ -1,4 +1,4 @@
-"""ACL enforcement for catalog writes. HTTP reference, "Access control"."""
+"""ACL enforcement for catalog writes. docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/query…``. HTTP reference, "Prepared queries"."""
+"""``/v1/query…``. docs/reference/http/prepared-queries.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/catalog/register``, ``deregister``. HTTP reference, "Catalog"."""
+"""``/v1/catalog/register``, ``deregister``. docs/reference/http/catalog.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Validation rules for each kind of service. HTTP reference, "Kinds of services"."""
+"""Validation rules for each kind of service. docs/reference/http/catalog.md, "Kinds of services"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/internal/ui/…``: nodes and services with their health, for Consul's web UI. HTTP reference, "For web UIs"."""
+"""``/v1/internal/ui/…``: nodes and services with their health, for Consul's web UI. docs/reference/http/ui.md."""
 
 from __future__ import annotations
 

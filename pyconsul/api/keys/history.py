@@ -1,4 +1,4 @@
-"""``/v1/history/``, ``/v1/undo/`` and ``/v1/erase/``: former values of keys. HTTP reference, "History of keys".
+"""``/v1/history/``, ``/v1/undo/`` and ``/v1/erase/``: former values of keys. docs/reference/http/history.md.
 
 Consul has no such endpoints. The history is read in a thread, because that is slow.
 """

@@ -1,4 +1,4 @@
-"""``/v1/kv/``. HTTP reference, "Keys" and "Locks"."""
+"""``/v1/kv/``. docs/reference/http/keys.md and docs/reference/http/sessions.md, "Locks"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads of all entries or key names under a prefix. HTTP reference, "Keys"."""
+"""Reads of all entries or key names under a prefix. docs/reference/http/keys.md."""
 
 from __future__ import annotations
 

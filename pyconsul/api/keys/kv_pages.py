@@ -1,4 +1,4 @@
-"""Reads of one page of the entries or key names under a prefix. HTTP reference, "Pages of keys".
+"""Reads of one page of the entries or key names under a prefix. docs/reference/http/keys.md, "Pages of keys".
 
 Pages are neither cached nor shared between blocking queries: each costs little.
 """

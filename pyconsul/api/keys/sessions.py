@@ -1,4 +1,4 @@
-"""``/v1/session/…``. HTTP reference, "Sessions"."""
+"""``/v1/session/…``. docs/reference/http/sessions.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/txn``. HTTP reference, "Transactions"."""
+"""``/v1/txn``. docs/reference/http/keys.md, "Transactions"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/agent/connect/authorize``: whether a service may connect to another. HTTP reference, "Intentions".
+"""``/v1/agent/connect/authorize``: whether a service may connect to another. docs/reference/http/mesh.md, "Intentions".
 
 A server decides from its state. A client agent caches the server's decisions for all sources of a target, so both use
 the same intentions, trust domain and default policy, whatever the client agent's own configuration says.

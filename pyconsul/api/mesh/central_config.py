@@ -1,6 +1,6 @@
 """``merge-central-config``: merges config entries into the registrations of proxies and gateways.
 
-HTTP reference, "Parameters of reads".
+docs/reference/http/catalog.md, "Parameters of catalog reads".
 """
 
 from __future__ import annotations

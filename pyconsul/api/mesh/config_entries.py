@@ -1,4 +1,4 @@
-"""``/v1/config…``: config entries. HTTP reference, "Config entries"."""
+"""``/v1/config…``: config entries. docs/reference/http/mesh.md, "Config entries"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``/v1/connect/ca/…``: the Connect CA, its roots and leaf certificates. HTTP reference, "Connect"."""
+"""``/v1/connect/ca/…``: the Connect CA, its roots and leaf certificates. docs/reference/http/mesh.md, "Connect"."""
 
 from __future__ import annotations
 

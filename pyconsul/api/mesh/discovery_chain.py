@@ -1,4 +1,4 @@
-"""``/v1/discovery-chain``: the compiled discovery chain of a service. HTTP reference, "Connect"."""
+"""``/v1/discovery-chain``: the compiled discovery chain of a service. docs/reference/http/mesh.md, "Connect"."""
 
 from __future__ import annotations
 

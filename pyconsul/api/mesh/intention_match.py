@@ -1,4 +1,4 @@
-"""Matches intentions, and decides whether a connection is allowed. HTTP reference, "Intentions"."""
+"""Matches intentions, and decides whether a connection is allowed. docs/reference/http/mesh.md, "Intentions"."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Which service may connect to which: ``/v1/connect/intentions…``.
 
 Intentions are the sources of config entries of the kind service-intentions, one entry for each destination.
-HTTP reference, "Intentions".
+docs/reference/http/mesh.md, "Intentions".
 """
 
 from __future__ import annotations

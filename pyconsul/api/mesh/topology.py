@@ -1,6 +1,6 @@
 """``/v1/internal/ui/service-topology``: the upstreams and downstreams of a service.
 
-HTTP reference, "For web UIs".
+docs/reference/http/ui.md.
 """
 
 from __future__ import annotations

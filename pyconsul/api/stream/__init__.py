@@ -1,1 +1,1 @@
-"""``/v1/stream``: the change feed as Server-Sent Events. HTTP reference, "Streaming changes"."""
+"""``/v1/stream``: the change feed as Server-Sent Events. docs/reference/http/stream.md."""

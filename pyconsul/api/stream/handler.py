@@ -1,4 +1,4 @@
-"""``/v1/stream``. HTTP reference, "Streaming changes"."""
+"""``/v1/stream``. docs/reference/http/stream.md."""
 
 from __future__ import annotations
 

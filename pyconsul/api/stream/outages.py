@@ -1,4 +1,4 @@
-"""How a stream that cannot begin for now is refused. HTTP reference, "Permissions and ends".
+"""How a stream that cannot begin for now is refused. docs/reference/http/stream.md, "When a stream ends".
 
 A standard SSE client closes for good on any status but 200, so it gets 200 and the event ``end``.
 """

@@ -11,10 +11,10 @@ from pyconsul.api.routes import ROUTES
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.paths import ROOT
 
-"""Of the token that the examples are tried with. It may do everything."""
-
-REFERENCE = (ROOT / "docs" / "reference" / "http-api.md").read_text()
-BLOCKS = re.findall(r"^```http( not run)?\n(.*?)^```$", REFERENCE, re.M | re.S)
+REFERENCE = ROOT / "docs" / "reference"
+PAGES = {page.stem: page.read_text() for page in sorted((REFERENCE / "http").glob("*.md"))}
+BLOCK = re.compile(r"^```http( not run)?\n(.*?)^```$", re.M | re.S)
+ENDPOINT_HEADING = re.compile(r"^#+ `([A-Z]+) (/[^`]*)`$", re.M)
 
 
 def examples(block: str) -> list[tuple[str, str, str, int, str]]:
@@ -29,29 +29,33 @@ def examples(block: str) -> list[tuple[str, str, str, int, str]]:
     return found
 
 
-ALL = [example for _, block in BLOCKS for example in examples(block)]
-
-
-def headings(kind: str = "### ") -> dict[tuple[str, str], str]:
-    """The text below the heading of each endpoint."""
-    parts = re.split(rf"^{kind}`([A-Z]+) (/[^`]*)`$", REFERENCE, flags=re.M)[1:]
-    return {(parts[at], parts[at + 1]): parts[at + 2] for at in range(0, len(parts), 3)}
-
-
-def test_every_endpoint_has_a_section_with_an_example() -> None:
-    documented = headings()
+def test_every_endpoint_has_exactly_one_section() -> None:
+    documented = [endpoint for text in PAGES.values() for endpoint in ENDPOINT_HEADING.findall(text)]
     wanted = {(method.decode(), route.template) for route in ROUTES for method in route.endpoints}
-    assert set(documented) == wanted
-    shown = {(method, target) for method, target, *_ in ALL}
-    for method, path in wanted:
-        beginning = path.partition("{")[0]
-        assert any(each == method and target.startswith(beginning) for each, target in shown), f"{method} {path}"
+    assert sorted(documented) == sorted(wanted)
+
+
+def test_every_endpoint_has_an_example_on_its_page() -> None:
+    for text in PAGES.values():
+        shown = {(method, target) for _, block in BLOCK.findall(text) for method, target, *_ in examples(block)}
+        for method, path in ENDPOINT_HEADING.findall(text):
+            beginning = path.partition("{")[0]
+            assert any(each == method and target.startswith(beginning) for each, target in shown), f"{method} {path}"
+
+
+def test_the_longest_prefix_in_the_index_leads_to_the_page_of_each_endpoint() -> None:
+    rows = re.findall(r"^\| (`.+`) \| .+\(http/(.+)\.md\)", (REFERENCE / "http-api.md").read_text(), re.M)
+    page_of = {prefix.strip("`"): page for prefixes, page in rows for prefix in prefixes.split(", ")}
+    for page, text in PAGES.items():
+        for _, path in ENDPOINT_HEADING.findall(text):
+            assert page_of.get(max(filter(path.startswith, page_of), key=len, default="")) == page, path
 
 
 @pytest.mark.timeout(30)
-async def test_the_documented_examples_give_the_documented_responses() -> None:
+@pytest.mark.parametrize("page", PAGES)
+async def test_the_documented_examples_give_the_documented_responses(page: str) -> None:
     agent = await MemoryAgent().with_acls()
-    for not_run, block in BLOCKS:
+    for not_run, block in BLOCK.findall(PAGES[page]):
         for method, target, body, status, shown in [] if not_run else examples(block):
             answer = await agent.respond(method, target, body.encode(), MANAGEMENT)
             await asyncio.sleep(0)  # events are delivered on the next turn of the loop
@@ -61,13 +65,9 @@ async def test_the_documented_examples_give_the_documented_responses() -> None:
             assert re.fullmatch(pattern, text.strip("\n"), re.S), f"{method} {target}: {text}"
 
 
-def test_titles_that_the_code_cites_are_there() -> None:
-    package = ROOT / "pyconsul"
-    titles = set(re.findall(r"^#+ (.+)$", REFERENCE, re.M))
-    cited = {
-        title
-        for file in package.rglob("*.py")
-        for words in re.findall(r'(?:HTTP reference|http-api\.md), ("[^"]+"(?: and "[^"]+")?)', file.read_text())
-        for title in re.findall(r'"([^"]+)"', words)
-    }
-    assert cited <= titles, cited - titles
+def test_the_http_pages_and_headings_that_the_code_cites_exist() -> None:
+    citation = re.compile(r'docs/reference/((?:http[\w/-]+|agent-cache)\.md)((?:(?:,| and)\s+"[^"]+")*)')
+    for file in (ROOT / "pyconsul").rglob("*.py"):
+        for page, cited in citation.findall(file.read_text()):
+            headings = re.findall(r"^#+ (.+)$", (REFERENCE / page).read_text(), re.M)
+            assert set(re.findall(r'"([^"]+)"', cited)) <= set(headings), file
