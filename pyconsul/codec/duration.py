@@ -1,4 +1,4 @@
-"""Converts between Go-style durations (``1m30s``) and nanoseconds. HTTP reference, "Durations"."""
+"""Converts between Go-style durations (``1m30s``) and nanoseconds. docs/reference/http/conventions.md, "Durations"."""
 
 from __future__ import annotations
 

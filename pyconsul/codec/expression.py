@@ -1,4 +1,4 @@
-"""Parses filter expressions. HTTP reference, "Filters".
+"""Parses filter expressions. docs/reference/http/conventions.md, "Filters".
 
 White space is part of the grammar: words such as ``and`` need it on both sides, also next to a parenthesis.
 """

@@ -1,4 +1,4 @@
-"""Filter expressions for records. HTTP reference, "Filters".
+"""Filter expressions for records. docs/reference/http/conventions.md, "Filters".
 
 The selectors and their operators are derived from the record's field table.
 """

@@ -1,4 +1,4 @@
-"""Interpolates ``${…}`` in prepared query templates. HTTP reference, "Templates"."""
+"""Interpolates ``${…}`` in prepared query templates. docs/reference/http/prepared-queries.md, "Templates"."""
 
 from __future__ import annotations
 

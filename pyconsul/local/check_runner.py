@@ -1,4 +1,4 @@
-"""Runs checks at their intervals. ``PROBES`` lists the kinds. HTTP reference, "Checks of the agent".
+"""Runs checks at their intervals. ``PROBES`` lists the kinds. docs/reference/http/checks.md.
 
 The first run starts at a random moment within the interval, so that checks that were registered together spread out.
 """

@@ -1,4 +1,4 @@
-"""Runs script checks: the exit code of a program is the status. HTTP reference, "Checks of the agent".
+"""Runs script checks: the exit code of a program is the status. docs/reference/http/checks.md.
 
 They run only if ``enable_script_checks`` or ``enable_local_script_checks`` is set. A program has the agent's user,
 environment and working directory, and no input. It runs in its own process group, which is killed as a whole after the

@@ -1,4 +1,4 @@
-"""The checks of this agent: how they are defined, validated, and stored. HTTP reference, "Checks of the agent"."""
+"""The checks of this agent: how they are defined, validated, and stored. docs/reference/http/checks.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The most recent 256 events that this agent received. HTTP reference, "Events"."""
+"""The most recent 256 events that this agent received. docs/reference/http/agent.md, "Events"."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ class KVEntry(msgspec.Struct, gc=False, array_like=True, frozen=True):
     """A stored key. Replaced as a whole, never changed in place (readers may hold it).
 
     ``key`` and ``value`` are bytes (a key need not be UTF-8); ``session`` is the holder's id as it was given, or "".
-    Indexes are Raft log indexes. Rules: HTTP reference, "Keys" and "Locks".
+    Indexes are Raft log indexes. Rules: docs/reference/http/keys.md and docs/reference/http/sessions.md, "Locks".
     """
 
     key: bytes

@@ -36,7 +36,7 @@ T = TypeVar("T")
 
 
 class ReadMode(Enum):
-    """The consistency modes of reads. HTTP reference, "Consistency".
+    """The consistency modes of reads. docs/reference/http/conventions.md, "Consistency".
 
     DEFAULT: the leader's state, protected by its lease. CONSISTENT: confirmed by a quorum. STALE: this server's copy.
     """

@@ -1,7 +1,7 @@
 """The tables of nodes, services, checks and coordinates, with their reads and the indexes of those reads.
 
 Names and IDs are case-insensitive and keep the spelling of the last registration. Which change affects which index:
-docs/reference/http-api.md, "Catalog". Writes are in registration.py.
+docs/reference/http/catalog.md. Writes are in registration.py.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The key-value table.
 
-Rules for indexes, locks and writes that change nothing: docs/reference/http-api.md, "Keys" and "Locks". Every write has
-the index of its log entry. Entries are immutable, so readers can keep them.
+Rules for indexes, locks and writes that change nothing: docs/reference/http/keys.md and
+docs/reference/http/sessions.md, "Locks". Every write has the index of its log entry. Entries are immutable, so readers
+can keep them.
 """
 
 from __future__ import annotations

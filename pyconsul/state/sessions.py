@@ -1,6 +1,6 @@
 """The table of sessions, and what happens when one is invalidated.
 
-Rules: docs/reference/http-api.md, "Sessions". TTLs and lock-delays are handled by the server (effects.py).
+Rules: docs/reference/http/sessions.md. TTLs and lock-delays are handled by the server (effects.py).
 """
 
 from __future__ import annotations

@@ -1,7 +1,13 @@
 """When each check changed its status, and when each service last lost a passing instance.
 
-Design: docs/design/status-history.md. Writers note what they are about to change. After the log entry, ``record``
-compares that with the catalog, so neither a rollback nor a state in the middle of an entry leaves a trace.
+Both tables are replicated, verified and in Raft's snapshots, but not in archives. What users see of them:
+docs/reference/http/ui.md, "Status history". The checks alone cannot date an outage, because the last passing instance
+may be gone, and failing ones may have come since. A check takes about 200 bytes with one change and 260 with eight, and
+up to 120 more for copies of its names.
+
+Writers note what they are about to change. After the log entry, ``record`` compares that with the catalog, so neither a
+rollback nor a state in the middle of an entry leaves a trace. The time is from the entry's audit header; the entries
+into which the deregistration of a large node is split have none.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Tombstones: they keep the index of a list from decreasing when keys are deleted.
 
 A tombstone is the deleted key or prefix, and the index of the delete. A later delete of the same name replaces it. A
-command in the log removes it some time later. Rules: docs/reference/http-api.md, "Index of key reads".
+command in the log removes it some time later. Rules: docs/reference/http/keys.md, "Index of key reads".
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 ``precheck`` finds errors before anything runs. The leader calls it too, because only it knows the lock-delays.
 ``Runner.run`` runs all operations, even after one has failed. The caller has to undo a failed transaction. Rules:
-docs/reference/http-api.md, "Transactions".
+docs/reference/http/keys.md, "Transactions".
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Timers of the replicated state: session TTLs, lock-delays, tombstone GC, and abandoned snapshot restores.
 
 Every server keeps track of lock-delays, because the next leader must enforce them. All other timers restart with each
-leader (HTTP reference, "TTL", "Lock-delay", "Index of key reads").
+leader (docs/reference/http/sessions.md, "TTL" and "Lock-delay" and docs/reference/http/keys.md, "Index of key reads").
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Lock-delays: keys that cannot be locked for a while, because their session was invalidated. No IO, no clock.
 
-Every server records them when it applies the invalidation. The leader checks them before it proposes a lock (HTTP
-reference, "Lock-delay").
+Every server records them when it applies the invalidation. The leader checks them before it proposes a lock
+(docs/reference/http/sessions.md, "Lock-delay").
 """
 
 from __future__ import annotations

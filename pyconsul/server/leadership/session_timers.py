@@ -1,7 +1,7 @@
 """The leader's timers for sessions with a TTL. No IO, no clock.
 
 A session expires when twice its TTL has passed since it was created or renewed, or since this server became the leader
-(HTTP reference, "TTL").
+(docs/reference/http/sessions.md, "TTL").
 """
 
 from __future__ import annotations
