@@ -1,4 +1,4 @@
-"""docs/reference/upgrading.md warns whoever upgrades of settings that had no effect before."""
+"""The changelog's breaking changes warn of every setting that an earlier release ignored and this version obeys."""
 
 from __future__ import annotations
 
@@ -34,10 +34,11 @@ def has_effect(setting: str, listed: dict[str, bool]) -> bool:
 
 
 def warned_of(release: Release) -> set[str]:
-    """Patterns in the section about this release, and in those about later ones."""
-    page = (ROOT / "docs/reference/upgrading.md").read_text()
-    later = [each.name for each in RELEASES[RELEASES.index(release) :]]
-    sections = [part for part in page.split("\n### ") if any(f"(`{name}`)\n" in part for name in later)]
+    """The patterns in the tables of breaking changes of all later versions, including the unreleased one."""
+    newest_first = (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1:]
+    assert len(newest_first) == len(RELEASES), "a section for the next version, and for each release but the first"
+    later = newest_first[: len(RELEASES) - RELEASES.index(release)]
+    sections = [each.partition("\n### Breaking changes in ")[2].partition("\n### ")[0] for each in later]
     return {
         name
         for part in sections
@@ -61,7 +62,7 @@ def reference_of(release: Release, folder: Path) -> str:
 
 
 @each_release
-def test_settings_that_have_an_effect_now(release: Release, tmp_path: Path) -> None:
+def test_each_setting_that_begins_to_take_effect_is_a_listed_breaking_change(release: Release, tmp_path: Path) -> None:
     before, now = settings(reference_of(release, tmp_path / "release")), settings(reference())
     assert before
     obeyed = {name for name in now if has_effect(name, now) and not has_effect(name, before)}
