@@ -1,11 +1,12 @@
 """The page about compatibility says what the replay found."""
 
 from compat.replaying import AGENT, AGENT_FILES, files
-from compat.write_compatibility import NOT_PLAYED, PAGE, page
+from compat.write_compatibility import NOT_PLAYED, pages
 
 
-def test_the_page_is_current() -> None:
-    assert PAGE.read_text() == page(), "run python -m compat.write_compatibility"
+def test_the_compatibility_page_and_the_list_of_exceptions_are_current() -> None:
+    for path, text in pages().items():
+        assert path.read_text("utf-8") == text, "run python -m compat.write_compatibility"
 
 
 def test_no_recording_is_left_out_silently() -> None:

@@ -1,114 +1,187 @@
-"""Writes docs/compatibility.md from the recordings. The replay fails if any of them differs."""
+"""Writes docs/compatibility.md, and the list of the recordings that are skipped or differ.
+
+real_consul/test_listed_additions.py compares the page's added and missing endpoints and commands with Consul's source.
+"""
 
 from __future__ import annotations
 
 import json
 import sys
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from pathlib import Path
 
+from compat.cli import exceptions
+from compat.cli.recordings import load
 from compat.replaying import AGENT, CATALOG, KV, files
 from pyconsul.model.unsupported import MISSING_FEATURES, REGISTRATION, FeatureUse
 from tests.support.paths import ROOT
 
 PAGE = ROOT / "docs" / "compatibility.md"
+EXCEPTIONS_PAGE = ROOT / "compat" / "recordings" / "EXCEPTIONS.md"
 NOT_PLAYED = {
     "agent-anti-entropy-slow": "takes minutes; unit tests cover it",
     "agent-metrics-slow": "an idle server counts nothing for a while",
 }
 
-HEAD = """# Compatibility
+TEMPLATE = """# Compatibility with Consul
 
 <!-- Written by compat/write_compatibility.py; do not edit. -->
 
-pyconsul works with clients of Consul 1.16.1. This page lists what is missing, what differs, and how that is tested. For
-the commands, see [Compatibility of the command line](compatibility-cli.md).
+pyconsul has the HTTP API, DNS interface, commands and configuration of Consul 1.16.1. This page lists what is missing,
+what differs, what is added, and how that is tested.
 
 ## What is missing
 
 | feature | what happens instead |
 | --- | --- |
-| xDS | only Consul's client agents configure proxies: see [Service mesh](#service-mesh) |
-| cluster peering | `GET /v1/peerings` returns an empty list; the other peering endpoints return 404 |
-| gRPC | its ports are closed |
-| some configuration keys | no effect; marked in the [reference](reference/configuration.md), with a warning |
-| logins with `aws-iam` | refused; `kubernetes`, `jwt` are there |
-| cloud auto-join beyond `aws`, `gce` and `k8s` | an error in the log: use [`exec=`](reference/cloud-auto-join.md) |
-| WAN federation through mesh gateways | [the servers reach each other](tutorial/several-datacenters.md) |
-| API gateways, transparent proxies, virtual IPs | [a warning](#accepted-with-a-warning) |
+| xDS and the public gRPC API | The gRPC ports are closed. Only Consul's agents [configure proxies](#service-mesh) |
+| cluster peering | `GET /v1/peerings` returns an empty list |
+| API gateways, transparent proxies, virtual IPs | Their settings are [ignored](#accepted-with-a-warning) |
+| WAN federation through mesh gateways | The servers must [reach each other directly](tutorial/several-datacenters.md) |
+| the auth method `aws-iam` | It is refused. `kubernetes` and `jwt` work |
+| cloud auto-join beyond `aws`, `gce` and `k8s` | The agent logs an error. Use [`exec=`](reference/cloud-auto-join.md) |
+| some configuration keys | They have no effect. The [reference](reference/configuration.md) lists them |
+
+These commands do not exist: `connect envoy`, `connect expose`, `connect proxy`, `connect redirect-traffic`, `peering`,
+`services export` and `troubleshoot`.
+
+These endpoints return 404: `/v1/peering`, `/v1/internal/federation-state`, `/v1/internal/federation-states`,
+`/v1/internal/service-virtual-ip` and `/v1/internal/ui/exported-services`.
 
 ## Service mesh
 
-What works with pyconsul's servers depends on the client agent of the host. The tests are in `compat/real_consul/`.
+A host that runs Envoy needs Consul's client agent, which works with pyconsul's servers.
 
-| part | Consul's agent | ours | test |
+| feature | Consul's agent | pyconsul's agent | test in `compat/real_consul/` |
 | --- | --- | --- | --- |
-| Envoy sidecars with intentions and resolvers | yes | no | `test_envoy.py -k sidecars` |
-| terminating gateways | yes | no | `test_envoy.py -k terminating` |
-| ingress gateways, also with `*` | yes | no | `test_envoy.py -k ingress` |
-| mesh gateways for traffic between datacenters | yes | no | `test_envoy.py -k mesh_gateways` |
+| Envoy sidecars with intentions and resolvers | yes | no | `test_envoy.py` |
+| terminating, ingress and mesh gateways | yes | no | `test_envoy.py` |
 | reads of gateways' services, Connect instances and the topology | yes | yes | `test_mesh_views.py`, at a server |
 | discovery chains with routers and splitters; central defaults | yes | yes | `test_config_entries.py`, at a server |
-| DNS names under `connect.consul` and `ingress.consul` | yes | yes | `test_dns_datacenters.py`, at our agents |
+| DNS names under `connect.consul` and `ingress.consul` | yes | yes | `test_dns_datacenters.py`, at pyconsul's agents |
 
-`test_envoy.py` sends requests through Envoy 1.36.2, with and without ACLs, and changes the mesh meanwhile.
-`test_mesh_views.py` compares with Consul after each of 30 random changes: 10 such sequences in CI, and 290 more with
-`-m soak`. [Gateways](design/gateways.md#differences-from-consul) lists what differs. The settings of `jwt-provider` and
-`mesh`, and Envoy's extensions, are passed on to Consul's agents; no test here sends a request through them.
-Services that use [Connect natively](reference/http-api.md#connect) need no proxy, and work with both agents.
+The tests send requests through Envoy 1.36.2, with and without ACLs. The settings of `jwt-provider` and `mesh`, and
+Envoy's extensions, are passed on to Consul's agents, but not tested with traffic.
+[Connect-native services](reference/http-api.md#connect) work with both agents.
+Gateways have [a few differences](design/gateways.md#differences-from-consul).
 
 ### Accepted with a warning
 
-These config entries and registrations are stored. pyconsul's commands print the warning, the server logs it, and
-`pyconsul migrate -check` and restores report it (`test_unsupported.py`). Consul's agents and commands do not show it.
+These config entries and registrations are stored, but do not work. The server's log, pyconsul's commands,
+`pyconsul migrate -check` and restores warn of them. Consul's agents and commands show no warning.
 
-| what is missing | where it is asked for | remedy |
+| warning | caused by | remedy |
 | --- | --- | --- |
-MISSING_FEATURES
+{missing_features}
 
 `sameness-group`, `control-plane-request-limit`, `bound-api-gateway`, and intentions with a `Peer` are refused.
 
 ## What differs on purpose
 
-| situation | difference |
-| --- | --- |
-| an overwritten or deleted value | [stays readable](../SECURITY.md#former-values-of-keys) for 30 days |
-| a blocking query of a missing key | returns only when the key is created. Consul also returns for some other keys |
-| the third server of a cluster with two voters | gets its vote as soon as it has caught up; in Consul, after 10 s |
-| `0.0.0.0` as a client address | serves [IPv4 and `::1`](reference/addresses.md); in Consul, all IPv6 addresses too |
-| a server that cannot be reached from `bind_addr` | is dialed from another address, with a warning. Consul fails |
-| an address to join without a port | is also tried at 8301 or 8302, after the configured port |
-| a clone with the name and ID of a live node | [changes nothing](reference/repair.md#an-agent-cannot-sync) |
-| a damaged file of a check | makes its service [critical](reference/repair.md#a-local-file-is-damaged) |
-| an address template | [keeps its result of 0.3.0](reference/addresses.md#templates) where Consul's would do harm |
-| a full disk | writes are refused with 503, reads still work |
-| a [cached leaf certificate](design/agent-cache.md#without-servers) | needs `service:write` for each request |
-| a binding rule that compares a [missing claim](reference/access-control.md#missing-claims) | grants nothing |
-| [unusual extensions](reference/operator.md#extensions-of-certificates) in certificates | are refused, with a warning |
-| `[null]` as a transaction | an empty transaction. Consul closes the connection |
-| what a rule forbids on a node, service, session or query | is forbidden for `Web` and `web`: the catalog has one |
-| a level with capital letters, such as `"Deny"` | forbids what it would in lower case |
-| a session in another datacenter, requested at a client agent of ours | is created. Consul's client agents refuse it |
-| rules without effect | come with [a warning](reference/access-control.md#mistakes-in-rules) |
-| a service or check that an agent registers | needs permission for what it replaces, and for what an alias shows |
-| DNS: AAAA of a service or node whose address is a host name | the name's AAAA records. Consul asks for A |
-| DNS: a host with IPv4 and IPv6 | ANY gives both, and SRV without translation the main address. Consul prefers IPv6 |
-| DNS: a prepared query with `use_cache`, without `cache_max_age` | is cached for outages only; in Consul for days |
-| `/v1/acl/…` at a client agent without `acl.enabled` | is forwarded to the servers. Consul responds with 401 |
-| a request to a cloud's metadata service | never takes a [proxy](reference/outbound-http.md). Consul's may |
-| a script check that times out | obeys `failures_before_critical`. In Consul it is critical at once |
-| DNS: an address that nobody has, below `arpa` | NXDOMAIN. Consul says SERVFAIL |
-| a session that locks more than 8,000 keys | is refused the next one. Consul has no limit |
-| a JSON body of more than 2 MiB or 20,000 values | is refused. Consul has no limit, except for keys |
-| `PUT /v1/operator/raft/transfer-leader` | does what `POST` does. Consul has only that |
-| a transaction, or a new name for a node, that would end over 2,000 services, checks and sessions | is refused |
+### Keys, sessions and HTTP
 
-`/v1/status/ready`, `/v1/openapi.json`, `/v1/internal/ui/sessions`, `/v1/internal/ui/docker-damages`,
-`/v1/internal/ui/catalog-changes`, `/v1/stream`, the parameters `page-size` and `after` of `/v1/kv`,
-`/v1/internal/ui/health-summary`, `/v1/internal/ui/check-history`,
-`/v1/internal/ui/instance-search`, `/v1/internal/acl/readable-keys` and `/v1/internal/connect/decisions` are additions.
+- Overwritten and deleted values [stay readable](../SECURITY.md#former-values-of-keys), by default for up to 30 days.
+- A blocking query for a missing key wakes up only when that key is created. Consul also wakes it for some other keys.
+- A session can lock at most 8,000 keys, and a JSON body can have at most 2 MiB and 20,000 values.
+- A transaction or the renaming of a node is refused if it would remove more than 2,000 services, checks and sessions.
+- The transaction `[null]` counts as empty. Consul closes the connection.
+- A client agent can create a session in another datacenter. Consul's refuses that.
+- `/v1/operator/raft/transfer-leader` accepts PUT as well as POST.
 
-## Tested clients
+### Agents and checks
 
-The tests in `compat/` run these with a real agent:
+- A server that joins two voters is promoted as soon as it has caught up. Consul waits for 10 s.
+- When disks are full, writes fail with 503, and reads still work.
+- A clone with the name and ID of a live node [cannot change the catalog](reference/repair.md#an-agent-cannot-sync).
+- If a check's file is [damaged](reference/repair.md#a-local-file-is-damaged), its service becomes critical.
+- A script check that times out obeys `failures_before_critical`. In Consul, it is critical at once.
+
+### Addresses and TLS
+
+- The client address `0.0.0.0` serves IPv4 and `::1`. In Consul, it also serves all other IPv6 addresses.
+- If a server is unreachable from `bind_addr`, the agent warns and connects from another address. Consul fails.
+- A join address without a port is tried at the configured port, and then at 8301 or 8302.
+- An address template [keeps the result that pyconsul 0.3.0 gave](reference/addresses.md#templates) where a change would
+  expose or disconnect the agent.
+- Requests to a cloud's metadata service never use a [proxy](reference/outbound-http.md).
+- Certificates with [some unusual extensions](reference/operator.md#extensions-of-certificates) are refused.
+
+### ACLs
+
+- A rule that denies `web` also denies `Web`, because the catalog ignores case in names. This applies to nodes,
+  services, sessions and prepared queries.
+- A level with capital letters, such as `"Deny"`, forbids what it would in lower case.
+- Rules without effect cause [a warning](reference/access-control.md#mistakes-in-rules).
+- A binding rule never matches because a [claim is missing](reference/access-control.md#missing-claims).
+- Every request for a leaf certificate needs `service:write`, even if the certificate is cached.
+- Registering a service or check also needs permission for the one that it replaces, and an alias check for its target.
+- A client agent without `acl.enabled` forwards `/v1/acl/…` to the servers. Consul responds with 401.
+
+### DNS
+
+- If the address of a service or node is a host name, an AAAA query returns its AAAA records. Consul looks up A records.
+- For a host with IPv4 and IPv6, ANY returns both addresses, and SRV the main one unless WAN translation applies. Consul
+  prefers IPv6.
+- With `use_cache` but no `cache_max_age`, a prepared query is served from the cache only during an outage. Consul
+  serves it for days.
+- A reverse lookup of an unknown address returns NXDOMAIN. Consul returns SERVFAIL.
+
+### Commands
+
+- Commands ignore `HTTP_PROXY` and `HTTPS_PROXY`, and report a redirect to another address instead of following it.
+  The agent's address may end with a slash.
+- `debug` captures profiles only with `-capture=pprof`.
+- Snapshot files are readable only by their owner, because they contain the secrets of tokens.
+- `lock` kills its child when it is killed itself, or cannot renew its session within the TTL. When it is stopped or
+  loses the lock, it also ends the processes that the child leaves behind.
+- Input files may have UTF-16, byte order marks and any line endings. What Consul silently drops or misreads is read or
+  refused: a second `service` in JSON, everything after a missing comma, and durations without a unit.
+- Writes to a key with `//`, `.` or `..` in its path are refused, whereas `consul kv delete app//x` reports success and
+  deletes nothing. Reads and `kv import` use the cleaned path, as in Consul. To reach such a key, use a
+  [transaction](reference/http-api.md#transactions), or a shorter prefix (`-recurse app/`). Only the prefix reaches its
+  history.
+
+## Additions
+
+### Added endpoints
+
+The [HTTP reference](reference/http-api.md) describes them.
+
+- Changes and history: `/v1/stream`, `/v1/history`, `/v1/undo`, `/v1/erase`.
+- Operations: `/v1/status/ready`, `/v1/status/leaderless`, `/v1/operator/raft/verify`, `/v1/operator/top`,
+  `/v1/openapi.json`.
+- For the web UI: `/v1/internal/acl/readable-keys`, `/v1/internal/connect/decisions`, `/v1/internal/ui/catalog-changes`,
+  `/v1/internal/ui/check-history`, `/v1/internal/ui/docker-damages`, `/v1/internal/ui/health-summary`,
+  `/v1/internal/ui/instance-search`, `/v1/internal/ui/sessions`.
+
+### Added commands
+
+The [command reference](reference/cli.md) describes them.
+
+- Setup: `cluster up`, `migrate`, `secure`, `systemd`.
+- Diagnosis: `debug wal`, `doctor`, `health`, `operator raft verify`, `ready`, `top`.
+- Keys and backups: `kv follow`, `kv history`, `kv undo`, `snapshot agent`, `snapshot drill`.
+- Docker: `docker check`, and `docker-network` with its subcommands.
+
+### Added parameters, flags and settings
+
+- Query parameters: `page-size` and `after` for lists of keys; `if-node` for maintenance and service deregistration.
+- Flags: `kv get -at` and `kv delete -forget`; `-format=json` for `catalog`, `keyring`, `kv get`, `members`,
+  `operator raft list-peers` and `operator usage instances`; `-datacenter` and `-stale` for `event`.
+- [Settings](reference/configuration.md): `http_config.allow_pages_from`, `key_history`, `primary_datacenter_confirmed`,
+  `raft_skip_entries`, `raft_verification`.
+
+On a terminal, commands use colours unless `NO_COLOR` is set, suggest remedies for errors and typos, and ask before
+`kv delete -recurse` deletes all keys.
+
+## How compatibility is tested
+
+The tests replay {conversations:,} recorded HTTP conversations with Consul 1.16.1, and require the same status, headers,
+body and index changes. Commands are compared with {commands:,} recordings, except for those that
+`compat/recordings/EXCEPTIONS.md` lists as skipped or different.
+
+### Tested clients
 
 | client | version | what is tested |
 | --- | --- | --- |
@@ -119,37 +192,61 @@ The tests in `compat/` run these with a real agent:
 | npm `consul` | 2.0.1 | keys, sessions, transactions, services, watches |
 | Client agents of Consul | 1.16.1 | [with our servers](design/consul-agents.md) |
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
-| HAProxy, dnsmasq, unbound, Patroni | Debian 12's | as [shown](../README.md#what-you-can-do-with-it) |
-| Prometheus, consul-template, Terraform | 2.45.6, 0.37.4, 1.5.7 | as [shown](../README.md#what-you-can-do-with-it) |
+| HAProxy, dnsmasq, unbound, Patroni | Debian 12's | the configurations in [their guides](README.md) |
+| Prometheus, consul-template, Terraform | 2.45.6, 0.37.4, 1.5.7 | the configurations in [their guides](README.md) |
 
-## Permissions
+Go tests that start agents with Consul's `sdk/testutil` can use pyconsul under the name `consul`.
 
-`compat/real_consul/test_permissions.py` compares three of our datacenters with three of Consul's: 18 kinds of
-tokens, 154 requests, and 27 routes (a server, our client agent or Consul's, in each datacenter for each datacenter).
-One secondary replicates tokens, and one does not. CI takes 8,316 of the cells; `python3 dev.py test -s -m soak
-compat/real_consul/test_permissions.py` takes all that Consul serves:
+### Permissions
 
-| outcome | cells |
+`compat/real_consul/test_permissions.py` sends 154 requests with 18 kinds of tokens over 27 routes to three datacenters
+of pyconsul and three of Consul. CI runs 8,316 of the combinations, and `-m soak` all that Consul serves:
+
+| outcome | combinations |
 | --- | --: |
-| the same status, and the same names of data | 65,217 |
-| **gives more than Consul** | **0** |
-| a local token of the primary gets 403 in a secondary, where Consul takes it for a token without permissions | 920 |
-| a prepared query with a token of its own is refused to an invalid token | 237 |
+| The status and the names in the response are the same | 65,217 |
+| **pyconsul grants more than Consul** | **0** |
+| A local token of the primary gets 403 in a secondary. Consul treats it as a token without permissions | 920 |
+| A prepared query that has its own token refuses a caller with an invalid token | 237 |
 | DNS refuses a default token that is local to another datacenter | 212 |
-| what may not be read is not found, where Consul refuses | 156 |
-| following the proxies of a service that may not be read is refused, where Consul gives none | 132 |
-| 403, where Consul says 500 | 48 |
-| a request for the primary goes through the datacenter in `?dc=`, where the primary's local tokens are not valid | 38 |
+| An intention or Connect DNS name that the token may not read is not found. Consul refuses the request | 156 |
+| A subscription to the proxies of an unreadable service is refused. Consul returns an empty list | 132 |
+| pyconsul responds with 403, and Consul with 500 | 48 |
+| A request for the primary goes through the datacenter in `?dc=`, which refuses the primary's local tokens | 38 |
 
-The same test [revokes permissions](reference/access-control.md#when-permissions-are-revoked) in seven ways while 1,224
-reads are blocked, cached or subscribed to. None of them gets a later change.
-
-## Recorded conversations
-
-The tests send recorded requests to pyconsul and compare the responses with those of Consul 1.16.1: status, headers,
-body, and how indexes change (`compat/README.md`).
-
+The test also [revokes permissions](reference/access-control.md#when-permissions-are-revoked) in seven ways during 1,224
+blocking, cached or streaming reads. None of them receives a later change.
 """
+
+EXCEPTIONS_TEMPLATE = """# Recordings that are skipped or differ
+
+<!-- Written by compat/write_compatibility.py; do not edit. -->
+
+## Skipped HTTP conversations
+
+| file | reason |
+| --- | --- |
+{skipped_conversations}
+
+## Skipped commands
+
+The tests in `compat/cli/` run the recorded commands. They compare the exit code, the whole stdout and the first line of
+stderr. Parts that vary are masked. Of an agent's log, only messages that scripts wait for are compared.
+
+| group | number | reason |
+| --- | --- | --- |
+{skipped_commands}
+
+## Commands that differ
+
+| reason | recordings |
+| --- | --- |
+{different_commands}
+"""
+
+
+def _rows(rows: Iterable[Iterable[object]]) -> str:
+    return "\n".join(f"| {' | '.join(map(str, row))} |" for row in rows)
 
 
 def _use(use: FeatureUse) -> str:
@@ -157,22 +254,66 @@ def _use(use: FeatureUse) -> str:
     return f"{record} with `{use.field}{use.value and ' = '}{use.value}`" if use.field else record
 
 
-def page() -> str:
-    """The text of the page."""
-    names = {
+def _skipped_commands() -> Iterator[tuple[str, int, str]]:
+    recordings = load()
+    yield (
+        "HTTPS",
+        sum(each.setup.startswith("server tls1") for each in recordings),
+        "the certificates of the recorded agents were not kept; `tests/process/test_https.py` covers HTTPS",
+    )
+    concurrent = sum(
+        1
+        for each in recordings
+        if each.setup.startswith(exceptions.ONE_SERVER)
+        and each.group in exceptions.ONE_SERVER_GROUPS
+        and exceptions.NOT_ALONE.search(each.setup)
+    )
+    yield "lock and watch, with signals or other clients", concurrent, "covered by tests/unit/cli"
+    refused = sum(1 for each in recordings if each.group == "agent" and each.stderr.strip())
+    yield "agent, refused", refused, "covered by tests/unit/config/test_config_recordings.py"
+    for reason, count in Counter(exceptions.AGENT_NOT_PLAYED.values()).items():
+        yield "agent", count, reason
+
+
+def _different_commands() -> Iterator[tuple[str, str]]:
+    excepted = {
+        **exceptions.ONE_SERVER_EXCEPTIONS,
+        **exceptions.ACL_EXCEPTIONS,
+        **exceptions.AGENT_EXCEPTIONS,
+        **exceptions.MESH_EXCEPTIONS,
+        **exceptions.PLAIN_EXCEPTIONS,
+        **exceptions.THREE_SERVER_EXCEPTIONS,
+        **exceptions.TWO_DATACENTER_EXCEPTIONS,
+    }
+    titles: dict[str, list[str]] = {}
+    for title, reason in sorted(excepted.items()):
+        titles.setdefault(reason, []).append(f"`{title}`")
+    yield from ((reason, ", ".join(those)) for reason, those in titles.items())
+    snapshots = sum(each.group == "snapshot" for each in load())
+    yield "their files are not recorded; unit tests have the texts", f"those of `snapshot` ({snapshots})"
+    yield "pyconsul has other commands", "those that show the list of commands"
+
+
+def pages() -> dict[Path, str]:
+    """The text of each generated file."""
+    conversations = {
         scenario["name"]
         for folder in (KV, AGENT, CATALOG)
         for file in set(files(folder)) - NOT_PLAYED.keys()
         for scenario in json.loads((folder / f"{file}.json").read_text())
     }
-    rows = (f"| {effect} | {', '.join(map(_use, uses))} | {remedy} |" for effect, remedy, uses in MISSING_FEATURES)
-    head = HEAD.replace("MISSING_FEATURES", "\n".join(rows))
-    lines = [head, f"All {len(names)} recordings give the same responses. These are not used:\n\n"]
-    lines.append("| file | reason |\n| --- | --- |\n")
-    lines += [f"| {name} | {why} |\n" for name, why in sorted(NOT_PLAYED.items())]
-    return "".join(lines)
+    missing = _rows((effect, ", ".join(map(_use, uses)), remedy) for effect, remedy, uses in MISSING_FEATURES)
+    return {
+        PAGE: TEMPLATE.format(missing_features=missing, conversations=len(conversations), commands=len(load())),
+        EXCEPTIONS_PAGE: EXCEPTIONS_TEMPLATE.format(
+            skipped_conversations=_rows(sorted(NOT_PLAYED.items())),
+            skipped_commands=_rows(_skipped_commands()),
+            different_commands=_rows(_different_commands()),
+        ),
+    }
 
 
 if __name__ == "__main__":
-    PAGE.write_text(page())
-    sys.stdout.write(f"written: {PAGE}\n")
+    for path, text in pages().items():
+        path.write_text(text, "utf-8")
+        sys.stdout.write(f"written: {path}\n")

@@ -1,6 +1,11 @@
 """No token gets more from our datacenters than from Consul's, by any route; and none keeps what was taken from it.
 
 It is one test, because starting the agents costs much of it. ``-s`` shows the size of the matrix and what differs.
+
+A route is a server, our client agent or Consul's, in each datacenter for each datacenter. One secondary datacenter
+replicates tokens, and one does not. The figures in docs/compatibility.md are from
+
+    python3 dev.py test -s -m soak compat/real_consul/test_permissions.py
 """
 
 from __future__ import annotations
