@@ -1,6 +1,9 @@
 """A plugin for pytest: decides which failed tests get a second try, alone, and gives it to them.
 
 The file that RETRIED_TESTS names lists those of all stages of a CI run. Without that variable, nothing is retried.
+
+After an error in a teardown, the whole file is retried, because its tests share fixtures. A collection error, a crashed
+worker or an internal error of pytest fails the run.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The tests of pyconsul. docs/design/ci.md describes their layout."""
+"""The tests of pyconsul. docs/design/testing.md describes their layout."""

@@ -1,4 +1,4 @@
-# All stages are in .ci/run, which also runs on any Debian machine: docs/design/ci.md.
+# All stages are in .ci/run, which also runs on any Debian machine: docs/design/testing.md.
 name: CI
 
 on:

@@ -75,6 +75,7 @@ def follow_and_resume(agent: AgentProcess, port: int, prefix: str, *options: str
 
 
 def test_each_event_arrives_at_once_and_the_stream_resumes(agent: AgentProcess, tmp_path: Path) -> None:
+    """Without ``X-Accel-Buffering: no`` in the response, nginx would hold events back."""
     follow_and_resume(agent, HTTP_PORT, "curl/")
     follow_and_resume(agent, HTTP_PORT, "curl-gzip/", "--compressed")
 

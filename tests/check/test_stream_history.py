@@ -103,5 +103,6 @@ FAULTS = {
 
 @pytest.mark.parametrize(("received", "message"), FAULTS.values(), ids=list(FAULTS))
 def test_each_kind_of_faulty_stream_is_a_violation(received: list[Line], message: str) -> None:
+    """If the checker overlooked a dropped, repeated or swapped event, the nemesis tests would pass with it."""
     with pytest.raises(Violated, match=message):
         judge([*WRITES, *received])

@@ -1,4 +1,7 @@
-"""What one input may cost, whatever it is: steps without a turn for others, and memory. Counted, not timed."""
+"""Limits the cost of one input: lines of Python without a yield to the event loop, and memory.
+
+Lines are counted instead of seconds, so that a busy machine gives the same result.
+"""
 
 from __future__ import annotations
 

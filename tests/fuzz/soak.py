@@ -3,6 +3,9 @@
     python -m tests.fuzz.soak --seconds 300 [TARGET...]
 
 What it finds is made shorter and left in the corpus as ``TARGET/found-…``: mend the program, keep the file.
+
+Work inside C code counts as one line, so this search also limits CPU time, generously. A fuzzer such as Atheris would
+not do, because it cannot see where the program yields to the event loop.
 """
 
 from __future__ import annotations

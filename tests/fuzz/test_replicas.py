@@ -1,4 +1,7 @@
-"""No command and no request makes ``apply`` raise, or leads replicas to different states."""
+"""No command and no request makes ``apply`` raise, or leads replicas to different states.
+
+The states are also compared with those under another PYTHONHASHSEED. TEST_SEED selects other seeds.
+"""
 
 from __future__ import annotations
 

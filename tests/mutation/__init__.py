@@ -1,1 +1,1 @@
-"""Mutation tests: docs/design/mutation-tests.md."""
+"""Mutation tests: docs/design/testing.md."""

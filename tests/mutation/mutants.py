@@ -1,4 +1,7 @@
-"""Applies mutmut's mutation operators to the functions of a source file."""
+"""Applies mutmut's mutation operators to the functions of a source file.
+
+Not mutated: annotations, decorators, calls of ``logger``, ``len`` and ``isinstance``, and an ``invariant``'s message.
+"""
 
 from __future__ import annotations
 

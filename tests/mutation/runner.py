@@ -2,6 +2,8 @@
 
 The tests are collected once. For each mutant, a forked process replaces the code of one function in memory and runs
 the tests that call it. That misses what happens at import, so such mutants get a second run in a temporary copy.
+
+Processes that a test starts do not see the mutant. A test that exceeds its time limit kills it.
 """
 
 from __future__ import annotations

@@ -292,6 +292,9 @@ def judge_streams(folder: Path) -> dict[str, Counter[str]]:
 
 @pytest.mark.slow
 def test_histories_under_faults_are_linearizable(tmp_path: Path) -> None:
+    """Also checks streams: if one resumed an entry early or late at another server, or went on across a restore, its
+    reader's copy would silently differ from the state.
+    """
     chance = random.Random(SEED)
     book = history.Book()
     with three_agents(tmp_path) as agents:
@@ -327,7 +330,9 @@ def test_histories_under_faults_are_linearizable(tmp_path: Path) -> None:
 @pytest.mark.soak
 @pytest.mark.timeout(RESTORES * 60)
 def test_streams_under_faults_with_many_restores_and_a_short_log(tmp_path: Path) -> None:
-    """Servers often start from a Raft snapshot, or get one from the leader."""
+    """Servers often load a Raft snapshot here. If one resumed a stream from before that snapshot, the reader's copy
+    would silently differ from the state.
+    """
     with three_agents(tmp_path) as agents:
         start(agents, ['-hcl=raft_snapshot_threshold = 40 raft_snapshot_interval = "1s" raft_trailing_logs = 20'])
         nemesis = Nemesis(agents, random.Random(SEED))

@@ -111,6 +111,7 @@ def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_
 
 
 def test_a_follower_without_memory_stops_and_recovers_every_write(tmp_path: Path) -> None:
+    """A server that went on after an exception in ``apply`` would serve reads that lack acknowledged writes."""
     with Cluster(tmp_path, extra=PATIENT) as cluster:
         cluster.start()
         leader, [follower, _] = cluster.leader(), cluster.followers()

@@ -73,6 +73,7 @@ def events_about(cluster: GossipSimulation, rival: Host) -> list[str]:
 
 @pytest.mark.parametrize(("servers", "clients"), [(2, 0), (3, 0), (5, 0), (3, 6)])
 def test_each_server_of_a_rolling_restart_is_accepted_in_seconds(seed: int, servers: int, clients: int) -> None:
+    """If a new address were refused until the server had been dead for 30 s, each pod would not vote for a minute."""
     cluster = formed(seed, servers, [client_tags(f"client{number}", "dc1", 0) for number in range(clients)])
     for number in range(servers):
         moved = move(cluster, f"m{number}", 100 + number)
@@ -148,6 +149,7 @@ def test_a_known_clone_is_not_accepted_while_the_original_restarts(seed: int) ->
 
 
 def test_the_clone_of_a_paused_server_is_not_accepted(seed: int) -> None:
+    """If silence counted as a move despite an open connection, a clone would vote with a live server's ID."""
     cluster = formed(seed)
     original = cluster.by_name["m0"]
     cluster.pause("m0", 25)
@@ -159,6 +161,7 @@ def test_the_clone_of_a_paused_server_is_not_accepted(seed: int) -> None:
 
 @pytest.mark.parametrize(("servers", "with_original"), [(3, 2), (5, 2), (5, 3), (5, 4)])
 def test_a_clone_beyond_a_partition_is_not_accepted(seed: int, servers: int, with_original: int) -> None:
+    """If silence at the old address counted as a move without witnesses, a clone would vote with a live server's ID."""
     cluster = formed(seed, servers)
     hosts = cluster.alive_hosts()
     clone = start_copy(cluster, hosts[0])

@@ -59,6 +59,7 @@ def test_clusters_that_are_kept_apart_refuse_joins_in_both_directions(role: str)
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_failed_member_that_has_moved_to_consul_is_not_called_back(seed: int) -> None:
+    """If a reconnect told it our members, Consul's agents would send requests to the servers of both clusters."""
     cluster, old, _, new = two_clusters(seed)
     cluster.crash(start(cluster, MOVED, "node", ours=False, join=new).name)
     cluster.run(45.0)
@@ -79,6 +80,7 @@ def test_a_failed_agent_of_consul_that_has_no_servers_is_called_back(seed: int) 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_our_agent_in_the_place_of_a_killed_one_tells_the_old_cluster_nothing(seed: int) -> None:
+    """If a push/pull told our members, Consul's agents would send requests to the servers of both clusters."""
     cluster, old, bystander, new = two_clusters(seed)
     start(cluster, MOVED, "node", ours=False, join=old)
     cluster.run(5.0)

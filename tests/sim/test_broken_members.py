@@ -72,6 +72,7 @@ def _gossip_to_the_living(self: Swim) -> None:
 
 @bug
 def that_we_leave_is_not_contradicted(patch: Patch) -> None:
+    """A running server counts as leaving, and is not added to Raft again."""
     patch.setattr(Serf, "join_intent", lambda self: None)
 
 

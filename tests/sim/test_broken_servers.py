@@ -155,6 +155,7 @@ def a_failed_sync_is_ignored(patch: Patch) -> None:
 
 @bug
 def entries_of_a_newer_version_are_skipped(patch: Patch) -> None:
+    """A server skips a committed entry that it cannot decode, so servers have different data during an upgrade."""
     apply = EntryApplier.apply
 
     def careless(self: EntryApplier, machine: Any, entry: Any, *proposed: Any) -> Any:
@@ -170,11 +171,13 @@ def entries_of_a_newer_version_are_skipped(patch: Patch) -> None:
 
 @bug
 def the_lease_is_not_checked_after_a_pause(patch: Patch) -> None:
+    """A paused leader trusts its expired lease, so a default read returns old data after a failover."""
     patch.setattr(ticks, "LATE_TICKS_MAX", 1e9)
 
 
 @bug
 def late_ticks_are_counted_once(patch: Patch) -> None:
+    """A busy leader's lease lasts too long, so a default read returns old data after a failover."""
     patch.setattr(Raft, "paused_for", lambda self, ticks: None)
 
 
@@ -185,7 +188,9 @@ def sessions_end_in_half_their_time(patch: Patch) -> None:
 
 @bug
 def renewals_are_promised_too_easily(patch: Patch) -> None:
-    """By a leader that may have been replaced, for sessions about to end, whose end may be sent on to the next one."""
+    """A deposed leader acknowledges renewals, also of sessions about to end, and forwards the end of an expired session
+    to the next leader. So a session ends although its renewal was acknowledged.
+    """
     renew = expiry.Expiry.renew
 
     def late(self: expiry.Expiry, session_id: str) -> Any:
@@ -202,12 +207,13 @@ def renewals_are_promised_too_easily(patch: Patch) -> None:
 
 @bug
 def sessions_are_renewed_by_the_lease_alone(patch: Patch) -> None:
-    """A leader has none after it tried in vain to hand over."""
+    """A leader has no lease after a failed leadership transfer, so all locks with a TTL are lost."""
     patch.setattr(RaftLoop, "confirm_leadership", lambda self, done: done(self.lease_is_valid))
 
 
 @bug
 def lock_delays_are_not_kept(patch: Patch) -> None:
+    """A key is locked during its lock-delay, as when a new leader grants locks before it has applied its log."""
     patch.setattr(lock_delays.LockDelays, "start", lambda self, keys, lock_delay_ns, now_s: None)
 
 
@@ -216,6 +222,8 @@ def lock_delays_are_not_kept(patch: Patch) -> None:
 
 @bug
 def default_reads_do_not_wait_for_what_is_committed(patch: Patch) -> None:
+    """The leader serves reads before it has applied all committed entries, so a later read can see an older value."""
+
     def hasty(self: RaftLoop) -> bool:
         return self.leads_and_caught_up and self.core.has_lease()
 
@@ -358,11 +366,14 @@ def snapshots_are_not_synced(patch: Patch) -> None:
 
 @bug
 def a_refused_snapshot_is_sent_again_and_again(patch: Patch) -> None:
+    """The leader keeps sending the same damaged snapshot, so a new server never joins."""
     patch.setattr(SnapshotStore, "verify", lambda self, index: None)
 
 
 @bug
 def a_damaged_snapshot_ends_its_receiver(patch: Patch) -> None:
+    """A new server that receives a damaged snapshot never joins."""
+
     def strict(self: DiskWriter, job: Callable[[], None]) -> Any:
         finished = self._loop.create_future()
 
@@ -397,16 +408,20 @@ def a_lost_log_is_not_noticed(patch: Patch) -> None:
 
 @bug
 def an_exception_in_apply_drops_the_entry(patch: Patch) -> None:
+    """The server lacks an acknowledged write, and still serves consistent reads."""
     patch.setattr(EntryApplier, "_was_dropped_by_releases", lambda self, machine, entry, error: True)
 
 
 @bug
 def the_keys_are_not_hashed(patch: Patch) -> None:
+    """Verification overlooks a table, so replicas differ for good."""
     patch.setattr(digests, "_in_order", lambda rows: digests._in_any_order([], int))
 
 
 @bug
 def a_repair_replaces_nothing(patch: Patch) -> None:
+    """A repair keeps the wrong state, so replicas differ for good."""
+
     async def nothing(self: Snapshotter, meta: SnapshotMeta) -> None:
         return None
 

@@ -134,7 +134,9 @@ def test_a_live_server_refutes_a_forced_leave() -> None:
 @pytest.mark.parametrize("failed", [False, True], ids=["at once", "after they were missed"])
 @pytest.mark.parametrize("power", [False, True], ids=["processes", "machines"])
 def test_islands_of_servers_that_started_while_they_were_cut_off_find_each_other(failed: bool, power: bool) -> None:
-    """Each finds somebody to join on its own side, which ends its joining: what it knew before has to be enough."""
+    """Each server finds a member on its own side, which ends its joining. If it then forgot the other known members,
+    gossip would stay split, and autopilot would remove the smaller part.
+    """
     cluster = Calm(FIVE_SERVERS_SEED)
     assert len(cluster.nodes) == 5
     assert cluster.setting.joins_all

@@ -1,4 +1,7 @@
-"""A run: three servers, two client agents, their users and the nemesis in one runtime."""
+"""A run: three servers, two client agents, their users and the nemesis in one runtime.
+
+The agents have the default timeouts. In one seed of three, an operator keeps saving and restoring snapshots.
+"""
 
 from __future__ import annotations
 

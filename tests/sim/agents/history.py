@@ -2,6 +2,12 @@
 
 The order of the log is the witness for linearizability, so nothing has to be searched. Restores and recoveries add a
 version too: positions in the history only grow, even where indexes begin again.
+
+- Reads, blocking queries and acknowledged writes are linearizable, at every agent.
+- No write or restore is applied twice, and none that was refused with ``No cluster leader`` is applied.
+- A watcher's index goes back only after a restore or a recovery.
+- A stream's snapshot is the state at its index, and each event is the very next change, or a ``reset``.
+- A stale read is at most a second older than its ``X-Consul-LastContact`` says.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""While two of three servers are healthy, nobody waits for longer than a bound."""
+"""While two of three servers are healthy, nobody waits for longer than a bound.
+
+At a client agent, a read and a write that began within the bound have succeeded, every watcher and stream reader knows
+all older changes, and no blocking query fails. The same holds at the servers, including one with a sick disk or the
+fault ``late``. There, a stream reader tries the servers in turn, and waits as ``retry:`` says. Nothing is expected
+during a recovery.
+"""
 
 from __future__ import annotations
 

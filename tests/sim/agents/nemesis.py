@@ -1,5 +1,11 @@
 """Makes one server sick, heals it, and waits until the cluster is healthy again. So a healthy quorum always exists,
 except during a recovery by ``peers.json``.
+
+cut-off, deaf, mute              it loses the other servers in both directions, inwards, or outwards
+late, very-late                  it gets the other servers' messages 0.8 s late, or 2 to 6 s
+full-disk, slow-disk, hung-disk  it cannot write, takes up to 4 s for a write, or finishes none
+paused, killed, power-loss       it stands still, dies, or goes silent and loses what was not synced
+peers-json                       it misses some writes, survives alone, is recovered, and gets two empty servers
 """
 
 from __future__ import annotations

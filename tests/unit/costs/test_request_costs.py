@@ -1,6 +1,7 @@
-"""The work of the most frequent requests stays at its budget (docs/design/ci.md, "Budgets of requests").
+"""The work of the most frequent requests stays at its budget (docs/design/testing.md, "Budgets of requests").
 
-Three whole server agents run on virtual time, and get HTTP requests as bytes. The work of all three counts.
+Three whole server agents without ACLs run on virtual time, and the leader gets HTTP requests as bytes. All that the
+three run in pyconsul/ counts. Work in C, in the standard library and on real sockets does not.
 """
 
 import asyncio

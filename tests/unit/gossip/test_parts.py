@@ -209,6 +209,7 @@ def test_replay_folds_lines() -> None:
 
 
 def test_replay_ignores_truncated_addresses() -> None:
+    """A power cut can damage lines. Resolving them as host names would delay the join of the valid addresses."""
     broken = [
         "\0" * 9,
         "10.0.0.\0" + ":8301",

@@ -113,6 +113,7 @@ def test_the_last_record_of_a_member_wins() -> None:
 
 
 def test_members_are_synced_and_clocks_are_not() -> None:
+    """If a crash lost the known members, gossip would stay split after a restart during a partition."""
     context = GossipContext(seeded_random(1))
     recorder = Recorder(context, Restored({}), 0)
     recorder.alive("p1", "10.0.0.1:8301")

@@ -124,7 +124,9 @@ def test_we_refute_that_we_leave(bench: Bench) -> None:
 
 
 def test_a_leave_intent_that_passed_us_by_is_refuted_when_states_are_exchanged(bench: Bench) -> None:
-    """Others who heard it, and met us only then, hold us for leaving until we say something newer."""
+    """A member that was cut off has missed the intent. Unless it refutes it, the others count a running server as
+    leaving, and do not add it to Raft again.
+    """
     bench.meet(1)
     merged(bench, SerfState(20, {"me": 20, "p1": 1}, (), 0, (), 0))
     bench.forget()
@@ -138,6 +140,7 @@ def test_a_leave_intent_that_passed_us_by_is_refuted_when_states_are_exchanged(b
 
 
 def test_of_two_intents_at_one_time_the_members_own_counts(bench: Bench) -> None:
+    """If the first intent with a Lamport time won, a running server could count as leaving and stay out of Raft."""
     bench.meet(1)
     bench.hear_serf(LeaveIntent(17, "p1"))
     merged(bench, SerfState(17, {"p1": 17}, (), 0, (), 0))
@@ -168,7 +171,9 @@ def test_we_refute_that_we_leave_at_the_time_at_which_we_said_that_we_stay(bench
 
 
 def test_a_leave_heard_from_a_state_is_no_newer_than_its_refutation(bench: Bench) -> None:
-    """p1 was told to leave at 11 and stays since 12, which the one whom we ask first did not hear."""
+    """p1 was told to leave at 11 and refuted that at 12, which our first push/pull partner has missed. If the leave got
+    the later Lamport time, a running server would count as leaving and stay out of Raft.
+    """
     merged(bench, SerfState(13, {"p1": 11}, ("p1",), 0, (), 0))
     bench.meet(1)
     assert (bench.member("p1").status, bench.member("p1").status_ltime) == (LEAVING, 11)
@@ -200,6 +205,7 @@ def test_a_member_that_is_told_to_leave_and_stays_is_told_again(bench: Bench) ->
 
 
 def test_a_pruned_member_that_contradicts_too_late_is_a_member_again(bench: Bench) -> None:
+    """Otherwise a running server that was pruned by mistake would stay unknown, and out of Raft."""
     bench.meet(1, 2)
     bench.hear_serf(LeaveIntent(30, "p1", prune=True))
     timings = bench.core.swim.timings

@@ -11,6 +11,9 @@ from tests.unit.net.transports import LOGGER, transport
 
 
 async def test_messages_arrive_and_a_lost_connection_is_reported() -> None:
+    """On both event loops: uvloop's transports are no ``asyncio.Transport``, and code that expects one would leave the
+    servers without connections.
+    """
     sender, _, lost = transport()
     receiver, received, _ = transport()
     listener = Listener(LOGGER)

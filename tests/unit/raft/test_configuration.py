@@ -147,7 +147,9 @@ def test_4_2_1_a_server_gets_no_vote_before_it_follows_the_log() -> None:
 
 @pytest.mark.parametrize("change", [RemoveServer("b"), DemoteVoter("b"), RemoveServer("a")])
 def test_a_vote_is_not_taken_away_while_the_rest_would_need_an_empty_server(change: MembershipChange) -> None:
-    """An empty one votes for nobody who may lack what it confirmed once: after a failure nobody could be elected."""
+    """A server that has never heard from a leader votes for nobody who may lack what it once acknowledged. If the
+    quorum needed its vote, the next failover would elect no leader.
+    """
     bench = Bench().lead(settle=False).ack("b")
     with pytest.raises(RetryError, match=f"without the vote of {change.id}, a majority needs servers that do not"):
         bench.raft.propose_configuration(change)
@@ -189,6 +191,9 @@ def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed_withou
 
 
 def test_4_2_2_a_server_whose_removal_is_not_committed_may_stand() -> None:
+    """A leader that has demoted itself may be the only one with that entry. If it could not stand for election, there
+    would be no leader after a restart of all servers.
+    """
     entries = [*log_of(), Entry(1, 2, CONFIG, encode_configuration(members("b", "c")))]
     bench = Bench(entries=entries)
     bench.raft.campaign()

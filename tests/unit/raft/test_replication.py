@@ -197,6 +197,7 @@ def test_a_late_refusal_does_no_harm() -> None:
 
 
 def test_an_emptied_server_does_not_cause_a_storm() -> None:
+    """If the leader probed a follower with an emptied disk without end, that follower would never catch up."""
     bench = followed()
     sent = 0
     for _ in range(10):

@@ -94,6 +94,7 @@ def test_a_lost_chunk_is_asked_for_again_from_the_last_answer() -> None:
 
 
 def test_a_silent_follower_is_sent_no_chunk_until_it_answers_again() -> None:
+    """A leader that kept its log for a follower that died during the transfer would fill its memory and disk."""
     bench = compacted()
     bench.raft.step(SnapshotReply("c", "a", 2, 10, 100, False))
     for _ in range(50):
@@ -243,6 +244,7 @@ def test_a_damaged_snapshot_is_fetched_again() -> None:
 
 
 def test_each_failed_snapshot_makes_the_next_pause_twice_as_long() -> None:
+    """Without backoff, a follower that has no room for the snapshot would keep the network busy fetching it."""
     bench = Bench()
     taken = []
     for tick in range(2000):

@@ -46,7 +46,7 @@ async def value(server: ConsensusServer, key: bytes, mode: ReadMode = ReadMode.D
 
 
 async def test_a_server_that_was_asked_for_its_vote_is_not_bootstrapped(cluster: Cluster) -> None:
-    """The servers that have bootstrapped may reach it with their election before it comes to bootstrap itself."""
+    """A vote request can reach a server before its own bootstrap. Retrying that would log an error every second."""
     server = await cluster.start(0)
     raft = server.raft
     raft.receive([msgspec.msgpack.encode(VoteRequest("other", raft.core.id, 3, 1, 1, True))])
@@ -270,6 +270,7 @@ async def test_a_leader_counts_as_in_contact_for_as_long_as_it_leads(cluster: Cl
 async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """If a newer snapshot stalled the transfer, the follower would stay behind."""
     await cluster.start_voters()
     follower = next(server for server in cluster.running if not server.consensus.is_leader)
     away, known = cluster.servers.index(follower), follower.raft.core.last_index

@@ -74,7 +74,7 @@ def test_a_session_ends_after_twice_its_ttl_without_renewal(bench: Bench) -> Non
 
 
 def test_a_session_whose_end_is_on_its_way_cannot_be_renewed(bench: Bench) -> None:
-    """A renewal that was acknowledged would be broken by the entry that is in the log already."""
+    """The uncommitted entry in the log would end the session although its renewal was acknowledged."""
     bench.pass_time(20.1)
     assert bench.expiry.renew(ID) is None
     command, done = bench.written.pop()
@@ -92,7 +92,9 @@ def test_when_the_end_could_not_be_replicated_the_session_goes_on(bench: Bench) 
 
 
 def test_when_it_is_not_known_whether_the_end_was_replicated_the_session_is_given_up(bench: Bench) -> None:
-    """As when the disk is full: the entry is in the log of this leader and may be committed yet."""
+    """With a full disk, the entry is in the leader's log and may yet be committed. It would then end a session whose
+    renewal was acknowledged.
+    """
     bench.pass_time(20.1)
     _, done = bench.written.pop()
     done(LeadershipLostError())

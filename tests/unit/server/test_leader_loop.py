@@ -71,6 +71,7 @@ async def leading(
 
 
 async def test_a_leader_on_a_full_disk_goes_on_and_writes_the_first_configuration_of_autopilot_later() -> None:
+    """If the failed write stopped all the leader's duties, the catalog would show failed members as alive."""
     machine = StateMachine(Store())
     tried: list[str] = []
     written = asyncio.Event()

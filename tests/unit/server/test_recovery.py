@@ -194,6 +194,7 @@ def term_after_recovery(folder: Path, term: int, peers: str) -> int:
 
 @pytest.mark.parametrize("term", [2, TERM_GAP - 1, TERM_GAP, 7 * TERM_GAP + 5])
 def test_a_recovery_skips_the_terms_that_the_lost_majority_may_have_used(tmp_path: Path, term: int) -> None:
+    """If a term were reused, different entries would pass for equal, or a server that returns late be elected."""
     assert term + TERM_GAP <= term_after_recovery(tmp_path, term, PEERS) < term + 3 * TERM_GAP
 
 

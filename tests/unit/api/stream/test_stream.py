@@ -323,6 +323,7 @@ MISSED = {
 
 @pytest.mark.parametrize(("commands", "resets"), MISSED.values(), ids=MISSED)
 async def test_a_resume_shows_no_former_value_that_the_history_lacks(server, follow: Follow, commands, resets) -> None:
+    """Otherwise a former secret would be readable through a stream."""
     for each in (*commands, KVSet(b"a/last", b"")):
         server.apply(each)
     reader = await follow(server, "kv=a/&index=10")
