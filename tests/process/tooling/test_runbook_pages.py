@@ -1,0 +1,72 @@
+"""The runbook covers each alert, and quotes messages as the source has them, so that operators can search for them."""
+
+from __future__ import annotations
+
+import ast
+import re
+
+import pytest
+
+from tests.support.paths import ROOT
+
+REFERENCE = ROOT / "docs/reference"
+RUNBOOK = (REFERENCE / "repair.md").read_text(encoding="utf-8")
+
+
+def string_literals(node: ast.AST) -> list[str]:
+    """The strings below ``node``, without docstrings. Each field of an f-string becomes an ellipsis."""
+    match node:
+        case ast.Expr(value=ast.Constant()):
+            return []
+        case ast.Constant(value=str(text)):
+            return [text]
+        case ast.Constant(value=bytes(data)):
+            return [data.decode("latin-1")]
+        case ast.JoinedStr(values=parts):
+            return ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in parts)]
+    return [text for child in ast.iter_child_nodes(node) for text in string_literals(child)]
+
+
+@pytest.fixture(scope="module")
+def source_strings() -> str:
+    files = [*(ROOT / "pyconsul").rglob("*.py"), *(ROOT / "cli/pyconsul_cli").rglob("*.py")]
+    return "\n".join(text for file in files for text in string_literals(ast.parse(file.read_bytes())))
+
+
+def quoted_messages(page: str) -> list[str]:
+    """The code spans in symptoms, in table columns named "message", and after verbs such as "logs"."""
+    places = re.findall(r"\b(?:logs|says?|reports|exits with|to start with)\s+(`[^`]+`)", page)
+    for block in page.split("\n\n"):
+        if block.startswith("**Symptom:**"):
+            places.append(block)
+        elif block.startswith("| message |"):
+            places += [row.split("|")[1] for row in block.splitlines()]
+    return [" ".join(span.split()) for place in places for span in re.findall(r"`([^`]+)`", place)]
+
+
+@pytest.mark.parametrize("page", ["repair.md", "errors.md", "recovery.md", "operator.md"])
+def test_quoted_messages_exist_in_the_source(page: str, source_strings: str) -> None:
+    messages = quoted_messages((REFERENCE / page).read_text(encoding="utf-8"))
+    assert messages
+    missing = [message for message in messages if message not in source_strings]
+    assert missing == []
+
+
+def test_the_runbook_lists_each_alert_with_the_section_that_its_rule_links() -> None:
+    rules = (ROOT / "packaging/monitoring/alerts.yml").read_text(encoding="utf-8")
+    shipped = zip(re.findall(r"- alert: (\w+)", rules), re.findall(r"runbook: \S+#(\S+)", rules), strict=True)
+    rows = re.findall(r"(?m)^\| \[.+\]\(#(\S+)\) \|(.+)", RUNBOOK)
+    assert {alert: section for section, cell in rows for alert in re.findall(r"Pyconsul\w+", cell)} == dict(shipped)
+
+
+def test_each_runbook_section_has_a_symptom_a_check_with_a_command_and_a_remedy() -> None:
+    for section in RUNBOOK.split("\n## ")[1:]:
+        assert re.findall(r"(?m)^\*\*(\w+):\*\*", section) == ["Symptom", "Check", "Remedy"], section
+        check = section.partition("**Check:**")[2].partition("**Remedy:**")[0]
+        assert re.search(r"`(pyconsul|journalctl|ss) ", check), section
+
+
+def test_runbook_sections_that_messages_name_exist(source_strings: str) -> None:
+    named = set(re.findall(r'"([^"\n]+)" in docs/reference/repair\.md', source_strings))
+    assert named
+    assert named <= set(re.findall(r"(?m)^## (.+)", RUNBOOK))
