@@ -117,7 +117,8 @@ def register_service(agent: AgentProcess, service: str, status: str, tags: list[
     url = "http://10.1.1.1/"
     output = f'Get "{url}": dial tcp 10.1.1.1:80: connect: connection refused'
     if status != "critical":
-        output = f"HTTP GET {url}: 200 OK Output: {service} is there"
+        response = "429 Too Many Requests" if status == "warning" else "200 OK"
+        output = f"HTTP GET {url}: {response} Output: {service} is there"
     check = {"CheckID": f"service:{service}", "Name": f"{service} answers", "Status": status, "ServiceID": service}
     body = {
         "Node": "outside",

@@ -1,7 +1,7 @@
-"""Pictures of every page, light and dark, at a desktop's and a phone's width, for docs/images.
+"""Pictures of every page, light and dark, at a desktop's and a phone's width.
 
-PYCONSUL_SCREENSHOTS names the folder to write them to; without it they are only taken. They are for people to look at:
-nothing compares their pixels.
+They are written to build/screenshots, which Git ignores, or to the folder that PYCONSUL_SCREENSHOTS names. They are for
+people to look at: nothing compares their pixels. Copy one to docs/images only if a page shows it.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import pytest
 
 from tests.kit.processes import Cluster, call_api
 from tests.support.browser_settings import DESKTOP
+from tests.support.paths import ROOT
 from tests.ui.seeding import DN, LOCK_FLAGS, put, register_engine, seed_docker, seed_examples
 from tests.ui.site_under_test import BrowserTab
 
@@ -77,8 +78,9 @@ def shown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster.assert_no_tracebacks()
 
 
-def test_pictures_of_every_page(browser: Any, shown: Cluster, tmp_path: Path) -> None:
-    folder = Path(os.environ.get("PYCONSUL_SCREENSHOTS") or tmp_path)
+def test_pictures_of_every_page(browser: Any, shown: Cluster) -> None:
+    folder = Path(os.environ.get("PYCONSUL_SCREENSHOTS") or ROOT / "build" / "screenshots")
+    folder.mkdir(parents=True, exist_ok=True)
     with BrowserTab(browser, shown.agents[0].http_url, DESKTOP) as site:
 
         def take(name: str, whole: bool = True) -> None:
