@@ -89,6 +89,7 @@ export function useCatalog(): { catalog: Catalog | undefined; error: Error | nul
     if (unknown) dumps.value = true;
     if (data.peek()?.catalog.partial) partly.value = true; // `catalog` may be that of the token before
   });
+  // The earliest build of 0.1.0 has neither endpoint.
   if (dumps.value && status.value === 404) return { catalog, error: new Error("The servers are too old for this page: upgrade them") };
   return { catalog, error: unknown ? null : error.value };
 }

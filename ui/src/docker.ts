@@ -1,5 +1,7 @@
 // What Docker engines keep in the store, decoded: engines, overlay networks, endpoints. What is damaged the agent tells
-// (damages.ts). Shapes: docs/design/docker.md, "Keys". A value of an unknown shape becomes a problem of its row.
+// (damages.ts). Shapes: pyconsul/docker/scan.py. A value of an unknown shape becomes a problem of its row.
+//
+// An engine registers as docker/nodes/HOST:PORT, and is alive while a session holds that key.
 import { computed, effect, signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { call } from "./api";

@@ -12,6 +12,7 @@ export const isErasable = (path: string): boolean => isAddressable(path) && !isI
 
 /** False: it is not as `seen` any more. A folder has no check-and-set, so it is compared just before. */
 async function erase(path: string, recurse: boolean, seen: Map<string, number>): Promise<boolean> {
+  // A key that is written between these two requests is deleted too.
   if (recurse && (await collect([path])).some(({ Key, ModifyIndex }) => seen.get(Key) !== ModifyIndex)) return false;
   const { data } = await call<boolean>("DELETE", keyUrl(path, "erase"), { query: recurse ? { recurse: "" } : { cas: seen.get(path) ?? 0 } });
   return data === true;

@@ -1,4 +1,7 @@
 // Intentions: which one decides a connection, and how to write one without losing what the web UI does not edit.
+//
+// A write names one source, so the rest of the destination's config entry stays. Intentions of cluster peers are never
+// written; but if the primary runs Consul, a write for a local service may hit a peer's source of the same name.
 import { call } from "./api";
 import { type Live, useLive } from "./live";
 import { type Ends, parseIntentionId } from "./paths";

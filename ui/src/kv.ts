@@ -55,6 +55,8 @@ export function keyRequest(key: string): Request {
 }
 
 // Pages. Servers of Consul and of older releases ignore `page-size` and `after`, and return the whole list.
+// An agent that forwards it unchanged gives the tab one long page. An agent that cuts the page out of the list saves
+// the tab that work, but not the server.
 
 export const PAGE_SIZE = 2000;
 

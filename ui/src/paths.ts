@@ -2,6 +2,14 @@
 //
 // A key is any string, so its segments are percent-encoded one by one; keys with an empty, "." or ".." segment are
 // named by ?key= or ?folder=, because proxies and browsers change such paths.
+//
+// The paths are those of Consul's UI, so that its bookmarks work:
+//   DC/kv/FOLDER/                 a folder. Without the slash: the folder if it has keys, otherwise the key
+//   DC/kv/KEY/edit                a key
+//   DC/kv/FOLDER/create           a new key; also with two slashes before `create`
+//   DC/intentions/ID              ID is `create`, a legacy ID, or default:default:SOURCE:default:default:DESTINATION
+//   DC/intentions?from=A&to=B     whether A may call B (the query is pyconsul's own)
+//   DC/services/NAME/intentions   the intentions that apply to a service
 
 export type Route =
   | { page: "start" }

@@ -1,4 +1,4 @@
-// Networks that Docker engines share by pyconsul's plugin, as it stores them (docs/design/docker-network.md).
+// Networks that Docker engines share by pyconsul's plugin, as it stores them (docs/design/docker.md).
 import { asText, fromBase64 } from "./bytes";
 import { SHARED, useThere } from "./docker";
 import { joinWords, shellWord } from "./format";

@@ -1,4 +1,6 @@
 // Creates, changes and deletes one intention. Each write reads first, to notice what others have written meanwhile.
+//
+// In a secondary datacenter, that read comes from the replica, while the write goes to the primary.
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { defaultPolicy, errorText } from "../api";

@@ -1,4 +1,6 @@
 // The past of keys: what changed with its values side by side, and ways back, also for what was deleted.
+//
+// The list of deleted keys is not paged, and the servers may search the folder's whole history for it.
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { errorText } from "../api";

@@ -1,4 +1,6 @@
 // The folders as a tree beside the list: read when a branch is opened, folders only.
+//
+// A branch shows only the folders on its first page of names, and the way to the open folder.
 import { signal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { formatNumber } from "../format";

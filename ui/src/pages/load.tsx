@@ -1,4 +1,8 @@
 // Who loads the servers, and what takes their memory.
+//
+// Measuring costs the servers CPU time, so a paused or hidden page does not measure. The query parameters `duration`,
+// `server` and `prefix` define the measurement; a longer one finds rare requests and slow growth. `tab`, `by` and
+// `sort` only rearrange the last measurement. The web UI's own requests are listed like any others.
 import type { ComponentChildren, JSX } from "preact";
 import { formatBytes, formatNumber, formatTime } from "../format";
 import { paused } from "../live";
