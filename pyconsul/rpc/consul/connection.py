@@ -1,4 +1,8 @@
-"""The server side of a connection on which a Consul agent calls RPC methods."""
+"""The server side of a connection on which a Consul agent calls RPC methods.
+
+A blocking query ends when the agent closes its stream. Incomplete calls and calls that wait behind another on their
+stream both count as buffered input, but only incomplete ones have a time limit.
+"""
 
 from __future__ import annotations
 

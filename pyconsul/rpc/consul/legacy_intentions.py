@@ -1,4 +1,9 @@
-"""Lists intentions for Consul before 1.9, whose secondary datacenters replicate them by their IDs and hashes."""
+"""Lists intentions for Consul before 1.9, whose secondary datacenters replicate them by their IDs and hashes.
+
+Snapshots cannot serve all versions in this way: Consul 1.8 crashes on ``service-intentions``, and pyconsul 0.2.0
+ignores legacy records. A restore converts legacy intentions and tokens before they enter the log, so that servers of
+all versions apply the same rows (state/archive/).
+"""
 
 from __future__ import annotations
 

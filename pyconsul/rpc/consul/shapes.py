@@ -1,6 +1,8 @@
 """Converts JSON responses to the MessagePack of RPC replies: the same fields, of which a few have another type.
 
 Each function changes the value that it gets.
+
+In a reply, durations are numbers, values are bytes, and times are packed. An agent takes a missing field as empty.
 """
 
 from __future__ import annotations

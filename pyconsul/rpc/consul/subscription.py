@@ -1,4 +1,8 @@
-"""``subscribe.StateChangeSubscription/Subscribe``: streams a snapshot of a service's instances, then each change."""
+"""``subscribe.StateChangeSubscription/Subscribe``: streams a snapshot of a service's instances, then each change.
+
+The agent answers from the view that it builds of these events. So the server must end the subscription when the token's
+permissions change or a snapshot is restored.
+"""
 
 from __future__ import annotations
 

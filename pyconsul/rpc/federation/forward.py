@@ -1,4 +1,8 @@
-"""Forwards a request with ``?dc=`` to that datacenter's servers by RPC, and renders the reply as HTTP."""
+"""Forwards a request with ``?dc=`` to that datacenter's servers by RPC, and renders the reply as HTTP.
+
+Consul's RPC errors are texts without a status. So this server runs the handler's own parsers first, and a row of the
+method table recognizes "not found" by its text (``on_error``). Most other errors of a remote server become a 500.
+"""
 
 from __future__ import annotations
 
