@@ -1,4 +1,17 @@
-"""A scan of all of Docker's network keys at one moment, grouped by type."""
+"""A scan of all of Docker's network keys at one moment, grouped by type.
+
+The keys below ``docker/network/v1.0/`` hold JSON:
+
+- ``network/ID/``: name, driver, subnet and gateway, as JSON nested in strings. ``inDelete`` is set during its removal.
+- ``endpoint_count/ID/``: ``{"Count":N}``, the number of endpoints according to Docker.
+- ``endpoint/ID/ID/``: a container's connection to a network: name, address, MAC, and host (``locator``, without a
+  port).
+- ``overlay/network/ID/``: encryption, and each subnet's gateway and VXLAN ID, which is 0 before the first container.
+  Old engines store a bare list.
+- ``idm/vxlan-id/``: the VXLAN IDs in use.
+- ``ipam/default/config/GlobalDefault/``: the address pools in use.
+- ``ipam/default/data/GlobalDefault/SUBNET/``: a pool's addresses in use (numberset.py).
+"""
 
 from __future__ import annotations
 

@@ -76,7 +76,11 @@ def probes_with(tls: CheckTls) -> dict[str, Probe]:
 
 
 def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None:
-    """Raises CallerError (500) for a kind of check that is disabled or cannot run here."""
+    """Raises CallerError (500) for a kind of check that is disabled or cannot run here.
+
+    The status of a check that cannot run would mean nothing. Scripts are disabled by default because whoever registers
+    one can run programs as the agent's user; stored script checks are then skipped, too.
+    """
     probe = PROBES.get(definition.kind)
     if probe is None:
         return  # TTL and alias checks: nothing to run

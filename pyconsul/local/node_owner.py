@@ -2,6 +2,14 @@
 
 The catalog refuses a node whose name another ID holds. That is not enough: a clone of a machine has the same ID, and a
 token may be allowed to remove services but not to write the node. docs/design/agent-services.md, "Name conflicts".
+
+Whether the agent writes depends on the catalog's node:
+
+- It has another ID: only if there is no rival, and ``serfHealth`` is critical or missing.
+- It has this ID or none, and another address: under the same condition, or if there is no rival and this agent was the
+  owner. An agent that has moved waits until the leader has registered its new address.
+- It has this ID or none, and this address: yes; but with a rival on the same host, only if this agent was the owner.
+- It is missing, or hidden from the agent's token: if there is no rival, or if this agent was the owner.
 """
 
 from __future__ import annotations

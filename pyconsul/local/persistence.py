@@ -73,7 +73,10 @@ class LocalFiles:
         return {each.check_id: each for each in self._read_all(self._reports, SavedReport)}
 
     def save_report(self, report: SavedReport) -> None:
-        """Most updates repeat the previous one. Then only the digits of the time are overwritten, without fsync."""
+        """Most updates repeat the previous one. Then only the digits of the time are overwritten, without fsync.
+
+        After a power cut, the stored time may therefore be that of an earlier update.
+        """
         data = msgspec.json.encode(msgspec.structs.replace(report, until=float(math.ceil(report.until))))
         path = self._reports / _name(report.check_id)
         try:

@@ -1,7 +1,7 @@
 """The agent's services and checks in memory, with a record of what still has to be written to the catalog.
 
 No IO; the time is passed in as monotonic seconds. Changes are remembered in ``dirty_…`` and ``removed_…`` until the
-catalog has them. Unlike in the catalog, IDs and names are case-sensitive.
+catalog has their current version. Unlike in the catalog, IDs and names are case-sensitive.
 """
 
 from __future__ import annotations
@@ -225,6 +225,8 @@ class LocalState:
     def set_status(self, check: LocalCheck, status: str, output: str, now: float) -> None:
         """Records a result. A new status is synced at once, and so is the first output of a check that fails from the
         start. A change of the output alone is deferred.
+
+        The delay is half to one and a half times ``check_update_interval``.
         """
         if status != CRITICAL:
             check.critical_since = None

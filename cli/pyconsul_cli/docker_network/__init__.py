@@ -2,4 +2,5 @@
 
 It keeps its state in the KV store, and connects containers by VXLAN, optionally inside WireGuard. The commands use
 ``daemon`` to run it, ``installation`` and ``cleanup`` to install and remove it, and ``dns_probe`` for its status.
+The design is in docs/design/docker.md.
 """

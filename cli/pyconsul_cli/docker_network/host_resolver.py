@@ -3,6 +3,8 @@
 
 /etc/resolv.conf is reloaded whenever it changes. A resolver on the host's loopback works here, although no container
 could reach it directly.
+
+Listing the host's resolvers in daemon.json would not do, because Docker keeps those until it is restarted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Maps the engine's network IDs to overlay networks, in a file, since the engine keeps its networks over restarts."""
+"""Maps the engine's network IDs to overlay networks, in a file, since the engine keeps its networks over restarts.
+
+A starting engine requests its containers' addresses before it answers any request, so the plugin cannot ask it for this
+mapping. This is the only file that the running plugin writes.
+"""
 
 from __future__ import annotations
 

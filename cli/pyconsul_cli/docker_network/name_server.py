@@ -4,6 +4,9 @@ Docker's embedded DNS knows only its host's containers, and forwards other quest
 of them is ADDRESS. Each network has that address in its own namespace, so the socket that receives a question
 determines its scope. An unknown name is forwarded to the host's resolver, or refused, so that Docker tries its next
 server.
+
+Docker would not try its next server after NXDOMAIN. Unknown names are refused to containers with only internal
+networks, to other hosts of the LAN, and to all containers if the administrator has chosen servers in daemon.json.
 """
 
 from __future__ import annotations

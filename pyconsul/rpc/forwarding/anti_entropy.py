@@ -1,4 +1,7 @@
-"""The RPC methods for anti-entropy: client agents use them to sync their services and checks to the catalog."""
+"""The RPC methods for anti-entropy: client agents use them to sync their services and checks to the catalog.
+
+The network coordinate needs no method: a client agent sends it as a forwarded HTTP request.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,8 @@ Then the next server is tried; after all have failed, there is a backoff. A requ
 ``rpc_hold_timeout`` has passed since its first failure. Reads and session renewals are always retried. Another write
 that may have reached the log is never retried, because it might be applied twice. A request for a route that the server
 lacks goes to a newer server.
+
+As in Consul, errors that a server finds get the prefix ``rpc error making call: ``, except for ``No cluster leader``.
 """
 
 from __future__ import annotations

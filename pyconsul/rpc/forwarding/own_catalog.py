@@ -1,4 +1,7 @@
-"""Reads the catalog for a server's own anti-entropy: at the leader while the server cannot keep up."""
+"""Reads the catalog for a server's own anti-entropy: at the leader while the server cannot keep up.
+
+The read at the leader uses the agent token.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The HTTP API of a client agent: ``/v1/agent/…`` is served locally, everything else is forwarded to a server.
+"""The HTTP API of a client agent: ``agent_local`` endpoints are served here, all others are forwarded to a server.
 
 Paths, methods, blocked endpoints and allowed networks are checked before forwarding.
 """

@@ -1,4 +1,4 @@
-"""The messages with which a server keeps the materialized view of a client agent current (docs/design/views.md).
+"""The messages with which a server keeps the materialized view of a client agent current (docs/design/clients.md).
 
 | method | argument | replies |
 |---|---|---|

@@ -1,7 +1,17 @@
-"""Serves blocking queries of a service's health from a client agent's views (docs/design/views.md).
+"""Serves blocking queries of a service's health from a client agent's views (docs/design/clients.md).
 
 A query is answered only by an update that arrives after it. So each response has the server's index and headers, and
 follows the server's check of the token. Whatever a view cannot do as a server would is forwarded.
+
+A query needs a barrier:
+
+- on arrival, if it is a default or ``consistent`` read. The barrier is usually confirmed long before the next change.
+- on arrival, if it has ``max_stale``. It is forwarded if an update is older than that bound.
+- if it is ``stale``, only when the view is already ahead of its ``index``.
+- in every mode, when its ``wait`` is over.
+
+tests/unit/rpc/forwarding/test_views.py compares responses with the server's after random changes of catalog and ACLs.
+The simulator of whole agents checks linearizability and progress under faults.
 """
 
 from __future__ import annotations

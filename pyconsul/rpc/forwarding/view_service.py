@@ -1,4 +1,7 @@
-"""Keeps the materialized views of client agents current, from this server's change feed (docs/design/views.md)."""
+"""Keeps the materialized views of client agents current, from this server's change feed.
+
+Design: docs/design/clients.md, "Materialized views".
+"""
 
 from __future__ import annotations
 

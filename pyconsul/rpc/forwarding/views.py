@@ -1,7 +1,7 @@
 """A client agent's materialized views: copies of a service's instances that a server keeps current.
 
 A view never reconnects. Once it has ended, its queries open another one or are forwarded (view_queries.py).
-Design: docs/design/views.md.
+Design: docs/design/clients.md.
 """
 
 from __future__ import annotations

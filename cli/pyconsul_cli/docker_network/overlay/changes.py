@@ -105,7 +105,10 @@ def set_gateway(view: View, vni: int, address: str) -> list[RepairWrite]:
 
 
 def subnet6(wanted: str, random: int) -> str:
-    """The ``wanted`` IPv6 subnet or, if that is "", a random unique local one."""
+    """The ``wanted`` IPv6 subnet or, if that is "", a random unique local one.
+
+    It is not reserved, because the engine reveals only later which IPv4 subnet belongs to the same network.
+    """
     return str(_subnet(wanted, IPv6Network) if wanted else pools.private_subnet6(random))
 
 

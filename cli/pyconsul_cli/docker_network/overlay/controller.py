@@ -172,7 +172,11 @@ class Controller:
             await self.network_removed(vni)
 
     async def network_removed(self, vni: int) -> None:
-        """The user has removed it here. If other hosts' containers use it, it stays, and ``reconcile`` recreates it."""
+        """The user has removed it here. If other hosts' containers use it, it stays, and ``reconcile`` recreates it.
+
+        The engine ignores errors of a removal. The containers of a host that is rebooting do not count, but they share
+        the network again when they start.
+        """
         try:
             await self._change(lambda view: (changes.remove_network(view, vni), None))
         except NetworkInUseError as reason:

@@ -3,6 +3,9 @@
 PREFIX/networks         all networks
 PREFIX/endpoints/VNI    a network's endpoints, by address
 PREFIX/hosts/NAME       a host; a session holds the key while it is alive
+
+Adding an endpoint changes ``endpoints/VNI``, and removing the network deletes that key, so check-and-set lets only one
+of the two succeed. A container with an IPv6 address has two entries there.
 """
 
 from __future__ import annotations
