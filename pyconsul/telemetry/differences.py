@@ -11,17 +11,17 @@ DIFFERENT = {
         "healthy cluster shows 0, and Consul's threshold of 200 ms applies. The resolution is 50 ms times "
         "`raft_multiplier`."
     ),
-    "raft.leader.oldestLogAge": "Log entries have no time, so the age is at most the time since the server's start.",
+    "raft.leader.oldestLogAge": "Log entries have no timestamp, so the age is at most the server's uptime.",
     "raft.thread.main.saturation": (
         "Raft shares its thread with all requests, so these count too. Time spent waiting for a processor does not."
     ),
-    "raft.peers members.*": "More agents report them: every server the peers, and every agent the members.",
-    "autopilot.*": "A follower reports what the leader has found, and nothing under a leader older than 0.4.0.",
+    "raft.peers members.*": "Every server reports `raft.peers`, and every agent `members.*`.",
+    "autopilot.*": "A follower reports the leader's values, or none if the leader is older than 0.4.0.",
     "runtime.alloc_bytes runtime.sys_bytes runtime.num_goroutines": (
         "Python has neither Go's heap nor goroutines. They show resident memory and threads, and need other thresholds."
     ),
     "catalog.register catalog.deregister session.apply": (
-        "They are measured in the log, so they include the leader's own writes, for members and expired sessions."
+        "They are measured at the Raft log, so they include the leader's own writes for members and expired sessions."
     ),
     "session.renew": "It is measured at the server that received the request, not at the leader.",
     "fsm.prepared-query": "One command creates and updates a query, so `op` is `set` for both.",
@@ -38,19 +38,19 @@ ABSENT = {
     "raft.boltdb.* raft.wal.* raft.logstore.*": (
         "The log has its own storage engine. See `raft.leader.dispatchLog` and `raft.verification.*`."
     ),
-    "rpc.rate_limit.log_dropped": "A request limit is logged once in 10 s, and not for each request.",
+    "rpc.rate_limit.log_dropped": "An exceeded limit is logged once in 10 s, so no log lines are dropped.",
     "go_* runtime.malloc_count runtime.free_count": "They describe Go's runtime.",
     "*peering* *federation* xds.* leader.replication.namespaces.* *billable_service_instances": (
-        "Cluster peering, federation states, xDS, namespaces and licences do not exist here."
+        "pyconsul has no cluster peering, federation states, xDS, namespaces or licences."
     ),
     "catalog.service.* catalog.connect.* health.service.* health.connect.* serf.events.*": (
-        "Their labels or names are chosen by clients, so their number has no bound. See `api.http` and `serf.events`."
+        "Clients choose their labels or names, so their cardinality has no bound. See `api.http` and `serf.events`."
     ),
     "client.api.* client.rpc.error.* rpc.server.call rpc.consistentRead config_entry.* *intention.apply "
     "discovery_chain.get prepared-query.execute_remote acl.login acl.logout acl.*.upsert acl.*.delete "
     "acl.token.clone": "Requests are measured once, by method and path, in `api.http`.",
     "fsm.acl.* *fsm.ca *fsm.ca.* *fsm.intention fsm.config_entry.* fsm.system_metadata fsm.persist": (
-        "The log has other commands. See `fsm.acl`, `raft.fsm.apply` and `raft.snapshot.persist`."
+        "pyconsul's Raft log has different commands. See `fsm.acl`, `raft.fsm.apply` and `raft.snapshot.persist`."
     ),
     "raft.barrier raft.verify_leader raft.fsm.enqueue raft.net.* raft.replication.* raft.rpc.appendEntries* "
     "raft.rpc.requestVote raft.rpc.processHeartbeat raft.candidate.* rpc.raft_handoff leader.barrier": (
@@ -61,6 +61,6 @@ ABSENT = {
     "leader.reapTombstones "
     "session_ttl.invalidate *state.connect_instances mesh.active-signing-ca.expiry memberlist.node.instances "
     "memberlist.size.* memberlist.queue.broadcasts serf.quer* process_virtual_memory_max_bytes": (
-        "Their subjects exist here, but are not measured."
+        "pyconsul has these features, but does not measure them."
     ),
 }

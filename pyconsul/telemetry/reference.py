@@ -8,14 +8,39 @@ from pyconsul.telemetry.differences import ABSENT, DIFFERENT
 from pyconsul.telemetry.formats import PROMETHEUS_KINDS
 from pyconsul.telemetry.names import ALL, Metric
 
+_TOPICS = {
+    "Server health and backups": "autopilot. server. snapshot.",
+    "Raft": "raft.",
+    "Verification of the replicated state": "raft.verification.",
+    "HTTP, DNS and RPC requests": "api. dns. client. rpc. blocking_query.",
+    "Latency by operation": "kvs. txn. session. catalog. prepared-query.",
+    "State machine": "fsm.",
+    "ACLs and anti-entropy": "acl. agent.sync.",
+    "Certificates": "agent.tls. mesh.",
+    "Replication between datacenters": "leader.replication.",
+    "Streaming": "subscriptions.",
+    "Amount of data": "state. session_ttl.",
+    "Gossip": "members. memberlist. serf.",
+    "Memory, CPU and event loop": "runtime. process_ version",
+    "Old names": "consul.",
+}
+"""The headings, each with the prefixes of its metrics. A metric goes to the last one that matches."""
+
 
 def reference() -> str:
-    """The table of all metrics, and the sections on how they differ from Consul's."""
-    lines = ["| name | kind | labels | meaning |", "| --- | --- | --- | --- |"]
-    lines += [_row(metric) for metric in sorted(ALL, key=lambda metric: (metric.of_process, metric.name.lower()))]
+    """The tables of all metrics, and the sections on how they differ from Consul's."""
+    metrics = sorted(ALL, key=lambda metric: (metric.of_process, metric.name.lower()))
+    lines = []
+    for topic in _TOPICS:
+        lines += ["", f"### {topic}", "", "| name | kind | labels | meaning |", "| --- | --- | --- | --- |"]
+        lines += [_row(metric) for metric in metrics if _topic(metric) == topic]
     lines += _section("Differences from Consul", "difference", DIFFERENT)
     lines += _section("Metrics of Consul that are absent", "reason", ABSENT)
-    return "\n".join(lines) + "\n"
+    return "\n".join(lines).lstrip() + "\n"
+
+
+def _topic(metric: Metric) -> str:
+    return [topic for topic, prefixes in _TOPICS.items() if metric.name.startswith(tuple(prefixes.split()))][-1]
 
 
 def _section(title: str, column: str, texts: dict[str, str]) -> list[str]:
@@ -25,9 +50,7 @@ def _section(title: str, column: str, texts: dict[str, str]) -> list[str]:
 
 def _row(metric: Metric) -> str:
     labels = ", ".join(f"`{label}`" for label in metric.labels)
-    text = metric.help.replace(", in milliseconds", "")
-    kind = PROMETHEUS_KINDS[metric.kind] + ("" if text == metric.help else ", ms")
-    return f"| `{metric.name}` | {kind} | {labels} | {text} |"
+    return f"| `{metric.name}` | {PROMETHEUS_KINDS[metric.kind]} | {labels} | {metric.help} |"
 
 
 if __name__ == "__main__":
