@@ -15,11 +15,11 @@ from pyconsul.config.schema import STRINGS as KEY_STRINGS
 
 
 def _flag(key: Key) -> Flag:
-    text = key.help if key.effect != IGNORED else f"Not served: {key.help}"
+    text = (key.help if key.effect != IGNORED else f"Not served: {key.help}").replace("`", "")
     if key.kind == KEY_STRINGS:
-        return Flag(key.flag, STRINGS, text)
+        return Flag(key.flag, STRINGS, f"{text} Repeat the flag for each one.")
     if key.kind == KEY_MAP:
-        return Flag(key.flag, PAIRS, text, separator=":")
+        return Flag(key.flag, PAIRS, f"{text} May be repeated.", separator=":")
     kind = key.kind if key.kind in (BOOL, INT) else STRING
     return Flag(key.flag, kind, text, optional=True)
 
@@ -38,13 +38,28 @@ PATHS = {flag.name: (flag, path) for flag, path in sorted(_with_keys(), key=lamb
 
 AGENT_FLAGS = FlagSet(
     (flag for flag, _ in PATHS.values()),
-    Flag("config-dir", STRINGS, "Folder of configuration files, read in order of name.", into="config-file"),
-    Flag("config-file", STRINGS, "Configuration file, HCL or JSON; may be repeated."),
-    Flag("config-format", STRING, "hcl or json, for all files."),
-    Flag("dev", BOOL, "A lone server for development, on 127.0.0.1, that keeps nothing."),
-    Flag("hcl", STRINGS, "A piece of HCL configuration; may be repeated."),
-    (Flag(old, STRINGS, f"The old name of -{new}.", into=new) for old, new in OLD_FLAGS.items()),
-    Flag("non-voting-server", BOOL, "The old name of -read-replica.", optional=True, into="read-replica"),
+    Flag(
+        "config-dir",
+        STRINGS,
+        "Directory whose .hcl and .json files are read as configuration, in the order of their names. May be repeated.",
+        into="config-file",
+    ),
+    Flag(
+        "config-file",
+        STRINGS,
+        "Configuration file to read, in HCL or JSON. May be repeated, and later files override earlier ones.",
+    ),
+    Flag(
+        "config-format", STRING, "Read all configuration files in this format, whatever their extension: hcl or json."
+    ),
+    Flag(
+        "dev",
+        BOOL,
+        "Run a single server for development, on 127.0.0.1 and with the web UI. Its data is lost when it stops.",
+    ),
+    Flag("hcl", STRINGS, "Configuration as HCL text, which overrides files and other flags. May be repeated."),
+    (Flag(old, STRINGS, f"Deprecated name of -{new}.", into=new) for old, new in OLD_FLAGS.items()),
+    Flag("non-voting-server", BOOL, "Deprecated name of -read-replica.", optional=True, into="read-replica"),
 )
 """Every flag of ``pyconsul agent``."""
 

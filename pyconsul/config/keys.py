@@ -57,7 +57,7 @@ def _keys_of(fields: Iterable[Field]) -> tuple[Key, ...]:
     )
 
 
-_SIDECAR = (Key("sidecar_service", SERVICE, help="A proxy, as a service.", aliases=("sidecarservice",)),)
+_SIDECAR = (Key("sidecar_service", SERVICE, aliases=("sidecarservice",)),)
 CHECK_KEYS = (
     *_keys_of(field for field in AGENT_CHECK if field.attribute != "script_args"),
     Key("args", STRINGS, aliases=("scriptargs", "script_args")),
@@ -72,43 +72,160 @@ SERVICE_KEYS = (
 def _gossip(
     pool: str, interval: str, nodes: int, probe: str, timeout: str, suspicion: int, retransmit: int
 ) -> tuple[Key, ...]:
+    name = pool.removeprefix("gossip_").upper()
     return (
-        Key(f"{pool}.gossip_interval", DURATION, interval, "Time between two rounds of gossip."),
-        Key(f"{pool}.gossip_nodes", INT, nodes, "How many members each round of gossip is sent to."),
-        Key(f"{pool}.probe_interval", DURATION, probe, "Time between two probes of a random member."),
-        Key(f"{pool}.probe_timeout", DURATION, timeout, "How long an answer to a probe is waited for."),
-        Key(f"{pool}.suspicion_mult", INT, suspicion, "Multiplier of the time a suspect has to defend itself."),
-        Key(f"{pool}.retransmit_mult", INT, retransmit, "Multiplier of how often a message is passed on."),
+        Key(
+            f"{pool}.gossip_interval",
+            DURATION,
+            interval,
+            f"Time between two rounds in which the agent sends queued gossip to the {name} pool. Lower values spread "
+            "changes faster and send more packets. 0 disables the rounds, so that changes travel only with probes "
+            "and full state syncs.",
+        ),
+        Key(
+            f"{pool}.gossip_nodes",
+            INT,
+            nodes,
+            f"Number of random members of the {name} pool that each round of gossip is sent to. Higher values spread "
+            "changes faster and send more packets. With 0, changes travel only with probes and full state syncs.",
+        ),
+        Key(
+            f"{pool}.probe_interval",
+            DURATION,
+            probe,
+            f"Time between two probes by which the agent tests whether a member of the {name} pool is alive. Lower "
+            "values detect failures sooner, with more packets and more false alarms. With 0, this agent probes "
+            "nobody, and gives a member that others suspect no time to refute it.",
+        ),
+        Key(
+            f"{pool}.probe_timeout",
+            DURATION,
+            timeout,
+            f"How long the agent waits for the reply to a probe in the {name} pool before it asks other members to "
+            "probe indirectly. Raise it for networks with long round trips, but keep it below `probe_interval`. With "
+            "0, the indirect probes start at once.",
+        ),
+        Key(
+            f"{pool}.suspicion_mult",
+            INT,
+            suspicion,
+            f"Multiplier of the time that a suspected member of the {name} pool has to prove that it is alive. Higher "
+            "values cause fewer false alarms, and detect failures later. With 0, a suspected member is declared "
+            "failed at once.",
+        ),
+        Key(
+            f"{pool}.retransmit_mult",
+            INT,
+            retransmit,
+            f"Multiplier of how many times the agent retransmits each gossip message in the {name} pool. Higher "
+            "values reach all members more reliably and use more bandwidth. With 0, each message is sent only once.",
+        ),
     )
 
 
 ADDRESS_KEYS = (
     Key(
-        "bind_addr", STRING, "0.0.0.0", "Address for RPC, replication and gossip; RPC and Raft connect from it.", "bind"
+        "bind_addr",
+        STRING,
+        "0.0.0.0",
+        "IP address on which the agent listens for gossip, and a server also for RPC and Raft. Outgoing RPC and Raft "
+        "connections use it as their source address.",
+        "bind",
     ),
     Key(
         "client_addr",
         STRING,
         "127.0.0.1",
-        'Addresses for HTTP and DNS, separated by blanks. "0.0.0.0" is IPv4 and ::1; "::" is all of both families.',
+        "IP addresses, separated by spaces, on which the agent serves HTTP, HTTPS and DNS. `0.0.0.0` means all IPv4 "
+        "addresses and `::1`, while `::` means all IPv4 and IPv6 addresses.",
         "client",
     ),
-    Key("addresses.http", STRING, help="Addresses for HTTP, instead of ``client_addr``."),
-    Key("addresses.https", STRING, help="Addresses for HTTPS, instead of ``client_addr``."),
-    Key("addresses.dns", STRING, help="Addresses for DNS, instead of ``client_addr``."),
-    Key("advertise_addr", STRING, help="Address that other members use for this agent.", flag="advertise"),
-    Key("advertise_addr_wan", STRING, help="Address that members of other datacenters use.", flag="advertise-wan"),
-    Key("advertise_addr_ipv4", STRING, help="The node's IPv4 address, for DNS and the catalog, if it has both kinds."),
-    Key("advertise_addr_ipv6", STRING, help="The node's IPv6 address."),
-    Key("advertise_addr_wan_ipv4", STRING, help="The node's IPv4 address in other datacenters."),
-    Key("advertise_addr_wan_ipv6", STRING, help="The node's IPv6 address in other datacenters."),
-    Key("tagged_addresses", MAP, help="Further addresses of the node by name, for the catalog."),
-    Key("serf_lan", STRING, help="Bind address of the LAN gossip.", flag="serf-lan-bind"),
-    Key("serf_wan", STRING, help="Bind address of the WAN gossip.", flag="serf-wan-bind"),
+    Key(
+        "addresses.http",
+        STRING,
+        help="IP addresses or `unix://` socket paths, separated by spaces, on which the agent serves HTTP. The "
+        "default is `client_addr`.",
+    ),
+    Key(
+        "addresses.https",
+        STRING,
+        help="IP addresses, separated by spaces, on which the agent serves HTTPS. The default is `client_addr`.",
+    ),
+    Key(
+        "addresses.dns",
+        STRING,
+        help="IP addresses, separated by spaces, on which the agent serves DNS. The default is `client_addr`.",
+    ),
+    Key(
+        "advertise_addr",
+        STRING,
+        help="IP address at which the other agents of the datacenter reach this one. The default is the bind address "
+        "or, if that is `0.0.0.0`, the host's only private IPv4 address.",
+        flag="advertise",
+    ),
+    Key(
+        "advertise_addr_wan",
+        STRING,
+        help="IP address at which other datacenters reach this agent. The default is the address that it advertises "
+        "in its own datacenter.",
+        flag="advertise-wan",
+    ),
+    Key(
+        "advertise_addr_ipv4",
+        STRING,
+        help="IPv4 address of a dual-stack node within its datacenter, for DNS and the catalog (the tagged address "
+        "`lan_ipv4`).",
+    ),
+    Key(
+        "advertise_addr_ipv6",
+        STRING,
+        help="IPv6 address of a dual-stack node within its datacenter, for DNS and the catalog (the tagged address "
+        "`lan_ipv6`).",
+    ),
+    Key(
+        "advertise_addr_wan_ipv4",
+        STRING,
+        help="IPv4 address at which other datacenters reach a dual-stack node (the tagged address `wan_ipv4`).",
+    ),
+    Key(
+        "advertise_addr_wan_ipv6",
+        STRING,
+        help="IPv6 address at which other datacenters reach a dual-stack node (the tagged address `wan_ipv6`).",
+    ),
+    Key(
+        "tagged_addresses",
+        MAP,
+        help="Additional addresses of this node in the catalog, by tag. They override those that the agent sets "
+        "itself, such as `lan` and `wan`.",
+    ),
+    Key(
+        "serf_lan",
+        STRING,
+        help="IP address on which the agent listens for LAN gossip. The default is the agent's bind address.",
+        flag="serf-lan-bind",
+    ),
+    Key(
+        "serf_wan",
+        STRING,
+        help="IP address on which a server listens for WAN gossip. The default is the agent's bind address.",
+        flag="serf-wan-bind",
+    ),
     *_gossip("gossip_lan", "200ms", 3, "1s", "500ms", 4, 4),
     *_gossip("gossip_wan", "500ms", 3, "5s", "3s", 6, 4),
-    Key("encrypt", STRING, help="Key of the gossip: 16, 24 or 32 bytes in base64.", flag="encrypt"),
-    Key("raft_protocol", INT, 3, "Protocol version of the replication, 3.", "raft-protocol"),
+    Key(
+        "encrypt",
+        STRING,
+        help="Key that encrypts gossip, the same on all agents: 16, 24 or 32 bytes in base64, as `pyconsul keygen` "
+        "prints it. A keyring in the data directory takes precedence over it.",
+        flag="encrypt",
+    ),
+    Key(
+        "raft_protocol",
+        INT,
+        3,
+        "Version of Consul's Raft protocol, accepted for compatibility. Any value but 3 is refused, including 0.",
+        "raft-protocol",
+    ),
 )
 
 DEFINITION_KEYS = (
@@ -116,13 +233,28 @@ DEFINITION_KEYS = (
     Key("services", OBJECTS, keys=SERVICE_KEYS),
     Key("check", OBJECT, keys=CHECK_KEYS),
     Key("checks", OBJECTS, keys=CHECK_KEYS),
-    Key("watches", MAPS, help="What to do when something changes in the cluster: see below."),
-    Key("config_entries.bootstrap", MAPS, help="Config entries that a new leader writes unless they are there."),
+    Key(
+        "watches",
+        MAPS,
+        help="List of [watches](#watches), each of which runs a program or sends an HTTP request when data in the "
+        "cluster changes.",
+    ),
+    Key(
+        "config_entries.bootstrap",
+        MAPS,
+        help="Config entries that this server creates when it becomes the leader. It does not overwrite an existing "
+        "entry of the same kind and name.",
+    ),
 )
 
 ENTERPRISE_KEYS = (
     Key(
-        "read_replica", BOOL, help="Has no effect in this edition.", flag="read-replica", aliases=("non_voting_server",)
+        "read_replica",
+        BOOL,
+        help="Makes a server a non-voting read replica in Consul Enterprise. In pyconsul it has no effect, and causes "
+        "a warning.",
+        flag="read-replica",
+        aliases=("non_voting_server",),
     ),
     Key(
         "segments", OBJECTS, keys=(*of_kind(STRING, "advertise bind name"), Key("port", INT), Key("rpc_listener", BOOL))
@@ -139,32 +271,61 @@ ENTERPRISE_KEYS = (
 def _tls(part: str) -> Iterator[Key]:
     """The TLS keys of one protocol, or of ``tls.defaults``."""
     version = "TLSv1_2" if part == "defaults" else None
+    subject = _TLS_SUBJECTS[part]
     for key in (
-        Key("tls_min_version", STRING, version, "TLSv1_0 to TLSv1_3, or TLS_AUTO."),
-        *(Key(name, STRING, help=purpose) for name, purpose in _TLS_FILES.items()),
-        *(Key(name, BOOL, help=purpose) for name, purpose in _TLS_SWITCHES.items()),
+        Key("tls_min_version", STRING, version, _TLS_VERSION.format(subject)),
+        *(Key(name, STRING, help=text.format(subject)) for name, text in _TLS_FILES.items()),
+        *(Key(name, BOOL, help=text.format(subject)) for name, text in _TLS_SWITCHES.items()),
         Key("use_auto_cert", BOOL),
     ):
         named = under(f"tls.{part}", key)
-        if part == "grpc" or key.name == "use_auto_cert":
+        if f"{part}.{key.name}" in _MISPLACED:
+            yield from ignored(
+                "These TLS keys are not valid in this block, and the agent refuses to start with them.", *named
+            )
+        elif part == "grpc":
             yield from ignored(NO_GRPC, *named)
-        elif part == "https" and key.name in ("verify_outgoing", "verify_server_hostname"):
+        elif part == "https" and key.name == "verify_outgoing":
             yield from ignored(NOT_IN_CONSUL_EITHER, *named)
         else:
             yield from named
 
 
+_MISPLACED = (
+    "defaults.use_auto_cert",
+    "internal_rpc.use_auto_cert",
+    "https.use_auto_cert",
+    "https.verify_server_hostname",
+    "grpc.verify_server_hostname",
+    "grpc.verify_outgoing",
+)
+_TLS_SUBJECTS = {"defaults": "RPC and HTTPS", "internal_rpc": "RPC between agents", "https": "HTTPS", "grpc": "gRPC"}
+_TLS_VERSION = "Oldest TLS version that is allowed for {}: `TLSv1_0` to `TLSv1_3`. `TLS_AUTO` means `TLSv1_2`."
 _TLS_SWITCHES = {
-    "verify_incoming": "Whoever connects needs a certificate of these CAs.",
-    "verify_outgoing": "Servers are called over TLS only, and need such a certificate.",
-    "verify_server_hostname": "Servers need a certificate for server.DATACENTER.DOMAIN.",
+    "verify_incoming": (
+        "Require mutual TLS for {}: each incoming connection must present a client certificate from a CA of `ca_file` "
+        "or `ca_path`."
+    ),
+    "verify_outgoing": (
+        "Use TLS for all RPC connections to servers, and require that their certificates come from a CA of `ca_file` "
+        "or `ca_path`."
+    ),
+    "verify_server_hostname": (
+        "Require that a server's certificate is valid for `server.DATACENTER.DOMAIN`, so that a client agent cannot "
+        "pose as a server. It implies `verify_outgoing`. Set it in `tls.internal_rpc`: in `tls.defaults` it is "
+        "refused."
+    ),
 }
 _TLS_FILES = {
-    "ca_file": "File with the certificates of CAs.",
-    "ca_path": "Folder with such files, if there is no ``ca_file``.",
-    "cert_file": "File with the certificate, in PEM, and those that lead to its authority.",
-    "key_file": "File with the key of the certificate.",
-    "tls_cipher_suites": "Allowed cipher suites of TLS 1.2 and older, separated by commas.",
+    "ca_file": "PEM file with the CA certificates that verify the other side's certificate for {}.",
+    "ca_path": (
+        "Directory of PEM files with the CA certificates to trust for {}. It is used only if `ca_file` is not set."
+    ),
+    "cert_file": "PEM file with the agent's certificate for {}, followed by any intermediate certificates.",
+    "key_file": "PEM file with the private key of the agent's certificate for {}.",
+    "tls_cipher_suites": (
+        "Cipher suites that are allowed for {}, as IANA names separated by commas. They apply to TLS 1.2 and older."
+    ),
 }
 
 
@@ -180,7 +341,13 @@ _NOT_FOR_USERS = (
     Key("peering.test_allow_peer_registrations", BOOL),
 )
 """Consul accepts and overrides them; its test harness writes some into every file."""
-_SEGMENT = Key("segment", STRING, help="Refused in this edition.", flag="segment")
+_SEGMENT = Key(
+    "segment",
+    STRING,
+    help="Network segment of the agent in Consul Enterprise. pyconsul has no segments, and refuses to start if "
+    "one is set.",
+    flag="segment",
+)
 _UPDATE_CHECK = of_kind(BOOL, "disable_update_check disable_anonymous_signature")  # pyconsul never checks for updates
 
 

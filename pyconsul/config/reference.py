@@ -2,54 +2,107 @@
 
 from __future__ import annotations
 
+import fnmatch
 import sys
 from collections.abc import Iterable, Iterator
 
 import msgspec
 
+from pyconsul.config.definition_help import DEFINITION_HELP
 from pyconsul.config.deprecated import MOVED
 from pyconsul.config.flags import AGENT_FLAGS, key_of_flag
 from pyconsul.config.keys import CHECK_KEYS, CONFIG, SERVICE_KEYS
+from pyconsul.config.runtime_config import SECTIONS
 from pyconsul.config.schema import IGNORED, OBJECT, OBJECTS, REFUSED, Key, go_text
+from pyconsul.config.sections import AclTokens
+from pyconsul.config.setting import keys_of, live_fields
 
-_REFUSED = """
-*Refused*: the key asks for a protection that pyconsul does not have, so an agent does not start with it.
-"""
+_TOPICS = {
+    "Node and process": (
+        "node_* locality.* datacenter data_dir server pid_file auto_reload_config disable_host_node_id "
+        "disable_remote_exec enable_debug segment watches"
+    ),
+    "Addresses and ports": (
+        "addresses.* advertise_addr* bind_addr client_addr ports.* serf_?an tagged_addresses unix_sockets.*"
+    ),
+    "Joining and leaving": "bootstrap* retry_* *leave* *reconnect_timeout*",
+    "Gossip": "gossip_* encrypt* serf_*_cidrs protocol disable_coordinates disable_keyring_file",
+    "Raft": "raft_* performance.raft_multiplier read_replica",
+    "Autopilot": "autopilot.*",
+    "Federation": "primary_datacenter* translate_wan_addrs",
+    "ACLs": "acl.*",
+    "TLS": "tls.* auto_encrypt.*",
+    "Auto-config for Consul's agents": "auto_config.*",
+    "HTTP API and web UI": "http_config.* disable_http_* ui_config.*",
+    "Blocking queries and caching": "*_query_time cache.* discovery_max_stale use_streaming_backend",
+    "Limits and timeouts": "limits.* performance.rpc_hold_timeout session_ttl_min",
+    "DNS": "dns_config.* *domain recursors",
+    "Health checks": "check_* *_checks discard_check_output server_name",
+    "Key history": "key_history.*",
+    "Service mesh": "connect.* config_entries.*",
+    "Logging": "log_* *syslog*",
+    "Telemetry": "telemetry.*",
+}
+"""The headings of the served keys, each with the patterns of its keys."""
 
-_DEFINITIONS = """
+_DEFINITION_TOPICS = {
+    "Check definitions": "check.*",
+    "Service definitions": "service.*",
+    "Proxy definitions": "service.proxy.*",
+}
+
+_NOTES = {
+    "Autopilot": (
+        "These keys apply only when a new cluster starts. Afterwards, use `pyconsul operator autopilot set-config`."
+    ),
+    "TLS": "A key in `tls.internal_rpc` or `tls.https` overrides the same key in `tls.defaults`.",
+    "Auto-config for Consul's agents": (
+        "*Refused* marks a security feature that pyconsul lacks: an agent does not start with it."
+    ),
+    "Key history": "The leader's settings apply, except for `require_write`, so give all servers the same ones.",
+    "Proxy definitions": (
+        "pyconsul stores these keys and returns them in the API, for proxies that read them. It does not configure "
+        "Envoy."
+    ),
+}
+"""What applies to all keys under a heading."""
+
+_DEFINITIONS = """\
 ## Services and checks
 
-`service` is one service, `services` a list of them. `check` and `checks` are the same for checks, also in a service.
+`service` defines one service, and `services` a list of them. Likewise, `check` and `checks` define health checks, at
+the top level or inside a service. A reload applies changes to all of them.
 
-The HTTP API says what the keys of [services](http-api.md#services-of-the-agent) and of
-[checks](http-api.md#checks-of-the-agent) mean. There, `alias_node` is `AliasNode`, and `args` is `ScriptArgs`.
+The HTTP API registers [services](http-api.md#services-of-the-agent) and
+[checks](http-api.md#checks-of-the-agent) by the same rules.
+There, `alias_node` is spelled `AliasNode`, and `args` is `ScriptArgs`.
 """
 
-_FLAGS = """
+_FLAGS = """\
 ## Flags
 
-The [command line](cli.md#agent) says what each flag does. `-log-level` stands for the key `log_level`, and so on, but
-for these:
+The [command line reference](cli.md#agent) describes the agent's flags. Most are named after their key: `-log-level`
+sets `log_level`. These have a different name:
 """
 
 _OLD_NAMES = """
-## Old names
+## Deprecated names
 
-They work. For most of them, a warning names the new one.
+These older names of keys still work. For most of them, the agent logs a warning with the current name.
 """
 
 _NOT_SERVED = """
 ## Not served
 
-These keys are checked like the others and have no effect. An agent whose configuration sets one names it in a warning
-at its start, unless the value asks for what pyconsul does anyway.
+pyconsul validates these keys of Consul, but they have no effect. If you set one, the agent names it in a warning at
+startup, unless the value asks for what pyconsul does anyway.
 """
 
 _MEANINGLESS = """
-## Without meaning
+## Enterprise, internal and obsolete keys
 
-These keys are read, and that is all. They belong to Consul's Enterprise edition or to its own tests, are obsolete, or
-switch off what pyconsul does not do.
+The agent accepts these keys and ignores them. They belong to Consul Enterprise or to Consul's own tests, are obsolete,
+or disable something that pyconsul never does, such as checking for updates.
 """
 
 
@@ -63,9 +116,13 @@ def reference() -> str:
     old = {path: MOVED[path] for path, _ in parts["old"]}
     old |= {alias: path for path, key in parts["served"] for alias in _aliases(path, key)}
     lines = [
-        *_table("key | type | default | meaning", (_key_row(path, key) for path, key in parts["served"])),
-        _REFUSED + _DEFINITIONS,
-        *_table("key | type | other names", (_definition_row(path, key) for path, key in definitions)),
+        *_by_topic(
+            _TOPICS, "key | type | default | meaning", {path: _key_row(path, key) for path, key in parts["served"]}
+        ),
+        _DEFINITIONS,
+        *_by_topic(
+            _DEFINITION_TOPICS, "key | type | meaning", {path: _definition_row(path, key) for path, key in definitions}
+        ),
         _FLAGS,
         *_table(
             "flag | key",
@@ -83,6 +140,16 @@ def reference() -> str:
 
 _HOLDERS = {"check": CHECK_KEYS, "checks": (), "service": SERVICE_KEYS, "services": ()}
 """The keys that hold definitions. Their inner keys are listed once, for the singular form."""
+
+
+_RELOADABLE = {
+    *(keys_of(section)[name].name for section in SECTIONS for name in live_fields(section)),
+    *(key.name for name, key in keys_of(AclTokens).items() if name != "initial_management"),
+    "auto_encrypt.allow_tls",
+    "server_name",
+    "watches",
+}
+"""The keys that a reload applies, besides those in ``tls``."""
 
 
 def _part(path: str, key: Key) -> str:
@@ -117,15 +184,33 @@ def _table(heads: str, rows: Iterable[str]) -> Iterator[str]:
     yield from (f"| {row} |" for row in rows)
 
 
+def _by_topic(topics: dict[str, str], heads: str, rows: dict[str, str]) -> Iterator[str]:
+    """A heading and a table for each topic. A key goes to the last topic that has a pattern for it."""
+    topic_of = {
+        path: topic
+        for topic, patterns in topics.items()
+        for each in patterns.split()
+        for path in fnmatch.filter(rows, each)
+    }
+    for topic in topics:
+        yield f"### {topic}\n"
+        if topic in _NOTES:
+            yield f"{_NOTES[topic]}\n"
+        yield from _table(heads, (row for path, row in rows.items() if topic_of[path] == topic))
+        yield ""
+
+
 def _key_row(path: str, key: Key) -> str:
     default = "" if key.default is None else f"`{go_text(key.default)}`"
     refused = "*Refused.* " if key.effect == REFUSED else ""
-    return f"`{path}` | {key.kind} | {default} | {refused}{key.help} {key.reason}".rstrip()
+    note = "*Reloadable.*" if path in _RELOADABLE or path.startswith("tls.") else key.reason
+    return f"`{path}` | {key.kind} | {default} | {refused}{key.help} {note}".rstrip()
 
 
 def _definition_row(path: str, key: Key) -> str:
-    also = ", ".join(f"`{alias}`" for alias in key.aliases)
-    return f"`{path}` | {key.name if key.keys is CHECK_KEYS else key.kind} | {also}"
+    aliases = " or ".join(f"`{alias}`" for alias in key.aliases)
+    text = DEFINITION_HELP[path] + (f" Also spelled {aliases}." if aliases else "")
+    return f"`{path}` | {key.name if key.keys is CHECK_KEYS else key.kind} | {text}"
 
 
 def _unserved_rows(keys: Iterable[tuple[str, Key]]) -> Iterator[str]:

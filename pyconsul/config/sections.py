@@ -16,7 +16,7 @@ from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.setting import default, setting
 from pyconsul.model.autopilot import DEFAULTS as AUTOPILOT
 
-NO_GRPC = "There is no public gRPC port, which Envoy, dataplanes and cluster peering need."
+NO_GRPC = "pyconsul has no public gRPC port, which Envoy, dataplanes and cluster peering need."
 
 
 NOT_SERVED = -1
@@ -24,20 +24,62 @@ NOT_SERVED = -1
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
-    http: int = setting("ports.http", 8500, "Port of the HTTP API and the web UI; -1 is off.", flag="http-port")
-    https: int = setting("ports.https", -1, "Port for HTTPS; -1 is off.", flag="https-port")
-    dns: int = setting("ports.dns", 8600, "Port for DNS, over UDP and TCP; -1 is off.", flag="dns-port")
-    grpc: int = setting("ports.grpc", -1, "Port for gRPC.", flag="grpc-port", unserved=NO_GRPC)
-    grpc_tls: int = setting("ports.grpc_tls", -1, "Port for gRPC with TLS.", flag="grpc-tls-port", unserved=NO_GRPC)
-    server: int = setting("ports.server", 8300, "Port for RPC and replication between servers.", flag="server-port")
-    serf_lan: int = setting("ports.serf_lan", 8301, "Port of the gossip in the datacenter.", flag="serf-lan-port")
+    http: int = setting(
+        "ports.http", 8500, "TCP port of the HTTP API and the web UI. -1 or 0 disables plain HTTP.", flag="http-port"
+    )
+    https: int = setting(
+        "ports.https",
+        -1,
+        "TCP port of the HTTP API and the web UI over TLS, which needs a certificate. -1 or 0 disables HTTPS.",
+        flag="https-port",
+    )
+    dns: int = setting(
+        "ports.dns", 8600, "UDP and TCP port of the DNS interface. -1 or 0 disables DNS.", flag="dns-port"
+    )
+    grpc: int = setting(
+        "ports.grpc", -1, "Consul's public gRPC port, which pyconsul does not open.", flag="grpc-port", unserved=NO_GRPC
+    )
+    grpc_tls: int = setting(
+        "ports.grpc_tls",
+        -1,
+        "Consul's public gRPC port with TLS, which pyconsul does not open.",
+        flag="grpc-tls-port",
+        unserved=NO_GRPC,
+    )
+    server: int = setting(
+        "ports.server",
+        8300,
+        "TCP port on which a server accepts RPC from other agents and Raft traffic from other servers. It cannot be "
+        "disabled: -1 and 0 are refused.",
+        flag="server-port",
+    )
+    serf_lan: int = setting(
+        "ports.serf_lan",
+        8301,
+        "UDP and TCP port of the LAN gossip between the agents of a datacenter. It cannot be disabled: -1 and 0 are "
+        "refused.",
+        flag="serf-lan-port",
+    )
     serf_wan: int = setting(
-        "ports.serf_wan", 8302, "Port of the gossip between datacenters; -1 is off.", flag="serf-wan-port"
+        "ports.serf_wan",
+        8302,
+        "UDP and TCP port of the WAN gossip between the servers of all datacenters. -1 or 0 disables WAN gossip, and "
+        "with it federation.",
+        flag="serf-wan-port",
     )
     sidecar_min_port: int = setting(
-        "ports.sidecar_min_port", 21000, "The first port for sidecars that name none; 0 for both: each has to."
+        "ports.sidecar_min_port",
+        21000,
+        "Lowest port that the agent assigns to a sidecar service without a port of its own. 0 disables the "
+        "assignment, so that each sidecar must set its port.",
     )
-    sidecar_max_port: int = setting("ports.sidecar_max_port", 21255, "The last one.")
+    sidecar_max_port: int = setting(
+        "ports.sidecar_max_port",
+        21255,
+        "Highest port that the agent assigns to a sidecar service without a port of its own. If it is below "
+        "`ports.sidecar_min_port`, the agent warns and uses the default range. Set both to 0 to disable the "
+        "assignment.",
+    )
 
     @property
     def sidecars(self) -> range:
@@ -74,21 +116,54 @@ class Addresses(msgspec.Struct, frozen=True, kw_only=True):
 
 class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
     retry: tuple[str, ...] = setting(
-        "retry_join", None, "Member to join, provider=… or exec=…; retried until one works.", flag="retry-join"
+        "retry_join",
+        None,
+        "Agents to join at startup, each as an address, a cloud auto-join query (`provider=…`) or a command that "
+        "prints addresses (`exec=…`). The agent retries until a join succeeds.",
+        flag="retry-join",
     )
     retry_wan: tuple[str, ...] = setting(
-        "retry_join_wan", None, "The same for other datacenters.", flag="retry-join-wan"
+        "retry_join_wan",
+        None,
+        "Servers of other datacenters that this server joins in the WAN pool at startup, each as an address, "
+        "`provider=…` or `exec=…`. The server retries until a join succeeds.",
+        flag="retry-join-wan",
     )
     retry_interval_seconds: float = setting(
-        "retry_interval", "30s", "Time between two tries to join.", flag="retry-interval"
+        "retry_interval",
+        "30s",
+        "Longest pause between attempts to join the LAN pool: for addresses, the pause starts at 1 s and grows up to "
+        "this value. Lower values join sooner, and query a cloud's API more often. Avoid 0, which retries in a busy "
+        "loop and floods the log.",
+        flag="retry-interval",
     )
     retry_interval_wan_seconds: float = setting(
-        "retry_interval_wan", "30s", "The same for other datacenters.", flag="retry-interval-wan"
+        "retry_interval_wan",
+        "30s",
+        "Longest pause between attempts to join the WAN pool: for addresses, the pause starts at 1 s and grows up to "
+        "this value. Lower values join sooner, and query a cloud's API more often. Avoid 0, which retries in a busy "
+        "loop and floods the log.",
+        flag="retry-interval-wan",
     )
-    retry_max: int = setting("retry_max", 0, "Tries to join before the agent ends; 0 is no limit.", flag="retry-max")
-    retry_max_wan: int = setting("retry_max_wan", 0, "The same for other datacenters.", flag="retry-max-wan")
+    retry_max: int = setting(
+        "retry_max",
+        0,
+        "How many times the agent retries a failed join of the LAN pool before it exits with an error. Higher values "
+        "wait longer for the cluster, and 0 retries forever.",
+        flag="retry-max",
+    )
+    retry_max_wan: int = setting(
+        "retry_max_wan",
+        0,
+        "How many times a server retries a failed join of the WAN pool before it exits with an error. Higher values "
+        "wait longer for the other datacenters, and 0 retries forever.",
+        flag="retry-max-wan",
+    )
     rejoin_after_leave: bool = setting(
-        "rejoin_after_leave", False, "Join the known members again even after a leave.", flag="rejoin"
+        "rejoin_after_leave",
+        False,
+        "At startup, rejoin the members that the agent last knew, even if it had left the cluster gracefully.",
+        flag="rejoin",
     )
 
 
@@ -98,14 +173,38 @@ ALL_LOGS = 2**63 - 1
 class RaftTiming(msgspec.Struct, frozen=True, kw_only=True):
     """When snapshots are taken, and how much of the log is kept behind them."""
 
-    multiplier: int = setting("performance.raft_multiplier", 1, "Factor of all election times, 1 to 10.")
+    multiplier: int = setting(
+        "performance.raft_multiplier",
+        1,
+        "Multiplier of Raft's heartbeat interval (100 ms) and election timeout (0.7 to 1.4 s). Higher values avoid "
+        "needless elections on slow hosts or networks, and replace a failed leader later. It must be from 1 to 10, so "
+        "0 is refused.",
+    )
     snapshot_threshold: int = setting(
-        "raft_snapshot_threshold", 16384, "Log entries after which a snapshot is taken.", live=True
+        "raft_snapshot_threshold",
+        16384,
+        "Number of new Raft log entries after which a server takes a snapshot; a sixth of the number of KV keys "
+        "applies if that is more. Higher values write fewer snapshots, and leave more log to replay at a restart. 0 "
+        "means the default, and with a negative value the log's size in bytes triggers snapshots, but not its entry "
+        "count.",
+        live=True,
     )
     snapshot_interval_seconds: float = setting(
-        "raft_snapshot_interval", "30s", "Time between two looks at whether a snapshot is due.", live=True
+        "raft_snapshot_interval",
+        "30s",
+        "Minimum time between two Raft snapshots that `raft_snapshot_threshold` triggers. Higher values write fewer "
+        "snapshots and let the log grow longer, but a log that has grown very large triggers one regardless. 0 means "
+        "the default.",
+        live=True,
     )
-    trailing_logs: int = setting("raft_trailing_logs", 10240, "Log entries that are kept behind a snapshot.", live=True)
+    trailing_logs: int = setting(
+        "raft_trailing_logs",
+        10240,
+        "Number of Raft log entries that a server keeps when it compacts its log after a snapshot, up to 32 MiB. "
+        "Higher values let a lagging follower catch up without a whole snapshot, and use more disk and memory. 0 "
+        "means the default, and a negative value keeps as many as fit.",
+        live=True,
+    )
 
     @property
     def in_effect(self) -> RaftTiming:
@@ -129,15 +228,15 @@ class RaftVerification(msgspec.Struct, frozen=True, kw_only=True):
     interval_seconds: float = setting(
         "raft_verification.interval",
         "5m",
-        "Time between two comparisons of the servers' replicated state. A shorter one finds a difference sooner, and "
-        "takes more CPU time. With 0, only `operator raft verify` compares.",
+        "Time between two comparisons of the servers' replicated state. Lower values find a difference sooner and "
+        "take more CPU time. With 0, the servers compare only when you run `operator raft verify`.",
         live=True,
     )
     repair: bool = setting(
         "raft_verification.repair",
         True,
-        "If this server's state differs from that of a majority, it saves a copy and takes the majority's. With false, "
-        "it only stops serving.",
+        "If this server's replicated state differs from that of a majority, save a copy of it and replace it with the "
+        "majority's. With false, the server only stops serving requests.",
         live=True,
     )
 
@@ -146,25 +245,35 @@ class AutopilotDefaults(msgspec.Struct, frozen=True, kw_only=True):
     """Used when a cluster starts for the first time. Afterwards the replicated configuration applies."""
 
     cleanup_dead_servers: bool = setting(
-        "autopilot.cleanup_dead_servers", AUTOPILOT["CleanupDeadServers"], "Dead servers are removed."
+        "autopilot.cleanup_dead_servers",
+        AUTOPILOT["CleanupDeadServers"],
+        "Let autopilot remove failed servers from the Raft configuration, as long as that is safe for the quorum.",
     )
     last_contact_threshold_seconds: float = setting(
         "autopilot.last_contact_threshold",
         AUTOPILOT["LastContactThreshold"],
-        "A server without contact for longer is unhealthy.",
+        "How long a server may be without contact with the leader before autopilot considers it unhealthy. Higher "
+        "values tolerate a slower network, and report a failure later. With 0, any measured delay makes a server "
+        "unhealthy.",
     )
     max_trailing_logs: int = setting(
-        "autopilot.max_trailing_logs", AUTOPILOT["MaxTrailingLogs"], "A server that is further behind is unhealthy."
+        "autopilot.max_trailing_logs",
+        AUTOPILOT["MaxTrailingLogs"],
+        "How many Raft log entries a server may lag behind the leader before autopilot considers it unhealthy. Higher "
+        "values tolerate larger bursts of writes. With 0, any lag makes a server unhealthy.",
     )
     min_quorum: int = setting(
         "autopilot.min_quorum",
         AUTOPILOT["MinQuorum"],
-        "No server is removed if fewer voters than this would be left.",
+        "Minimum number of voters that autopilot leaves when it removes failed servers. Higher values keep a failed "
+        "server in the Raft configuration until it has a replacement. 0 sets no minimum.",
     )
     server_stabilization_seconds: float = setting(
         "autopilot.server_stabilization_time",
         AUTOPILOT["ServerStabilizationTime"],
-        "How long a new server must be healthy before it votes.",
+        "How long a new server must stay healthy before autopilot promotes it to a voter. Higher values keep unstable "
+        "servers out of the quorum, and slow down the replacement of a server. With 0, it is promoted as soon as it "
+        "is healthy.",
     )
 
 
@@ -175,40 +284,69 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """Rate, size and connection limits. Rates are in requests per second; infinity for no limit."""
 
     http_max_conns_per_client: int = setting(
-        "limits.http_max_conns_per_client", 200, "Open HTTP connections from one address.", live=True
+        "limits.http_max_conns_per_client",
+        200,
+        "Maximum number of open HTTP connections from one IP address; further ones get status 429. Raise it for hosts "
+        "with many blocking queries, or for clients behind a proxy. 0 means no limit.",
+        live=True,
     )
     rpc_rate: float = setting(
-        "limits.rpc_rate", -1.0, "Requests to servers per second from this agent; negative: no limit.", live=True
+        "limits.rpc_rate",
+        -1.0,
+        "Maximum rate, per second, of this agent's HTTP requests that need a server; those above it get status 429. "
+        "Lower values protect the servers from one busy host, and a negative value means no limit. With 0, all are "
+        "refused once `limits.rpc_max_burst` is used up.",
+        live=True,
     )
-    rpc_max_burst: int = setting("limits.rpc_max_burst", 1000, "Requests to servers that may come at once.", live=True)
+    rpc_max_burst: int = setting(
+        "limits.rpc_max_burst",
+        1000,
+        "Size of the token bucket of `limits.rpc_rate`, if that sets a limit. Higher values admit larger bursts of "
+        "requests. With 0, every request that needs a server is refused.",
+        live=True,
+    )
     rpc_max_conns_per_client: int = setting(
         "limits.rpc_max_conns_per_client",
         100,
-        "Open connections to the server port from one address; 0: no limit.",
+        "Maximum number of open connections from one IP address to a server's RPC port; further ones are closed. "
+        "Raise it if many agents share an address, as behind NAT. 0 means no limit.",
         live=True,
     )
     rpc_handshake_timeout_seconds: float = setting(
-        "limits.rpc_handshake_timeout", "5s", "How long a connection to the server port may say nothing."
+        "limits.rpc_handshake_timeout",
+        "5s",
+        "How long a server waits for the first byte, and for the TLS handshake, of a new connection to its RPC port. "
+        "Lower values drop silent connections sooner, and may drop slow agents. Avoid 0: it does not disable the "
+        "timeout, but makes it expire almost at once.",
     )
     rpc_client_timeout_seconds: float = setting(
         "limits.rpc_client_timeout",
         "60s",
-        "How long a request that is forwarded to a server or datacenter may take, unless it blocks; 0: no limit.",
+        "Timeout of a request that the agent forwards to a server or to another datacenter, except for blocking "
+        "queries. Lower values give up on a stalled server sooner, and may abort slow requests. 0 means no timeout.",
         live=True,
     )
     https_handshake_seconds: float = setting(
-        "limits.https_handshake_timeout", "5s", "How long a TLS handshake with a client may take.", live=True
+        "limits.https_handshake_timeout",
+        "5s",
+        "How long an HTTPS client may take to complete the TLS handshake. Lower values drop silent connections "
+        "sooner, and may drop slow clients. Avoid 0: it does not disable the timeout, but makes it expire almost at "
+        "once.",
+        live=True,
     )
     kv_max_value_size: int = setting(
         "limits.kv_max_value_size",
         524288,
-        "Maximum size of a value in bytes. A client agent without this key takes its servers' limit if that is larger.",
+        "Maximum size of a KV value in bytes; a larger one gets status 413. Higher values, up to 63 MiB, admit writes "
+        "that take longer to replicate, and 0 admits only empty values. A client agent without this setting uses its "
+        "servers' limit if that is larger.",
     )
     txn_max_req_len: int = setting(
         "limits.txn_max_req_len",
         524288,
-        "Maximum size of a transaction in bytes. A client agent without this key takes its servers' limit if that is "
-        "larger.",
+        "Maximum size of a transaction's request body in bytes; higher values, up to 63 MiB, admit transactions that "
+        "take longer to replicate. If it is 0, or otherwise below `limits.kv_max_value_size`, that limit applies "
+        "instead. A client agent without this setting uses its servers' limit if that is larger.",
     )
     request_mode: str = setting(
         "limits.request_limits.mode",
@@ -220,14 +358,17 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     read_rate: float = setting(
         "limits.request_limits.read_rate",
         -1.0,
-        "Reads per second that a server takes from all its clients together; 0: none; negative: no limit.",
+        "Reads per second that a server accepts from all its clients together, subject to "
+        "`limits.request_limits.mode`. Lower values shed load sooner. With 0, every read exceeds the limit, and a "
+        "negative value means no limit.",
         live=True,
     )
     write_rate: float = setting(
         "limits.request_limits.write_rate",
         -1.0,
-        "Writes per second that a server takes from all its clients together, and the leader from the whole "
-        "datacenter; 0: none; negative: no limit.",
+        "Writes per second that a server accepts from all its clients together, and the leader from the whole "
+        "datacenter, subject to `limits.request_limits.mode`. Lower values shed load sooner. With 0, every write "
+        "exceeds the limit, and a negative value means no limit.",
         live=True,
     )
     explicit_sizes: tuple[str, ...] = ()
@@ -240,26 +381,42 @@ SIZE_LIMITS = ("kv_max_value_size", "txn_max_req_len")
 class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
     """The key history. The leader's settings apply, but for ``require_write``."""
 
-    enabled: bool = setting("key_history.enabled", True, "Former values of keys are kept, with who changed them.")
-    max_bytes: int = setting(
-        "key_history.max_size", 16777216, "Bytes that they may take on disk; the oldest of the largest prefix go first."
+    enabled: bool = setting(
+        "key_history.enabled",
+        True,
+        "Record the former values of KV keys and who changed them, for `kv history` and `kv undo`. With false, the "
+        "leader deletes the recorded history, and does not switch an upgraded cluster to a new data format by itself.",
     )
-    max_age_seconds: float = setting("key_history.max_age", "720h", "How long they are kept.")
+    max_bytes: int = setting(
+        "key_history.max_size",
+        16777216,
+        "Maximum size of the key history on disk, in bytes; above it, the oldest changes under the largest prefix are "
+        "dropped first. Higher values keep more changes and make snapshots larger. 0 does not disable the history: "
+        "the newest changes, which are still buffered in memory, remain.",
+    )
+    max_age_seconds: float = setting(
+        "key_history.max_age",
+        "720h",
+        "How long the key history keeps a change. Higher values let you undo older mistakes, and keep overwritten "
+        "secrets readable for longer. With 0, changes are dropped shortly after they are recorded.",
+    )
     upgrade_delay_seconds: float = setting(
         "key_history.upgrade_delay",
         "24h",
-        "After an upgrade, the cluster takes the new data format once a server has led for so long. That ends the way "
-        "back.",
+        "How long a leader waits, after all servers have been upgraded, before it switches the cluster to the new "
+        "data format, which rules out a downgrade. Higher values leave more time to roll back, and each new leader "
+        "starts the wait again. With 0, the leader does not wait.",
     )
     exclude_prefixes: tuple[str, ...] = setting(
         "key_history.exclude_prefixes",
         None,
-        "Keys that begin with one of these are not recorded. Set it on all servers.",
+        "Prefixes of the KV keys that the key history does not record, such as `secret/`. Set it on all servers.",
     )
     require_write: bool = setting(
         "key_history.require_write",
         False,
-        "Former values and their authors need write permission on the key. Set it on all servers.",
+        "Require ACL write permission on a key, instead of read permission, to see its former values and their "
+        "authors. Set it on all servers.",
     )
 
 
@@ -267,33 +424,57 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How the HTTP API treats requests. ``max_header_bytes`` 0: the HTTP server's default."""
 
     block_endpoints: tuple[str, ...] = setting(
-        "http_config.block_endpoints", None, "Prefixes of paths that are refused."
+        "http_config.block_endpoints",
+        None,
+        "Path prefixes of the HTTP API that this agent refuses to serve, such as `/v1/acl`. Blocking any part of "
+        "`/v1/kv/` or `/v1/health/service/` also blocks `/v1/stream`.",
     )
     response_headers: Mapping[str, str] = setting(
-        "http_config.response_headers", None, "Headers that every answer gets."
+        "http_config.response_headers",
+        None,
+        "Headers that the agent adds to its HTTP responses, such as those for CORS.",
     )
     allow_write_http_from: tuple[str, ...] = setting(
         "http_config.allow_write_http_from",
         None,
-        "Network that may write over HTTP, as a CIDR; all may where none is named.",
+        "Networks, in CIDR notation, from which the HTTP API accepts writes; other addresses get status 403. By "
+        "default, every address may write, and clients of a Unix socket always may.",
         flag="allow-write-http-from",
     )
     allow_pages_from: tuple[str, ...] = setting(
         "http_config.allow_pages_from",
         None,
-        "Host name whose web pages may use the API, as `consul.example.com` or `*.example.com`; `*` for all.",
+        "Host names whose web pages may call the HTTP API from a browser, such as `consul.example.com` or "
+        "`*.example.com`. `*` allows all, which disables the protection against cross-site requests.",
         live=True,
     )
-    use_cache: bool = setting("http_config.use_cache", True, "``?cached`` is understood.")
-    max_header_bytes: int = setting("http_config.max_header_bytes", 0, "Bytes of a request's headers; 0: 1 MiB.")
+    use_cache: bool = setting(
+        "http_config.use_cache",
+        True,
+        "Serve HTTP reads with `?cached` from the agent's cache. With false, the parameter is ignored.",
+    )
+    max_header_bytes: int = setting(
+        "http_config.max_header_bytes",
+        0,
+        "Maximum size of the headers of an HTTP request, in bytes. Higher values admit larger headers, and let each "
+        "connection use more memory. 0 means 1 MiB.",
+    )
 
 
 class UnixSockets(msgspec.Struct, frozen=True, kw_only=True):
     """Who may use the Unix sockets of the HTTP API."""
 
-    user: str = setting("unix_sockets.user", None, "Owner of Unix sockets, by name or number.")
-    group: str = setting("unix_sockets.group", None, "Their group, by name or number.")
-    mode: str = setting("unix_sockets.mode", None, "Their mode as an octal number, as `0660`.")
+    user: str = setting(
+        "unix_sockets.user", None, "User who owns the Unix sockets of the HTTP API, as a name or a numeric ID."
+    )
+    group: str = setting(
+        "unix_sockets.group", None, "Group that owns the Unix sockets of the HTTP API, as a name or a numeric ID."
+    )
+    mode: str = setting(
+        "unix_sockets.mode",
+        None,
+        "File permissions of the Unix sockets of the HTTP API, as an octal string such as `0660`.",
+    )
 
 
 class TlsProtocolConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -319,21 +500,32 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
     server_name: str = setting(
         "server_name",
         None,
-        "With `enable_agent_tls_for_checks`, the name that checks expect in certificates; by default the node's name.",
+        "Host name that health checks expect in their target's TLS certificate if `enable_agent_tls_for_checks` is "
+        "set. The default is the node name, and a check's `tls_server_name` overrides it.",
     )
     auto_encrypt_allow: bool = setting(
-        "auto_encrypt.allow_tls", False, "Servers sign certificates for client agents, and accept them."
+        "auto_encrypt.allow_tls",
+        False,
+        "Let this server issue TLS certificates from the Connect CA to client agents with `auto_encrypt.tls`, and "
+        "accept those certificates. The server needs a certificate of its own.",
     )
     auto_encrypt: bool = setting(
         "auto_encrypt.tls",
         False,
-        "A client agent gets its certificate from the servers; also for HTTPS without `cert_file`.",
+        "Let this client agent get its TLS certificate from the servers, which need `auto_encrypt.allow_tls`. HTTPS "
+        "uses that certificate too, unless it has a `cert_file`.",
     )
     auto_encrypt_dns_san: tuple[str, ...] = setting(
-        "auto_encrypt.dns_san", None, "DNS names in that certificate, besides `localhost`."
+        "auto_encrypt.dns_san",
+        None,
+        "DNS names to include, besides `localhost`, in the certificate that a client agent requests with "
+        "`auto_encrypt.tls`.",
     )
     auto_encrypt_ip_san: tuple[str, ...] = setting(
-        "auto_encrypt.ip_san", None, "IP addresses in it, besides `127.0.0.1` and `::1`."
+        "auto_encrypt.ip_san",
+        None,
+        "IP addresses to include, besides `127.0.0.1` and `::1`, in the certificate that a client agent requests with "
+        "`auto_encrypt.tls`.",
     )
 
     @property
@@ -346,83 +538,212 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Where the log goes. ``level`` is as configured; it is checked when logging starts."""
 
-    level: str = setting("log_level", "INFO", "trace, debug, info, warn or err.", flag="log-level", live=True)
+    level: str = setting(
+        "log_level",
+        "INFO",
+        "Lowest severity that the agent logs: `trace`, `debug`, `info`, `warn` or `err`.",
+        flag="log-level",
+        live=True,
+    )
     json: bool = setting("log_json", False, "Write the log as JSON, one object per line.", flag="log-json")
-    file: str = setting("log_file", None, "File, or folder with a slash at its end, for the log.", flag="log-file")
+    file: str = setting(
+        "log_file",
+        None,
+        "Also write the log to files at this path, with a timestamp added to each name. A path that ends with a slash "
+        "is a directory, in which the files are named `consul-TIMESTAMP.log`.",
+        flag="log-file",
+    )
     rotate_bytes: int = setting(
-        "log_rotate_bytes", 0, "Size at which a new log file is begun.", flag="log-rotate-bytes"
+        "log_rotate_bytes",
+        0,
+        "Size in bytes at which the agent starts a new log file. Lower values give more and smaller files, and 0 "
+        "disables rotation by size.",
+        flag="log-rotate-bytes",
     )
     rotate_seconds: float = setting(
-        "log_rotate_duration", "24h", "Age at which a new log file is begun.", flag="log-rotate-duration"
+        "log_rotate_duration",
+        "24h",
+        "Age at which the agent starts a new log file. Lower values give more and smaller files, and 0 disables "
+        "rotation by age.",
+        flag="log-rotate-duration",
     )
     rotate_max_files: int = setting(
-        "log_rotate_max_files", 0, "Old log files to keep; 0 keeps all, -1 none.", flag="log-rotate-max-files"
+        "log_rotate_max_files",
+        0,
+        "Number of rotated log files to keep; higher values use more disk space. 0 keeps all of them, and -1 keeps "
+        "none.",
+        flag="log-rotate-max-files",
     )
-    syslog: bool = setting("enable_syslog", False, "Send the log to syslog too.", flag="syslog")
-    syslog_facility: str = setting("syslog_facility", "LOCAL0", "What the log is in syslog.")
+    syslog: bool = setting("enable_syslog", False, "Also send the log to the host's syslog.", flag="syslog")
+    syslog_facility: str = setting(
+        "syslog_facility",
+        "LOCAL0",
+        "Syslog facility under which the agent logs if `enable_syslog` is set, such as `LOCAL0` or `DAEMON`.",
+    )
 
 
 class DnsConfig(msgspec.Struct, frozen=True, kw_only=True):
-    alt_domain: str = setting("alt_domain", None, "A second DNS domain to answer for.", flag="alt-domain")
+    alt_domain: str = setting(
+        "alt_domain",
+        None,
+        "A second domain under which the DNS interface serves the same names as under its main domain.",
+        flag="alt-domain",
+    )
     recursors: tuple[str, ...] = setting(
-        "recursors", None, "DNS server to ask about other names.", flag="recursor", live=True
+        "recursors",
+        None,
+        "Upstream DNS servers, as `host` or `host:port`, to which the agent forwards queries for names outside its "
+        "own domains.",
+        flag="recursor",
+        live=True,
     )
     recursor_strategy: str = setting(
-        "dns_config.recursor_strategy", "sequential", "Whom to ask first: sequential or random.", live=True
+        "dns_config.recursor_strategy",
+        "sequential",
+        "Order in which the agent tries the DNS servers in `recursors`: `sequential` (as listed) or `random`.",
+        live=True,
     )
     recursor_timeout_seconds: float = setting(
-        "dns_config.recursor_timeout", "2s", "How long to wait for each recursor.", live=True
+        "dns_config.recursor_timeout",
+        "2s",
+        "How long the agent waits for an upstream DNS server in `recursors` before it tries the next. Lower values "
+        "fail over sooner, and may miss slow answers. Avoid 0, with which forwarded queries time out at once.",
+        live=True,
     )
-    allow_stale: bool = setting("dns_config.allow_stale", True, "Any server answers, not just the leader.", live=True)
+    allow_stale: bool = setting(
+        "dns_config.allow_stale",
+        True,
+        "Let any server answer DNS queries from its own state, which may be stale, even without a leader. With false, "
+        "they use the default consistency mode, which needs a leader.",
+        live=True,
+    )
     max_stale_seconds: float = setting(
         "dns_config.max_stale",
         "87600h",
-        "The leader answers if the server last heard from it before that.",
+        "How long after its last contact with the leader a server may still give stale DNS answers; it also limits "
+        "the age of answers from the agent's cache. Lower values give fresher answers, and make DNS fail sooner "
+        "without a leader. 0 does not disable the limit, but allows no stale answers.",
         live=True,
     )
-    use_cache: bool = setting("dns_config.use_cache", False, "Answer from the agent's cache.", live=True)
-    cache_max_age_seconds: float = setting(
-        "dns_config.cache_max_age", "0s", "A cached result of a prepared query is used for this long.", live=True
+    use_cache: bool = setting(
+        "dns_config.use_cache",
+        False,
+        "Answer DNS queries from the agent's cache, so that a client agent need not ask a server for each one. A "
+        "server caches only lookups in other datacenters.",
+        live=True,
     )
-    node_ttl_seconds: float = setting("dns_config.node_ttl", "0s", "How long nodes may be cached.", live=True)
+    cache_max_age_seconds: float = setting(
+        "dns_config.cache_max_age",
+        "0s",
+        "With `dns_config.use_cache`, how long DNS reuses the cached result of a prepared query. Higher values send "
+        "fewer requests to the servers and give staler answers. With 0, each lookup executes the query again.",
+        live=True,
+    )
+    node_ttl_seconds: float = setting(
+        "dns_config.node_ttl",
+        "0s",
+        "TTL of the DNS records of node lookups. Higher values let resolvers cache them for longer, so they query "
+        "less and see changes later. 0 tells resolvers not to cache them.",
+        live=True,
+    )
     service_ttl: Mapping[str, float] = setting(
         "dns_config.service_ttl",
         None,
-        "How long services may be cached, by name; `web*` for a prefix, `*` for all.",
+        "TTL of the DNS records of service lookups, by service name; `web*` matches a prefix, and `*` all services. "
+        "Higher values mean fewer queries, but resolvers return a failed instance for longer. 0, the default, tells "
+        "resolvers not to cache the records.",
         live=True,
     )
     only_passing: bool = setting(
-        "dns_config.only_passing", False, "Instances with warnings are left out, too.", live=True
+        "dns_config.only_passing",
+        False,
+        "Leave service instances with a `warning` check out of DNS answers. Those with a `critical` check are always "
+        "left out.",
+        live=True,
     )
     udp_answer_limit: int = setting(
-        "dns_config.udp_answer_limit", 3, "Records in answers over UDP to clients without EDNS.", live=True
+        "dns_config.udp_answer_limit",
+        3,
+        "Maximum number of answer records in a DNS response over UDP to a client without EDNS. Higher values return "
+        "more instances, up to 8 and as far as they fit into 512 bytes. 0 counts as 1.",
+        live=True,
     )
-    a_record_limit: int = setting("dns_config.a_record_limit", 0, "Addresses in any answer; 0 is no limit.", live=True)
+    a_record_limit: int = setting(
+        "dns_config.a_record_limit",
+        0,
+        "Maximum number of address records (A and AAAA) in the DNS answer for a service, over UDP and TCP. Lower "
+        "values give smaller responses, each with a random choice of instances. 0 means no limit.",
+        live=True,
+    )
     enable_truncate: bool = setting(
-        "dns_config.enable_truncate", False, "Shortened answers say so; clients then ask over TCP.", live=True
+        "dns_config.enable_truncate",
+        False,
+        "Set the truncation flag (TC) in a DNS response that could not hold all answers, so that the client retries "
+        "over TCP.",
+        live=True,
     )
-    disable_compression: bool = setting("dns_config.disable_compression", False, "Names are written out.", live=True)
+    disable_compression: bool = setting(
+        "dns_config.disable_compression",
+        False,
+        "Do not compress names in DNS responses. Fewer records then fit into a UDP response.",
+        live=True,
+    )
     enable_additional_node_meta_txt: bool = setting(
-        "dns_config.enable_additional_node_meta_txt", True, "Metadata of nodes comes with their addresses.", live=True
+        "dns_config.enable_additional_node_meta_txt",
+        True,
+        "Add the metadata of nodes as TXT records to the additional section of DNS responses.",
+        live=True,
     )
-    soa_refresh: int = setting("dns_config.soa.refresh", 3600, "Seconds, for secondary name servers.", live=True)
-    soa_retry: int = setting("dns_config.soa.retry", 600, "Seconds, for secondary name servers.", live=True)
-    soa_expire: int = setting("dns_config.soa.expire", 86400, "Seconds, for secondary name servers.", live=True)
+    soa_refresh: int = setting(
+        "dns_config.soa.refresh",
+        3600,
+        "REFRESH field of the DNS SOA record, in seconds: higher values tell secondary name servers to check the zone "
+        "less often. The agent only publishes the value, including 0.",
+        live=True,
+    )
+    soa_retry: int = setting(
+        "dns_config.soa.retry",
+        600,
+        "RETRY field of the DNS SOA record, in seconds: higher values tell secondary name servers to wait longer "
+        "after a failed refresh. The agent only publishes the value, including 0.",
+        live=True,
+    )
+    soa_expire: int = setting(
+        "dns_config.soa.expire",
+        86400,
+        "EXPIRE field of the DNS SOA record, in seconds: higher values let secondary name servers answer for longer "
+        "without a refresh. The agent only publishes the value, including 0.",
+        live=True,
+    )
     soa_min_ttl: int = setting(
-        "dns_config.soa.min_ttl", 0, "How many seconds it may be cached that a name does not exist.", live=True
+        "dns_config.soa.min_ttl",
+        0,
+        "How many seconds DNS resolvers may cache a negative answer, such as NXDOMAIN. Higher values mean fewer "
+        "queries, but a new or recovered service is found later. 0 disables negative caching.",
+        live=True,
     )
 
 
 class UiConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The web UI. ``content_path`` begins and ends with a slash."""
 
-    enabled: bool = setting("ui_config.enabled", False, "Serve the web UI.", flag="ui")
-    dir: str = setting("ui_config.dir", None, "Folder that is served instead of the built-in page.", flag="ui-dir")
-    content_path: str = setting("ui_config.content_path", "/ui/", "Path of the web UI.", flag="ui-content-path")
+    enabled: bool = setting(
+        "ui_config.enabled", False, "Serve the built-in web UI on the ports of the HTTP API.", flag="ui"
+    )
+    dir: str = setting(
+        "ui_config.dir",
+        None,
+        "Directory of static files to serve as the web UI. It is an error to enable the built-in web UI as well.",
+        flag="ui-dir",
+    )
+    content_path: str = setting(
+        "ui_config.content_path", "/ui/", "URL path under which the agent serves the web UI.", flag="ui-content-path"
+    )
     dashboard_url_templates: Mapping[str, str] = setting(
         "ui_config.dashboard_url_templates",
         None,
-        "`service`: a URL that the page of each service links to, with `{{Service.Name}}` and `{{Datacenter}}` in it.",
+        "Links from the web UI to your dashboards. The entry `service` is an HTTP or HTTPS URL that each service's "
+        "page links to, in which `{{Service.Name}}` and `{{Datacenter}}` are replaced.",
     )
 
     @property
@@ -440,41 +761,97 @@ class AutoConfigAuthorization(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool = setting(
         "auto_config.authorization.enabled",
         False,
-        "Servers tell agents of Consul that show a JWT how to run (`auto_config` there).",
+        "Let this server answer the `auto_config` requests of Consul's client agents: an agent that presents a valid "
+        "JWT (its intro token) gets its configuration and credentials. The server needs a TLS certificate.",
     )
     jwt_validation_pub_keys: tuple[str, ...] = _authorization_setting(
-        "jwt_validation_pub_keys", "Who signs: a key in PEM."
+        "jwt_validation_pub_keys",
+        "Public keys, in PEM, that verify the JWTs of `auto_config`. Set exactly one of this key, `jwks_url` and "
+        "`oidc_discovery_url`.",
     )
-    jwks_url: str = _authorization_setting("jwks_url", "Or where the keys are.")
-    jwks_ca_cert: str = _authorization_setting("jwks_ca_cert", "Whom to trust there, in PEM.")
+    jwks_url: str = _authorization_setting(
+        "jwks_url",
+        "URL of the JSON Web Key Set that verifies the JWTs of `auto_config`. An alternative to "
+        "`jwt_validation_pub_keys` and `oidc_discovery_url`.",
+    )
+    jwks_ca_cert: str = _authorization_setting(
+        "jwks_ca_cert",
+        "CA certificate, in PEM, that verifies the HTTPS server at `jwks_url`. By default, the system's CAs do.",
+    )
     oidc_discovery_url: str = _authorization_setting(
-        "oidc_discovery_url", "Or an identity provider that tells its keys."
+        "oidc_discovery_url",
+        "URL of the OpenID Connect provider whose published keys verify the JWTs of `auto_config`. An alternative to "
+        "`jwt_validation_pub_keys` and `jwks_url`.",
     )
-    oidc_discovery_ca_cert: str = _authorization_setting("oidc_discovery_ca_cert", "Whom to trust there, in PEM.")
+    oidc_discovery_ca_cert: str = _authorization_setting(
+        "oidc_discovery_ca_cert",
+        "CA certificate, in PEM, that verifies the HTTPS server at `oidc_discovery_url`. By default, the system's CAs "
+        "do.",
+    )
     jwt_supported_algs: tuple[str, ...] = _authorization_setting(
-        "jwt_supported_algs", "Algorithm of signatures; RS256."
+        "jwt_supported_algs",
+        "Signature algorithms that the JWTs of `auto_config` may use. The default is `RS256` with "
+        "`oidc_discovery_url`, and otherwise every supported algorithm.",
     )
-    bound_issuer: str = _authorization_setting("bound_issuer", "Who has to have issued it.")
-    bound_audiences: tuple[str, ...] = _authorization_setting("bound_audiences", "For whom it may be.")
-    claim_mappings: Mapping[str, str] = _authorization_setting("claim_mappings", "Names of claims for assertions.")
+    bound_issuer: str = _authorization_setting(
+        "bound_issuer", "Issuer that the `iss` claim of an `auto_config` JWT must name."
+    )
+    bound_audiences: tuple[str, ...] = _authorization_setting(
+        "bound_audiences",
+        "Audiences of which the `aud` claim of an `auto_config` JWT must name at least one. If none is set, a JWT "
+        "that has an audience is rejected, except with `oidc_discovery_url`.",
+    )
+    claim_mappings: Mapping[str, str] = _authorization_setting(
+        "claim_mappings",
+        "Maps single-valued claims of an `auto_config` JWT to names, which `claim_assertions` can use as `value.NAME`.",
+    )
     list_claim_mappings: Mapping[str, str] = _authorization_setting(
-        "list_claim_mappings", "The same for claims that are lists."
+        "list_claim_mappings",
+        "Maps list-valued claims of an `auto_config` JWT to names, which `claim_assertions` can use as `list.NAME`.",
     )
     claim_assertions: tuple[str, ...] = _authorization_setting(
-        "claim_assertions", 'What has to hold, as `value.host == "${node}"`.'
+        "claim_assertions",
+        "Filter expressions that the mapped claims of an `auto_config` JWT must all satisfy, such as `value.host == "
+        '"${node}"`. `${node}` stands for the name of the requesting agent.',
     )
-    expiration_leeway_seconds: float = _authorization_setting("expiration_leeway", "How long one without an end holds.")
-    not_before_leeway_seconds: float = _authorization_setting("not_before_leeway", "How long before its end one began.")
-    clock_skew_leeway_seconds: float = _authorization_setting("clock_skew_leeway", "How far clocks may differ.")
+    expiration_leeway_seconds: float = _authorization_setting(
+        "expiration_leeway",
+        "If a JWT of `auto_config` has no `exp` claim, it expires this long after the later of `iat` and `nbf`, so "
+        "higher values accept older JWTs. 0 or unset means 150 s, and a negative value means no leeway.",
+    )
+    not_before_leeway_seconds: float = _authorization_setting(
+        "not_before_leeway",
+        "If a JWT of `auto_config` has neither `nbf` nor `iat`, it is valid from this long before `exp`, so higher "
+        "values accept it earlier. 0 or unset means 150 s, and a negative value means no leeway.",
+    )
+    clock_skew_leeway_seconds: float = _authorization_setting(
+        "clock_skew_leeway",
+        "Clock skew that a server tolerates when it checks the times in a JWT of `auto_config`. Higher values also "
+        "accept an expired JWT for longer. 0 or unset means 60 s, and a negative value tolerates none.",
+    )
 
 
 class ConnectConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Certificates for services. The CA settings are used when a cluster starts for the first time."""
 
-    enabled: bool = setting("connect.enabled", True, "Services get certificates of a built-in CA.")
-    ca_provider: str = setting("connect.ca_provider", "consul", "Who signs; only the built-in CA is there.")
+    enabled: bool = setting(
+        "connect.enabled",
+        True,
+        "Enable the built-in Connect CA, which issues certificates to services, and to client agents with "
+        "`auto_encrypt`.",
+    )
+    ca_provider: str = setting(
+        "connect.ca_provider",
+        "consul",
+        "Provider of the Connect CA. Only the built-in one, `consul`, is supported, and any other is refused.",
+    )
     ca_config: Mapping[str, Any] = setting(
-        "connect.ca_config", None, "Lifetimes and keys, such as ``leaf_cert_ttl``; at the first start."
+        "connect.ca_config",
+        None,
+        "Initial settings of the Connect CA: `leaf_cert_ttl` (72h), `intermediate_cert_ttl` (8760h), `root_cert_ttl` "
+        "(87600h), `private_key_type`, `private_key_bits`, and your own `private_key` and `root_cert`. A lower "
+        "`leaf_cert_ttl`, down to 1h, renews certificates more often, and a TTL of 0 is refused. Once the CA exists, "
+        "change it with `connect ca set-config`.",
     )
 
 
@@ -484,18 +861,38 @@ class AclTokens(msgspec.Struct, frozen=True, kw_only=True):
     initial_management: str = setting(
         "acl.tokens.initial_management",
         None,
-        "A UUID: the leader makes a token with it that may do everything, once: not again after it was deleted.",
+        "Secret, a UUID, of a management token that the leader creates, as an alternative to `acl bootstrap`. If you "
+        "delete that token, it is not created again.",
     )
-    default: str = setting("acl.tokens.default", None, "For requests that carry no token.")
-    agent: str = setting("acl.tokens.agent", None, "For what the agent does itself; the default one if not set.")
+    default: str = setting(
+        "acl.tokens.default",
+        None,
+        "ACL token for requests to this agent that carry none, including all DNS queries. If it is not set, they use "
+        "the anonymous token.",
+    )
+    agent: str = setting(
+        "acl.tokens.agent",
+        None,
+        "ACL token for the agent's own operations, such as registering its node in the catalog. If it is not set, the "
+        "agent uses `acl.tokens.default`.",
+    )
     agent_recovery: str = setting(
-        "acl.tokens.agent_recovery", None, "Lets its bearer manage this agent, even while no server answers."
+        "acl.tokens.agent_recovery",
+        None,
+        "Emergency ACL token that only this agent knows, and that works even while no server is reachable. It grants "
+        "`agent:write` on this agent and `node:read` on all nodes.",
     )
     replication: str = setting(
-        "acl.tokens.replication", None, "With it, servers of a secondary datacenter ask those of the primary."
+        "acl.tokens.replication",
+        None,
+        "ACL token with which the servers of a secondary datacenter replicate ACLs and config entries from the "
+        "primary.",
     )
     config_file_service_registration: str = setting(
-        "acl.tokens.config_file_service_registration", None, "For services and checks of configuration files."
+        "acl.tokens.config_file_service_registration",
+        None,
+        "ACL token with which a client agent registers the services of its configuration files, unless a service has "
+        "its own `token`. If it is not set, the agent uses `acl.tokens.default`.",
     )
 
     def __repr__(self) -> str:
@@ -506,28 +903,58 @@ class AclTokens(msgspec.Struct, frozen=True, kw_only=True):
 class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Access control."""
 
-    enabled: bool = setting("acl.enabled", False, "Access control is on.")
-    default_policy: str = setting("acl.default_policy", "allow", "What holds where no rule does: allow or deny.")
+    enabled: bool = setting(
+        "acl.enabled",
+        False,
+        "Enable access control (ACLs): each request gets only the permissions of its token. Set it on all agents.",
+    )
+    default_policy: str = setting(
+        "acl.default_policy", "allow", "Whether to `allow` or `deny` an operation that no ACL rule of the token covers."
+    )
     down_policy: str = setting(
         "acl.down_policy",
         "extend-cache",
-        "What holds on client agents while no server answers: allow, deny, extend-cache or async-cache.",
+        "What an agent does when it cannot resolve an ACL token because the servers, or the primary datacenter, are "
+        "unreachable. `allow` permits its requests, `deny` refuses them, and `extend-cache` keeps using expired cache "
+        "entries and denies other tokens. `async-cache` is like `extend-cache`, but never makes a request wait for "
+        "the refresh of an expired entry.",
     )
-    token_ttl_seconds: float = setting("acl.token_ttl", "30s", "How long client agents rely on what they know.")
-    policy_ttl_seconds: float = setting("acl.policy_ttl", "30s", "Told by auto_config: how long agents cache policies.")
-    role_ttl_seconds: float = setting("acl.role_ttl", "0s", "Told by auto_config: how long agents cache roles.")
+    token_ttl_seconds: float = setting(
+        "acl.token_ttl",
+        "30s",
+        "How long a client agent caches a resolved ACL token, as does a server of a secondary datacenter without "
+        "token replication. Lower values revoke sooner and send more requests to the servers. With 0, the token is "
+        "resolved again for every request.",
+    )
+    policy_ttl_seconds: float = setting(
+        "acl.policy_ttl",
+        "30s",
+        "How long Consul's client agents should cache ACL policies; lower values apply changes sooner. pyconsul does "
+        "not use the value: servers only pass it on with `auto_config`, including 0.",
+    )
+    role_ttl_seconds: float = setting(
+        "acl.role_ttl",
+        "0s",
+        "How long Consul's client agents should cache ACL roles; lower values apply changes sooner. pyconsul does not "
+        "use the value: servers only pass it on with `auto_config`, including 0.",
+    )
     enable_key_list_policy: bool = setting(
-        "acl.enable_key_list_policy", False, "Lists of keys need the list permission."
+        "acl.enable_key_list_policy",
+        False,
+        "Require the ACL permission `list` on a prefix to list its KV keys or read them recursively. With false, such "
+        "a request returns the keys that the token may read.",
     )
     enable_token_replication: bool = setting(
         "acl.enable_token_replication",
         False,
-        "Servers of a secondary datacenter keep a copy of the primary's tokens, and may have local ones.",
+        "Let the servers of a secondary datacenter replicate the primary's ACL tokens, so that these keep working "
+        "while the primary is unreachable. Local tokens and auth methods in a secondary need it too.",
     )
     enable_token_persistence: bool = setting(
         "acl.enable_token_persistence",
         False,
-        "Tokens set over HTTP are kept in the data directory, not only until the next reload.",
+        "Store the agent's ACL tokens that are set with `acl set-agent-token` or over HTTP in the data directory. "
+        "With false, they last only until the next reload or restart.",
     )
     tokens: AclTokens
 
@@ -540,18 +967,56 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
 class TelemetryConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How metrics are named, and who gets them."""
 
-    metrics_prefix: str = setting("telemetry.metrics_prefix", "consul", "First part of all names.")
-    disable_hostname: bool = setting("telemetry.disable_hostname", False, "Keep the host out of the names of gauges.")
-    filter_default: bool = setting("telemetry.filter_default", True, "Whether others are kept.", live=True)
+    metrics_prefix: str = setting(
+        "telemetry.metrics_prefix",
+        "consul",
+        "Prefix of the names of all metrics, except for the `process_…` metrics of Prometheus.",
+    )
+    disable_hostname: bool = setting(
+        "telemetry.disable_hostname",
+        False,
+        "Leave the host name out of the names of gauges. Otherwise, once a metrics sink or Prometheus is configured, "
+        "their names in JSON and for statsd contain it.",
+    )
+    filter_default: bool = setting(
+        "telemetry.filter_default",
+        True,
+        "Export the metrics that no rule of `telemetry.prefix_filter` matches. With false, only those that a `+` rule "
+        "matches are exported.",
+        live=True,
+    )
     prefix_filter: tuple[str, ...] = setting(
-        "telemetry.prefix_filter", None, "``+prefix`` keeps metrics that begin so, ``-prefix`` drops them.", live=True
+        "telemetry.prefix_filter",
+        None,
+        "Rules that select metrics by the start of their names: `+consul.raft` exports those metrics, and "
+        "`-consul.raft` drops them. The longest matching rule wins.",
+        live=True,
     )
     prometheus_retention_seconds: float = setting(
-        "telemetry.prometheus_retention_time", "0s", "More than 0: Prometheus can ask; for so long it sees old labels."
+        "telemetry.prometheus_retention_time",
+        "0s",
+        "Enables the Prometheus format of `/v1/agent/metrics`, and sets how long a labelled series stays in it after "
+        "its last update. Higher values keep rare series for longer; choose more than the scrape interval. 0 disables "
+        "the Prometheus format.",
     )
-    statsd_address: str = setting("telemetry.statsd_address", None, "host:port of statsd, over UDP.")
-    statsite_address: str = setting("telemetry.statsite_address", None, "host:port of statsite, over TCP.")
+    statsd_address: str = setting(
+        "telemetry.statsd_address",
+        None,
+        "Address (`host:port`) of a statsd server, to which the agent sends its metrics over UDP.",
+    )
+    statsite_address: str = setting(
+        "telemetry.statsite_address",
+        None,
+        "Address (`host:port`) of a statsite server, to which the agent sends its metrics over TCP.",
+    )
     dogstatsd_address: str = setting(
-        "telemetry.dogstatsd_addr", None, "host:port of Datadog's agent, over UDP, or unix:///path of its socket."
+        "telemetry.dogstatsd_addr",
+        None,
+        "Address of a Datadog agent (DogStatsD), to which the agent sends its metrics: `host:port` for UDP, or "
+        "`unix:///path` for a Unix socket.",
     )
-    dogstatsd_tags: tuple[str, ...] = setting("telemetry.dogstatsd_tags", None, "Tags of all metrics for it.")
+    dogstatsd_tags: tuple[str, ...] = setting(
+        "telemetry.dogstatsd_tags",
+        None,
+        "Tags, such as `env:prod`, that the agent adds to every metric that it sends to `telemetry.dogstatsd_addr`.",
+    )

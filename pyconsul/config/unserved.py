@@ -23,7 +23,7 @@ from pyconsul.config.schema import (
 )
 from pyconsul.config.sections import NO_GRPC
 
-NOT_IN_CONSUL_EITHER = "No effect in Consul 1.16 either."
+NOT_IN_CONSUL_EITHER = "These keys have no effect in Consul 1.16 either."
 
 
 def ignored(reason: str, *keys: Key) -> tuple[Key, ...]:
@@ -40,8 +40,14 @@ def _circonus(names: str) -> tuple[Key, ...]:
 
 UNSERVED = (
     *ignored(
-        "pyconsul's client agents do not ask servers for their configuration; those of Consul may.",
-        Key("auto_config.enabled", BOOL, False, "Get configuration and certificate from a server.", effect=REFUSED),
+        "pyconsul's client agents do not support `auto_config`, although its servers can serve it to Consul's agents.",
+        Key(
+            "auto_config.enabled",
+            BOOL,
+            False,
+            "Makes a client agent of Consul fetch its configuration and TLS certificate from a server.",
+            effect=REFUSED,
+        ),
         *of_kind(STRING, "auto_config.intro_token auto_config.intro_token_file"),
         *of_kind(STRINGS, "auto_config.server_addresses auto_config.dns_sans auto_config.ip_sans"),
     ),
@@ -52,31 +58,36 @@ UNSERVED = (
         Key("xds.update_max_per_second", FLOAT, 250),
     ),
     *ignored(
-        "pyconsul configures no proxies, so checks go to their targets directly.",
+        "pyconsul does not configure proxies, so health checks go directly to their targets and need no exposed ports.",
         Key("ports.expose_min_port", INT, 21500),
         Key("ports.expose_max_port", INT, 21755),
     ),
     *ignored(
-        "pyconsul configures no proxies, so an agent keeps them as registered. Reads with `merge-central-config` add "
-        "the config entries.",
+        "pyconsul does not configure proxies, so an agent does not merge config entries into their registrations. "
+        "Reads with `merge-central-config` return the merged result.",
         Key("enable_central_service_config", BOOL, True),
     ),
     *ignored(
         "Servers reach other datacenters directly, not through mesh gateways.",
-        Key("primary_gateways", STRINGS, help="Mesh gateway of the primary datacenter.", flag="primary-gateway"),
+        Key(
+            "primary_gateways",
+            STRINGS,
+            help="Mesh gateways through which Consul's servers reach the primary datacenter.",
+            flag="primary-gateway",
+        ),
         Key("primary_gateways_interval", DURATION, "30s"),
         Key("connect.enable_mesh_gateway_wan_federation", BOOL),
     ),
     *ignored(
-        "A server starts with its data however long it was stopped.",
+        "A server rejoins with its stored data, no matter how long it was stopped.",
         Key("server_rejoin_age_max", DURATION, "168h"),
     ),
     *ignored(
-        "Servers always offer streaming, and the results of reads are the same with and without it.",
+        "Streaming is always enabled on servers. To keep a client agent from using it, see `use_streaming_backend`.",
         Key("rpc.enable_streaming", BOOL, True, moot=(True,)),
     ),
     *ignored(
-        "The Raft log has a [format of its own](../design/storage.md), whose checksums are always verified.",
+        "The Raft log has its [own storage engine](../design/storage.md), which always verifies checksums.",
         *under(
             "raft_logstore",
             Key("backend", STRING, "boltdb"),
@@ -88,11 +99,11 @@ UNSERVED = (
         ),
     ),
     *ignored(
-        "The [metrics](metrics.md) are about the agent. Take an exporter for those of the host.",
+        "The [metrics](metrics.md) cover only the agent. Use a separate exporter for the host's CPU, memory and disks.",
         Key("telemetry.enable_host_metrics", BOOL, False),
     ),
     *ignored(
-        "A receiver of metrics that cannot be reached is always tried again.",
+        "The agent always retries a metrics sink that it cannot reach.",
         Key("telemetry.retry_failed_connection", BOOL, True, moot=(True,)),
     ),
     *ignored(
@@ -100,13 +111,13 @@ UNSERVED = (
         Key("telemetry.disable_compat_1_9", BOOL, True, aliases=("disable_compat_1.9",), moot=(True,)),
     ),
     *ignored(
-        "Metrics go to Prometheus, statsd, statsite and Datadog, not to Circonus.",
+        "pyconsul does not support Circonus. It exports metrics to Prometheus, statsd, statsite and Datadog.",
         *_circonus("api_app api_token api_url broker_id broker_select_tag check_display_name"),
         *_circonus("check_force_metric_activation check_id check_instance_id check_search_tag check_tags"),
         *_circonus("submission_interval submission_url"),
     ),
     *ignored(
-        "The web UI draws no graphs of the traffic between proxies.",
+        "The web UI has no graphs of service mesh traffic, so it needs no metrics provider.",
         *of_kind(STRING, "ui_config.metrics_provider ui_config.metrics_provider_options_json"),
         Key("ui_config.metrics_provider_files", STRINGS),
         Key("ui_config.metrics_proxy.base_url", STRING),
@@ -118,7 +129,8 @@ UNSERVED = (
         *under("cloud", *of_kind(STRING, "auth_url client_id client_secret hostname resource_id scada_address")),
     ),
     *ignored(
-        "Audit logs and the snapshot agent belong to Consul Enterprise.",
+        "These keys configure the audit log and the snapshot agent of Consul Enterprise. pyconsul's own `snapshot "
+        "agent` command does not read the agent's configuration.",
         *of_kind(BOOL, "audit.enabled audit.rpc_enabled"),
         Key(
             "audit.sink",
@@ -132,7 +144,7 @@ UNSERVED = (
         Key("snapshot_agent", ANY),
     ),
     *ignored(
-        "For Consul's own development.",
+        "These keys enable experiments and test hooks for Consul's developers.",
         Key("experiments", STRINGS),
         Key("connect.test_ca_leaf_root_change_spread", DURATION),
     ),
@@ -143,5 +155,8 @@ UNSERVED = (
         Key("ports.proxy_min_port", INT, 20000),
         Key("ports.proxy_max_port", INT, 20255),
     ),
-    *ignored("Consul 1.16 does not have this key. `log_level` applies to all loggers.", Key("log_sublevels", MAP)),
+    *ignored(
+        "As in Consul 1.16, there are no log levels for single subsystems: `log_level` applies to all of them.",
+        Key("log_sublevels", MAP),
+    ),
 )

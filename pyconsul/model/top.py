@@ -1,4 +1,7 @@
-"""The report of ``/v1/operator/top``. Servers exchange it as the same JSON. docs/reference/top.md has the fields."""
+"""The report of ``/v1/operator/top``. Servers exchange it as the same JSON.
+
+docs/reference/http/operator.md has the fields.
+"""
 
 from __future__ import annotations
 

@@ -2,19 +2,52 @@
 
 from __future__ import annotations
 
-from pyconsul.config.keys import CONFIG
+import re
+
+from pyconsul.config.definition_help import DEFINITION_HELP
+from pyconsul.config.keys import CONFIG, keys_with_effect
 from pyconsul.config.reference import reference
-from pyconsul.config.schema import SERVED, leaves
+from pyconsul.config.schema import DURATION, DURATIONS, FLOAT, INT, SERVED, leaves
 
 
 def test_the_reference_has_rows_for_keys_and_their_aliases() -> None:
     page = reference()
-    assert "| `ports.http` | int | `8500` | Port of the HTTP API and the web UI; -1 is off. |" in page
-    assert "| `check.interval` | duration |  |" in page
-    assert "| `service.checks` | checks |  |" in page
+    assert (
+        "| `ports.http` | int | `8500` | TCP port of the HTTP API and the web UI. -1 or 0 disables plain HTTP. |"
+        in page
+    )
+    assert "| `check.interval` | duration | Pause between two runs of the check." in page
+    assert "| `service.checks` | checks | List of health checks" in page
+    assert " Also spelled `scriptargs` or `script_args`. |" in page
     assert "| `-non-voting-server` | `read_replica` |" in page
     assert "| `non_voting_server` | `read_replica` |" in page
     assert "| `ca_file` | `tls.defaults.ca_file` |" in page
+
+
+def described_keys() -> dict[str, tuple[str, str]]:
+    """The type and the description in each row of the served keys and of the definitions."""
+    lines = reference().partition("\n## Flags\n")[0].splitlines()
+    rows = (line.split("|") for line in lines if line.startswith("| `"))
+    return {cells[1].strip(" `"): (cells[2].strip(), cells[-2].strip()) for cells in rows}
+
+
+def test_every_key_with_an_effect_has_a_description() -> None:
+    names = {key.name for key in keys_with_effect() if not key.keys} | DEFINITION_HELP.keys()
+    assert names - {name for name, (_, text) in described_keys().items() if len(text.split()) >= 5} == set()
+
+
+def test_the_description_of_every_number_and_duration_says_what_zero_does() -> None:
+    numeric = {
+        name: text for name, (kind, text) in described_keys().items() if kind in (INT, FLOAT, DURATION, DURATIONS)
+    }
+    assert {"acl.token_ttl", "limits.rpc_rate", "service.port"} < numeric.keys()
+    assert [name for name, text in numeric.items() if not re.search(r" 0\b(?!\.\d)", text)] == []
+
+
+def test_keys_that_a_reload_applies_are_marked() -> None:
+    marked = {name for name, (_, text) in described_keys().items() if text.endswith("*Reloadable.*")}
+    assert {"log_level", "tls.https.cert_file", "acl.tokens.agent"} < marked
+    assert marked.isdisjoint({"ports.http", "acl.enabled"})
 
 
 def test_every_key_is_there() -> None:

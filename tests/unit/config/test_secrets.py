@@ -177,5 +177,4 @@ def test_no_text_of_the_source_looks_like_a_secret_unless_it_is_exempt_from_reda
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         texts = (node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings)
         damaged.update(text for text in texts if isinstance(text, str) and redact(text) != text)
-    help_of_retry_join = "Member to join, provider=… or exec=…; retried until one works."
-    assert damaged == {TAKE_OVER_IN_CONTAINER, help_of_retry_join}
+    assert damaged == {TAKE_OVER_IN_CONTAINER}
