@@ -63,8 +63,8 @@ A host that runs Envoy needs Consul's client agent, which works with pyconsul's 
 
 The tests send requests through Envoy 1.36.2, with and without ACLs. The settings of `jwt-provider` and `mesh`, and
 Envoy's extensions, are passed on to Consul's agents, but not tested with traffic.
-[Connect-native services](reference/http-api.md#connect) work with both agents.
-Gateways have [a few differences](design/gateways.md#differences-from-consul).
+[Connect-native services](reference/http/mesh.md#connect) work with both agents.
+Gateways have [a few differences](reference/gateways.md#differences-from-consul).
 
 ### Accepted with a warning
 
@@ -94,7 +94,7 @@ These config entries and registrations are stored, but do not work. The server's
 - A server that joins two voters is promoted as soon as it has caught up. Consul waits for 10 s.
 - When disks are full, writes fail with 503, and reads still work.
 - A clone with the name and ID of a live node [cannot change the catalog](reference/repair.md#an-agent-cannot-sync).
-- If a check's file is [damaged](reference/repair.md#a-local-file-is-damaged), its service becomes critical.
+- If a check's file is [damaged](reference/recovery.md#a-local-file-is-damaged), its service becomes critical.
 - A script check that times out obeys `failures_before_critical`. In Consul, it is critical at once.
 
 ### Addresses and TLS
@@ -105,7 +105,7 @@ These config entries and registrations are stored, but do not work. The server's
 - An address template [keeps the result that pyconsul 0.3.0 gave](reference/addresses.md#templates) where a change would
   expose or disconnect the agent.
 - Requests to a cloud's metadata service never use a [proxy](reference/outbound-http.md).
-- Certificates with [some unusual extensions](reference/operator.md#extensions-of-certificates) are refused.
+- Certificates with [some unusual extensions](reference/tls.md#extensions-of-certificates) are refused.
 
 ### ACLs
 
@@ -113,7 +113,7 @@ These config entries and registrations are stored, but do not work. The server's
   services, sessions and prepared queries.
 - A level with capital letters, such as `"Deny"`, forbids what it would in lower case.
 - Rules without effect cause [a warning](reference/access-control.md#mistakes-in-rules).
-- A binding rule never matches because a [claim is missing](reference/access-control.md#missing-claims).
+- A binding rule never matches because a [claim is missing](reference/auth-methods.md#missing-claims).
 - Every request for a leaf certificate needs `service:write`, even if the certificate is cached.
 - Registering a service or check also needs permission for the one that it replaces, and an alias check for its target.
 - A client agent without `acl.enabled` forwards `/v1/acl/…` to the servers. Consul responds with 401.
@@ -139,7 +139,7 @@ These config entries and registrations are stored, but do not work. The server's
   refused: a second `service` in JSON, everything after a missing comma, and durations without a unit.
 - Writes to a key with `//`, `.` or `..` in its path are refused, whereas `consul kv delete app//x` reports success and
   deletes nothing. Reads and `kv import` use the cleaned path, as in Consul. To reach such a key, use a
-  [transaction](reference/http-api.md#transactions), or a shorter prefix (`-recurse app/`). Only the prefix reaches its
+  [transaction](reference/http/keys.md#transactions), or a shorter prefix (`-recurse app/`). Only the prefix reaches its
   history.
 
 ## Additions
@@ -190,7 +190,7 @@ body and index changes. Commands are compared with {commands:,} recordings, exce
 | Docker Engine (cluster store) | 20.10 | recorded conversations, and three real engines |
 | Python `py-consul`, `python-consul2` | 1.8.0, 0.1.5 | KV, blocking queries, sessions, locks, txn, services, events |
 | npm `consul` | 2.0.1 | keys, sessions, transactions, services, watches |
-| Client agents of Consul | 1.16.1 | [with our servers](design/consul-agents.md) |
+| Client agents of Consul | 1.16.1 | [with our servers](design/consul-rpc.md) |
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
 | HAProxy, dnsmasq, unbound, Patroni | Debian 12's | the configurations in [their guides](README.md) |
 | Prometheus, consul-template, Terraform | 2.45.6, 0.37.4, 1.5.7 | the configurations in [their guides](README.md) |

@@ -73,8 +73,8 @@ _DEFINITIONS = """\
 `service` defines one service, and `services` a list of them. Likewise, `check` and `checks` define health checks, at
 the top level or inside a service. A reload applies changes to all of them.
 
-The HTTP API registers [services](http-api.md#services-of-the-agent) and
-[checks](http-api.md#checks-of-the-agent) by the same rules.
+The HTTP API registers [services](http/agent.md#services-of-the-agent) and
+[checks](http/checks.md) by the same rules.
 There, `alias_node` is spelled `AliasNode`, and `args` is `ScriptArgs`.
 """
 

@@ -1,4 +1,4 @@
-"""The most recent 256 events that this agent received. HTTP reference, "Events".
+"""The most recent 256 events that this agent received. docs/reference/http/agent.md, "Events".
 
 Their filters are regular expressions with limits (docs/decisions/0011-regular-expressions.md).
 """

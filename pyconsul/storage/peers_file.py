@@ -1,4 +1,4 @@
-"""``raft/peers.json``: recovers a cluster that has permanently lost quorum (docs/reference/repair.md)."""
+"""``raft/peers.json``: recovers a cluster that has permanently lost quorum (docs/reference/recovery.md)."""
 
 from __future__ import annotations
 

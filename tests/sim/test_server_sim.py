@@ -33,6 +33,7 @@ REMARKABLE = [24, 39, 64, 105, 159, 175]
     "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]
 )
 def test_invariants_hold_under_faults(first: int) -> None:
+    """Also finds a snapshot transfer that hangs after a closed connection or a truncated log."""
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):
         run_seed(seed)
 

@@ -1,4 +1,4 @@
-"""``/v1/operator/keyring``: manages the gossip encryption keys of all members. docs/reference/operator.md."""
+"""``/v1/operator/keyring``: manages the gossip encryption keys of all members. docs/reference/tls.md."""
 
 from __future__ import annotations
 

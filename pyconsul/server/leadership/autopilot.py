@@ -2,7 +2,7 @@
 
 A server is healthy if it is alive in gossip, its last contact with the leader is recent, its last entry is from the
 leader's term, its log is at most ``max_trailing_logs`` entries behind, and it reports no problem (server/health.py).
-A new server is promoted after it was healthy for the stabilization time (docs/reference/operator.md, "Autopilot").
+A new server is promoted after it was healthy for the stabilization time (docs/reference/autopilot.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""What must never be seen, whatever the network, the disks and the clocks do. Raises Violation at once."""
+"""What must never be seen, whatever the network, the disks and the clocks do. Raises Violation at once.
+
+A vote counts only once it is on disk, and an entry once it is stored or sent: until then, nobody else knows of it.
+"""
 
 from __future__ import annotations
 
