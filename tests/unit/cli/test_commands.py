@@ -88,6 +88,13 @@ def test_list_peers_prints_the_raft_configuration(run: Run, agent: CannedAgent) 
     assert agent.requests == ["GET /v1/operator/raft/configuration?stale="]
 
 
+def test_list_peers_without_a_leader_shows_no_lag(run: Run, agent: CannedAgent) -> None:
+    servers = [{"ID": "a", "LastIndex": 56}, {"ID": "b", "LastIndex": 0}]
+    agent.says("GET /v1/operator/raft/configuration", {"Servers": servers})
+    _, stdout, _ = run("operator", "raft", "list-peers", "-stale", environ=agent.environ)
+    assert [line.split()[-2:] for line in stdout.splitlines()[1:]] == [["56", "-"], ["0", "-"]]
+
+
 def test_info_is_sorted_and_keeps_empty_values(run: Run, agent: CannedAgent) -> None:
     agent.says("GET /v1/agent/self", {"Stats": {"raft": {"term": "2", "state": "Leader"}, "build": {"revision": ""}}})
     assert run("info", environ=agent.environ)[1] == "build:\n\trevision = \nraft:\n\tstate = Leader\n\tterm = 2\n"
