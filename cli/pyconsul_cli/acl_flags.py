@@ -14,29 +14,40 @@ if TYPE_CHECKING:
 
 LISTS = {"policy": "/v1/acl/policies", "role": "/v1/acl/roles"}
 
-META_FLAG = Flag("meta", BOOL, "Show hash and indexes, too.")
+META_FLAG = Flag("meta", BOOL, "Also show metadata, such as the Raft indexes.")
 OUTPUT_FLAGS = (FORMAT_FLAG, META_FLAG)
-ID_FLAG = Flag("id", STRING, "The ID, or its beginning.")
-DESCRIPTION_FLAG = Flag("description", STRING, "What it is for.", value_name="text")
-NO_MERGE_FLAG = Flag("no-merge", BOOL, "Empty what is not given, instead of keeping it.")
+NO_MERGE_FLAG = Flag("no-merge", BOOL, "Clear the optional fields that no flag sets, instead of keeping them.")
 
 POLICY_FLAGS = (
-    Flag("policy-id", STRINGS, "The ID of a policy, or its beginning; may be repeated.", value_name="id"),
-    Flag("policy-name", STRINGS, "The name of a policy; may be repeated.", value_name="name"),
+    Flag("policy-id", STRINGS, "ID or unique ID prefix of a policy to attach; may be repeated.", value_name="id"),
+    Flag("policy-name", STRINGS, "Name of a policy to attach; may be repeated.", value_name="name"),
 )
 ROLE_FLAGS = (
-    Flag("role-id", STRINGS, "The ID of a role, or its beginning; may be repeated.", value_name="id"),
-    Flag("role-name", STRINGS, "The name of a role; may be repeated.", value_name="name"),
+    Flag("role-id", STRINGS, "ID or unique ID prefix of a role to attach; may be repeated.", value_name="id"),
+    Flag("role-name", STRINGS, "Name of a role to attach; may be repeated.", value_name="name"),
 )
 IDENTITY_FLAGS = (
     Flag(
         "service-identity",
         STRINGS,
-        "The permissions of a service, in some datacenters; may be repeated.",
+        "Service identity to attach: a service's permissions, in all or the listed datacenters; may be repeated.",
         value_name="name[:dc,dc]",
     ),
-    Flag("node-identity", STRINGS, "The permissions of a node's agent; may be repeated.", value_name="name:dc"),
+    Flag(
+        "node-identity",
+        STRINGS,
+        "Node identity to attach: an agent's permissions; may be repeated.",
+        value_name="name:dc",
+    ),
 )
+
+
+def id_flag(kind: str) -> Flag:
+    return Flag("id", STRING, f"ID of the {kind}, or a unique prefix of it.")
+
+
+def description_flag(kind: str) -> Flag:
+    return Flag("description", STRING, f"Human-readable description of the {kind}.", value_name="text")
 
 
 def links(context: Context, client: Client, kind: str, prefix: str = "") -> list[dict[str, str]]:

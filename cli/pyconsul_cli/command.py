@@ -25,27 +25,32 @@ if TYPE_CHECKING:
 
 # The words in capitals are the flags' environment variables.
 CLIENT_FLAGS = (
-    Flag("http-addr", STRING, "Agent: host:port, URL or unix:///path. CONSUL_HTTP_ADDR.", value_name="address"),
-    Flag("token", STRING, "ACL token. CONSUL_HTTP_TOKEN."),
-    Flag("token-file", STRING, "File with the ACL token; wins over -token. CONSUL_HTTP_TOKEN_FILE.", value_name="file"),
-    Flag("ca-file", STRING, "CA certificates for HTTPS. CONSUL_CACERT.", value_name="file"),
-    Flag("ca-path", STRING, "Directory of CA certificates. CONSUL_CAPATH.", value_name="dir"),
-    Flag("client-cert", STRING, "Client certificate, with -client-key. CONSUL_CLIENT_CERT.", value_name="file"),
-    Flag("client-key", STRING, "Key of the client certificate. CONSUL_CLIENT_KEY.", value_name="file"),
-    Flag("tls-server-name", STRING, "Name in the agent's certificate. CONSUL_TLS_SERVER_NAME.", value_name="name"),
+    Flag("http-addr", STRING, "Agent address: host:port, URL or unix:///path. CONSUL_HTTP_ADDR.", value_name="address"),
+    Flag("token", STRING, "Secret ID of the ACL token to send. CONSUL_HTTP_TOKEN."),
+    Flag("token-file", STRING, "File with the ACL token; overrides -token. CONSUL_HTTP_TOKEN_FILE.", value_name="file"),
+    Flag("ca-file", STRING, "CA certificates that verify the agent over HTTPS. CONSUL_CACERT.", value_name="file"),
+    Flag("ca-path", STRING, "Directory of CA certificates that verify the agent. CONSUL_CAPATH.", value_name="dir"),
+    Flag("client-cert", STRING, "TLS client certificate; needs -client-key. CONSUL_CLIENT_CERT.", value_name="file"),
+    Flag("client-key", STRING, "Private key of the TLS client certificate. CONSUL_CLIENT_KEY.", value_name="file"),
+    Flag(
+        "tls-server-name",
+        STRING,
+        "Name to expect in the agent's TLS certificate. CONSUL_TLS_SERVER_NAME.",
+        value_name="name",
+    ),
 )
 SERVER_FLAGS = (
-    Flag("datacenter", STRING, "Ask this datacenter rather than the agent's own.", value_name="dc"),
-    Flag("stale", BOOL, "Let any server answer a read, even one that lags behind."),
+    Flag("datacenter", STRING, "Datacenter to send the request to; by default the agent's own.", value_name="dc"),
+    Flag("stale", BOOL, "Allow stale reads: any server may answer, even without a leader."),
 )
-PARTITION_FLAGS = (Flag("partition", STRING, "Partition; no agent of this edition knows any. CONSUL_PARTITION."),)
+PARTITION_FLAGS = (Flag("partition", STRING, "Admin partition; only Consul Enterprise has them. CONSUL_PARTITION."),)
 NAMESPACE_FLAGS = (
-    Flag("namespace", STRING, "Namespace; no agent of this edition knows any. CONSUL_NAMESPACE."),
+    Flag("namespace", STRING, "Namespace; only Consul Enterprise has them. CONSUL_NAMESPACE."),
     *PARTITION_FLAGS,
 )
 
 FORMATS = ("pretty", "json")
-FORMAT_FLAG = Flag("format", STRING, "Output: pretty or json.", "pretty", value_name="format")
+FORMAT_FLAG = Flag("format", STRING, "Output format: pretty or json.", "pretty", value_name="format")
 
 
 class CommandError(Exception):

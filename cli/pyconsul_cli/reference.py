@@ -12,20 +12,20 @@ from pyconsul_cli.terminal import WIDTH_MAX, wrap
 COMMON = """\
 ## Common options
 
-All commands that ask an agent take these:
+All commands that connect to an agent accept these flags. The name in capitals is the flag's environment variable.
 
 ```
 {agent}
 ```
 
-The same commands take these, except for {without_server}:
+These commands also accept `-datacenter` and `-stale`, except for {without_server}:
 
 ```
 {server}
 ```
 
-Where Consul has `-namespace` and `-partition`, they are accepted, too (`CONSUL_NAMESPACE`, `CONSUL_PARTITION`). No
-agent of this edition knows any.
+Where Consul has `-namespace` and `-partition`, they are accepted, too (`CONSUL_NAMESPACE`, `CONSUL_PARTITION`).
+Namespaces and admin partitions are features of Consul Enterprise, which pyconsul's agents do not have.
 """
 
 

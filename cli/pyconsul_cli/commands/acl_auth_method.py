@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import DURATION, STRING, Flag
-from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, NO_MERGE_FLAG, OUTPUT_FLAGS, json_body
+from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, json_body
 from pyconsul_cli.acl_text import AUTH_METHODS
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
@@ -101,52 +101,75 @@ _KUBERNETES = {
     "CACert": "kubernetes-ca-cert",
     "ServiceAccountJWT": "kubernetes-service-account-jwt",
 }
-_NAME = Flag("name", STRING, "The auth method's name.")
+_NAME = Flag("name", STRING, "Name of the auth method; required.")
 _CONTENT = (
-    DESCRIPTION_FLAG,
-    Flag("display-name", STRING, "A name for people.", value_name="text"),
-    Flag("config", STRING, "Its configuration as JSON: a text, @file, or - for the standard input.", value_name="json"),
-    Flag("max-token-ttl", DURATION, "How long its tokens work; for ever by default."),
-    Flag("token-locality", STRING, "local or global: where its tokens work.", value_name="locality"),
-    Flag("kubernetes-host", STRING, "Address of Kubernetes, for the type kubernetes.", value_name="url"),
-    Flag("kubernetes-ca-cert", STRING, "Its CA certificate: a text or @file.", value_name="pem"),
-    Flag("kubernetes-service-account-jwt", STRING, "The token with which the servers ask it.", value_name="jwt"),
+    description_flag("auth method"),
+    Flag("display-name", STRING, "Human-readable name of the auth method.", value_name="text"),
+    Flag("config", STRING, "Configuration of the auth method: JSON, @FILE, or - for stdin.", value_name="json"),
+    Flag(
+        "max-token-ttl",
+        DURATION,
+        "Lifetime of the tokens that logins create. A shorter one limits the use of a leaked token, but needs more "
+        "logins. 0 counts as not given: the tokens of a new auth method never expire then.",
+    ),
+    Flag(
+        "token-locality",
+        STRING,
+        "Where the tokens of logins are valid: local (this datacenter, the default) or global (all; only allowed in "
+        "the primary datacenter).",
+        value_name="locality",
+    ),
+    Flag("kubernetes-host", STRING, "URL of the Kubernetes API server, for the type kubernetes.", value_name="url"),
+    Flag("kubernetes-ca-cert", STRING, "CA certificate of the Kubernetes API server: PEM or @FILE.", value_name="pem"),
+    Flag(
+        "kubernetes-service-account-jwt",
+        STRING,
+        "JWT of the service account with which the servers call the Kubernetes API to verify logins, or @FILE.",
+        value_name="jwt",
+    ),
 )
 
 COMMANDS = {
     "acl auth-method create": CliCommand(
         create,
         sets="CSN",
-        flags=(Flag("type", STRING, "jwt or kubernetes."), _NAME, *_CONTENT, *OUTPUT_FLAGS),
-        about="Creates a way to log in, or replaces the one with this name.",
+        flags=(
+            Flag("type", STRING, "Type of the auth method: jwt or kubernetes; required."),
+            _NAME,
+            *_CONTENT,
+            *OUTPUT_FLAGS,
+        ),
+        about="Creates an auth method, or replaces the one with this name. An auth method verifies the bearer tokens "
+        "of an external identity provider, so that 'pyconsul login' can exchange them for ACL tokens.",
         examples=("acl auth-method create -type jwt -name ci -max-token-ttl 1h -config @ci.json",),
     ),
     "acl auth-method read": CliCommand(
         read,
         sets="CSN",
         flags=(_NAME, *OUTPUT_FLAGS),
-        about="Shows an auth method.",
+        about="Shows an ACL auth method with its configuration.",
         examples=("acl auth-method read -name ci",),
     ),
     "acl auth-method update": CliCommand(
         update,
         sets="CSN",
         flags=(_NAME, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
-        about="Changes an auth method. What no flag gives stays as it is.",
+        about="Updates an ACL auth method. Unless -no-merge is given, fields that no flag sets keep their values, and "
+        "so do the top-level keys of the configuration that -config omits.",
         examples=("acl auth-method update -name ci -max-token-ttl 30m",),
     ),
     "acl auth-method delete": CliCommand(
         delete,
         sets="CSN",
         flags=(_NAME,),
-        about="Deletes an auth method, its binding rules, and the tokens of those who logged in with it.",
+        about="Deletes an ACL auth method, its binding rules, and all tokens that were created by logging in with it.",
         examples=("acl auth-method delete -name ci",),
     ),
     "acl auth-method list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,
-        about="Lists all auth methods.",
+        about="Lists all ACL auth methods.",
         examples=("acl auth-method list",),
     ),
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, Flag
-from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, NO_MERGE_FLAG, OUTPUT_FLAGS, full_id, json_body
+from pyconsul_cli.acl_flags import NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, full_id, id_flag, json_body
 from pyconsul_cli.acl_text import BINDING_RULES
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
@@ -82,47 +82,67 @@ def _fields_from_flags(context: Context) -> dict[str, str]:
 
 
 _CONTENT = (
-    DESCRIPTION_FLAG,
-    Flag("bind-type", STRING, "What they get: service (the default), role or node.", value_name="type"),
-    Flag("bind-name", STRING, "Its name; ${value.team} stands for a fact about them.", value_name="name"),
-    Flag("selector", STRING, "Only those whose facts fit this filter.", value_name="filter"),
+    description_flag("binding rule"),
+    Flag(
+        "bind-type",
+        STRING,
+        "What the rule attaches to the token of a login: service (a service identity, the default for a new rule), "
+        "node (a node identity) or role.",
+        value_name="type",
+    ),
+    Flag(
+        "bind-name",
+        STRING,
+        "Name of the service, node or role to attach; required for a new rule. It may contain identity attributes of "
+        "the login, such as ${value.team}.",
+        value_name="name",
+    ),
+    Flag(
+        "selector",
+        STRING,
+        "Filter expression on the identity attributes of a login. The rule applies only to logins that match; a rule "
+        "without a selector applies to all.",
+        value_name="filter",
+    ),
 )
-_METHOD = Flag("method", STRING, "The auth method.", value_name="name")
+_METHOD = Flag("method", STRING, "Name of the auth method that the binding rule belongs to.", value_name="name")
 
 COMMANDS = {
     "acl binding-rule create": CliCommand(
         create,
         sets="CSN",
         flags=(_METHOD, *_CONTENT, *OUTPUT_FLAGS),
-        about="Says what those get who log in with an auth method.",
+        about="Creates a binding rule for the auth method that -method names. The rule attaches a role, a service "
+        "identity or a node identity to the ACL token of each login that matches its selector.",
         examples=("acl binding-rule create -method ci -bind-name '${value.team}-web'",),
     ),
     "acl binding-rule read": CliCommand(
         read,
         sets="CSN",
-        flags=(ID_FLAG, *OUTPUT_FLAGS),
-        about="Shows a binding rule.",
+        flags=(id_flag("binding rule"), *OUTPUT_FLAGS),
+        about="Shows the ACL binding rule that -id names.",
         examples=("acl binding-rule read -id f2f7a9b8",),
     ),
     "acl binding-rule update": CliCommand(
         update,
         sets="CSN",
-        flags=(ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
-        about="Changes a binding rule. What no flag gives stays as it is.",
+        flags=(id_flag("binding rule"), *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
+        about="Updates the ACL binding rule that -id names. Fields that no flag sets keep their values, unless "
+        "-no-merge is given.",
         examples=("acl binding-rule update -id f2f7a9b8 -bind-type role -bind-name app",),
     ),
     "acl binding-rule delete": CliCommand(
         delete,
         sets="CSN",
-        flags=(ID_FLAG,),
-        about="Deletes a binding rule. Tokens that exist stay as they are.",
+        flags=(id_flag("binding rule"),),
+        about="Deletes an ACL binding rule. The tokens of earlier logins keep their permissions.",
         examples=("acl binding-rule delete -id f2f7a9b8",),
     ),
     "acl binding-rule list": CliCommand(
         list_all,
         sets="CSN",
         flags=(_METHOD, *OUTPUT_FLAGS),
-        about="Lists the binding rules, all or those of an auth method.",
+        about="Lists all ACL binding rules, or with -method those of one auth method.",
         examples=("acl binding-rule list -method ci",),
     ),
 }

@@ -43,17 +43,20 @@ COMMANDS = {
         usage="[FILE]",
         sets="CS",
         flags=(FORMAT_FLAG,),
-        about=(
-            "Makes the first token of a cluster, which may do everything. This works once. FILE holds its secret, "
-            "which is random by default; - stands for the standard input."
-        ),
+        about="Creates the cluster's initial management token, which has all permissions, and prints it. This works "
+        "only once. The token's secret ID is random, unless FILE (- for stdin) supplies one. If the token is lost, "
+        "see docs/reference/access-control.md.",
         examples=("acl bootstrap",),
     ),
     "acl set-agent-token": CliCommand(
         set_agent_token,
         usage="KIND SECRET",
         sets="CS",
-        about=f"Sets a token that the agent itself uses. KIND is one of {', '.join(AGENT_TOKENS)}.",
+        about="Sets one of the running agent's own ACL tokens to the secret ID SECRET. KIND is default (for requests "
+        "without a token), agent (for the agent's own catalog updates), recovery (for the agent's endpoints while no "
+        "server answers), config_file_service_registration (for the services in its configuration files) or "
+        "replication (for replication from the primary datacenter). The token survives a reload or restart only with "
+        "acl.enable_token_persistence.",
         examples=("acl set-agent-token agent 7f3c1c52-98e1-4c0b-9a4e-6f4b8f0c2d11",),
     ),
 }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, STRINGS, Flag
-from pyconsul_cli.acl_flags import DESCRIPTION_FLAG, ID_FLAG, LISTS, NO_MERGE_FLAG, OUTPUT_FLAGS, full_id, json_body
+from pyconsul_cli.acl_flags import LISTS, NO_MERGE_FLAG, OUTPUT_FLAGS, description_flag, full_id, id_flag, json_body
 from pyconsul_cli.acl_text import POLICIES
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.inputs import read_text
@@ -100,11 +100,16 @@ def _id(context: Context, client: Client) -> str:
     return found[0]
 
 
-_NAME = Flag("name", STRING, "The policy's name.")
+_NAME = Flag("name", STRING, "Name of the policy.")
 _CONTENT = (
-    DESCRIPTION_FLAG,
-    Flag("rules", STRING, "The rules: a text, @file, or - for the standard input."),
-    Flag("valid-datacenter", STRINGS, "Where the policy holds; may be repeated.", value_name="dc"),
+    description_flag("policy"),
+    Flag("rules", STRING, "ACL rules of the policy: the rules themselves, @FILE, or - for stdin."),
+    Flag(
+        "valid-datacenter",
+        STRINGS,
+        "Datacenter in which the policy applies; may be repeated. A policy without any applies in all datacenters.",
+        value_name="dc",
+    ),
 )
 
 COMMANDS = {
@@ -112,35 +117,38 @@ COMMANDS = {
         create,
         sets="CSN",
         flags=(_NAME, *_CONTENT, *OUTPUT_FLAGS),
-        about="Creates a policy.",
+        about="Creates an ACL policy: a named set of rules that can be attached to tokens and roles. -name is "
+        "required.",
         examples=('acl policy create -name app -rules \'key_prefix "app/" { policy = "write" }\'',),
     ),
     "acl policy read": CliCommand(
         read,
         sets="CSN",
-        flags=(_NAME, ID_FLAG, *OUTPUT_FLAGS),
-        about="Shows a policy with its rules.",
+        flags=(_NAME, id_flag("policy"), *OUTPUT_FLAGS),
+        about="Shows the ACL policy that -id or -name selects, with its rules.",
         examples=("acl policy read -name app",),
     ),
     "acl policy update": CliCommand(
         update,
         sets="CSN",
-        flags=(_NAME, ID_FLAG, *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
-        about="Changes a policy. What no flag gives stays as it is. With -id, -name is the new name.",
+        flags=(_NAME, id_flag("policy"), *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
+        about="Updates the ACL policy that -id or -name selects. With both flags, -name renames the policy. Fields "
+        "that no flag sets keep their values, unless -no-merge is given.",
         examples=("acl policy update -name app -rules @app.hcl",),
     ),
     "acl policy delete": CliCommand(
         delete,
         sets="CSN",
-        flags=(_NAME, ID_FLAG),
-        about="Deletes a policy. Tokens and roles lose it at once.",
+        flags=(_NAME, id_flag("policy")),
+        about="Deletes the ACL policy that -id or -name selects. Its rules no longer apply to the tokens and roles "
+        "that it was attached to.",
         examples=("acl policy delete -name app",),
     ),
     "acl policy list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,
-        about="Lists all policies.",
+        about="Lists all ACL policies, without their rules.",
         examples=("acl policy list",),
     ),
 }

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.acl_flags import (
-    DESCRIPTION_FLAG,
-    ID_FLAG,
     IDENTITY_FLAGS,
     LISTS,
     NO_MERGE_FLAG,
     OUTPUT_FLAGS,
     POLICY_FLAGS,
     added,
+    description_flag,
     full_id,
+    id_flag,
     json_body,
     links,
     node_identities,
@@ -118,42 +118,53 @@ def _grants(context: Context, client: Client) -> dict[str, list[Any]]:
     }
 
 
-_NAME = Flag("name", STRING, "The role's name.")
+_NAME = Flag("name", STRING, "Name of the role.")
 
 COMMANDS = {
     "acl role create": CliCommand(
         create,
         sets="CSN",
-        flags=(_NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, *OUTPUT_FLAGS),
-        about="Creates a role, to which tokens can be linked.",
+        flags=(_NAME, description_flag("role"), *POLICY_FLAGS, *IDENTITY_FLAGS, *OUTPUT_FLAGS),
+        about="Creates an ACL role: a named set of policies and identities that can be attached to tokens. It needs "
+        "-name and at least one policy or identity.",
         examples=("acl role create -name app -policy-name app -service-identity web",),
     ),
     "acl role read": CliCommand(
         read,
         sets="CSN",
-        flags=(_NAME, ID_FLAG, *OUTPUT_FLAGS),
-        about="Shows a role.",
+        flags=(_NAME, id_flag("role"), *OUTPUT_FLAGS),
+        about="Shows the ACL role that -id or -name selects, with its policies and identities.",
         examples=("acl role read -name app",),
     ),
     "acl role update": CliCommand(
         update,
         sets="CSN",
-        flags=(ID_FLAG, _NAME, DESCRIPTION_FLAG, *POLICY_FLAGS, *IDENTITY_FLAGS, NO_MERGE_FLAG, *OUTPUT_FLAGS),
-        about="Changes a role: adds what the flags name, and renames it with -name.",
+        flags=(
+            id_flag("role"),
+            _NAME,
+            description_flag("role"),
+            *POLICY_FLAGS,
+            *IDENTITY_FLAGS,
+            NO_MERGE_FLAG,
+            *OUTPUT_FLAGS,
+        ),
+        about="Updates the ACL role that -id selects; -name renames it. The policies and identities in the flags are "
+        "added to the role's present ones, or replace them with -no-merge.",
         examples=("acl role update -id 0f3d1a35 -policy-name operators",),
     ),
     "acl role delete": CliCommand(
         delete,
         sets="CSN",
-        flags=(_NAME, ID_FLAG),
-        about="Deletes a role. Tokens lose it at once.",
+        flags=(_NAME, id_flag("role")),
+        about="Deletes the ACL role that -id or -name selects. Its policies and identities no longer apply to the "
+        "tokens that it was attached to.",
         examples=("acl role delete -name app",),
     ),
     "acl role list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,
-        about="Lists all roles.",
+        about="Lists all ACL roles with their policies and identities.",
         examples=("acl role list",),
     ),
 }

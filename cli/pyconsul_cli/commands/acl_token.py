@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pyconsul.codec.go_flags import BOOL, DURATION, STRING, STRINGS, Flag
 from pyconsul_cli.acl_flags import (
-    DESCRIPTION_FLAG,
     IDENTITY_FLAGS,
     OUTPUT_FLAGS,
     POLICY_FLAGS,
     ROLE_FLAGS,
     added,
+    description_flag,
     full_id,
     json_body,
     links,
@@ -186,7 +186,7 @@ def _appending(flags: tuple[Flag, ...]) -> tuple[Flag, ...]:
         Flag(
             f"append-{flag.name}",
             STRINGS,
-            f"As -{flag.name}, but what the token has stays.",
+            f"Like -{flag.name}, but keeps what is already attached.",
             value_name=flag.value_name,
         )
         for flag in flags
@@ -194,8 +194,8 @@ def _appending(flags: tuple[Flag, ...]) -> tuple[Flag, ...]:
 
 
 _ACCESSOR = (
-    Flag("accessor-id", STRING, "The token's accessor ID, or its beginning.", value_name="id"),
-    Flag("id", STRING, "The old name of -accessor-id."),
+    Flag("accessor-id", STRING, "Accessor ID of the token, or a unique prefix of it.", value_name="id"),
+    Flag("id", STRING, "Deprecated name of -accessor-id."),
 )
 _GRANTS = (*POLICY_FLAGS, *ROLE_FLAGS, *IDENTITY_FLAGS)
 
@@ -204,15 +204,21 @@ COMMANDS = {
         create,
         sets="CSN",
         flags=(
-            DESCRIPTION_FLAG,
+            description_flag("token"),
             *_GRANTS,
-            Flag("accessor", STRING, "The accessor ID, a UUID; random by default.", value_name="uuid"),
-            Flag("secret", STRING, "The secret, a UUID; random by default.", value_name="uuid"),
-            Flag("local", BOOL, "Only for this datacenter."),
-            Flag("expires-ttl", DURATION, "How long the token works, at least one minute."),
+            Flag("accessor", STRING, "Accessor ID of the new token, a UUID; random by default.", value_name="uuid"),
+            Flag("secret", STRING, "Secret ID of the new token, a UUID; random by default.", value_name="uuid"),
+            Flag("local", BOOL, "Create a local token, which is valid only in this datacenter."),
+            Flag(
+                "expires-ttl",
+                DURATION,
+                "Time after which the token expires: at least 1m, and it cannot be extended later. With 0, the "
+                "default, the token never expires.",
+            ),
             *OUTPUT_FLAGS,
         ),
-        about="Creates a token. Requests with its secret have the permissions of its policies, roles and identities.",
+        about="Creates an ACL token and prints it. Requests that carry its secret ID have the permissions of its "
+        "policies, roles and identities, of which it needs at least one.",
         examples=("acl token create -description app -policy-name app",),
     ),
     "acl token read": CliCommand(
@@ -220,11 +226,16 @@ COMMANDS = {
         sets="CSN",
         flags=(
             *_ACCESSOR,
-            Flag("self", BOOL, "The token that the command itself uses."),
-            Flag("expanded", BOOL, "With all rules that give it permissions."),
+            Flag("self", BOOL, "Show the token that this command sends, instead of one named by -accessor-id."),
+            Flag(
+                "expanded",
+                BOOL,
+                "Also show the rules of the token's policies and roles, and the agent's default policy and down "
+                "policy.",
+            ),
             *OUTPUT_FLAGS,
         ),
-        about="Shows a token.",
+        about="Shows an ACL token with its policies, roles and identities.",
         examples=("acl token read -self",),
     ),
     "acl token update": CliCommand(
@@ -232,34 +243,39 @@ COMMANDS = {
         sets="CSN",
         flags=(
             *_ACCESSOR,
-            DESCRIPTION_FLAG,
+            description_flag("token"),
             *_GRANTS,
             *_appending(_GRANTS),
-            *(Flag(f"merge-{what}", BOOL, "An old way to append.") for what in _MERGE_FLAGS.values()),
+            *(
+                Flag(f"merge-{what}", BOOL, f"Deprecated: add the given {what.replace('-', ' ')} to the present ones.")
+                for what in _MERGE_FLAGS.values()
+            ),
             *OUTPUT_FLAGS,
         ),
-        about="Changes a token. Flags such as -policy-name replace all its policies, -append-policy-name adds one.",
+        about="Updates an ACL token. Flags for policies, roles or identities replace all that the token has of that "
+        "kind, unless their names begin with -append.",
         examples=("acl token update -accessor-id 6a1253d2 -append-policy-name operators",),
     ),
     "acl token clone": CliCommand(
         clone,
         sets="CSN",
-        flags=(*_ACCESSOR, DESCRIPTION_FLAG, FORMAT_FLAG),
-        about="Creates another token with the same permissions.",
+        flags=(*_ACCESSOR, description_flag("token"), FORMAT_FLAG),
+        about="Creates an ACL token with the permissions of an existing one, but with a new accessor ID and secret ID.",
         examples=("acl token clone -accessor-id 6a1253d2 -description 'another app'",),
     ),
     "acl token delete": CliCommand(
         delete,
         sets="CSN",
         flags=_ACCESSOR,
-        about="Revokes a token. It stops working at once.",
+        about="Deletes an ACL token. The servers refuse it at once, but client agents and other datacenters that have "
+        "cached it may accept it until their cache expires. See docs/reference/access-control.md.",
         examples=("acl token delete -accessor-id 6a1253d2",),
     ),
     "acl token list": CliCommand(
         list_all,
         sets="CSN",
         flags=OUTPUT_FLAGS,
-        about="Lists all tokens.",
+        about="Lists all ACL tokens that have not expired.",
         examples=("acl token list",),
     ),
 }

@@ -33,7 +33,9 @@ COMMANDS = {
         run,
         raw=True,
         flags=tuple(AGENT_FLAGS),
-        about="Runs an agent until it is told to stop: a server with -server, else a client of the servers.",
+        about="Runs an agent in the foreground until it is stopped. With -server, it is a server, which takes part in "
+        "Raft and stores the cluster's state. Otherwise it is a client agent, which forwards requests to the servers. "
+        "Most flags set a configuration key; see docs/reference/configuration.md.",
         examples=(
             "agent -server -bootstrap -data-dir ./data -ui",
             "agent -server -bootstrap-expect 3 -data-dir data -bind 192.168.10.80 -retry-join 192.168.10.81",

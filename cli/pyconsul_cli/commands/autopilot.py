@@ -15,28 +15,75 @@ PATH = "/v1/operator/autopilot/configuration"
 
 SETTINGS = (
     (
-        Flag("cleanup-dead-servers", BOOL, "Remove dead servers.", optional=True),
+        Flag(
+            "cleanup-dead-servers",
+            BOOL,
+            "Whether autopilot removes failed servers from the Raft configuration.",
+            optional=True,
+        ),
         "CleanupDeadServers",
     ),
     (
-        Flag("last-contact-threshold", DURATION, "A server this long without the leader is unhealthy.", optional=True),
+        Flag(
+            "last-contact-threshold",
+            DURATION,
+            "Longest time without contact to the leader before a server counts as unhealthy. Higher values tolerate "
+            "more latency, but detect failures later. 0 tolerates no delay at all.",
+            optional=True,
+        ),
         "LastContactThreshold",
     ),
     (
-        Flag("max-trailing-logs", UINT, "A server this many entries behind is unhealthy.", optional=True),
+        Flag(
+            "max-trailing-logs",
+            UINT,
+            "Number of Raft log entries by which a healthy server may lag behind the leader. Higher values tolerate "
+            "slower servers; 0 tolerates no lag.",
+            optional=True,
+        ),
         "MaxTrailingLogs",
     ),
-    (Flag("min-quorum", UINT, "Never fewer voters than this by removals.", optional=True), "MinQuorum"),
     (
-        Flag("server-stabilization-time", DURATION, "Healthy this long before a new server votes.", optional=True),
+        Flag(
+            "min-quorum",
+            UINT,
+            "Fewest voters that autopilot leaves when it removes dead ones. Higher values keep more dead servers; 0 "
+            "sets no minimum.",
+            optional=True,
+        ),
+        "MinQuorum",
+    ),
+    (
+        Flag(
+            "server-stabilization-time",
+            DURATION,
+            "Time for which a new server must be healthy before it becomes a voter. Higher values keep unstable "
+            "servers out, but delay replacements; 0 promotes a server as soon as it is healthy.",
+            optional=True,
+        ),
         "ServerStabilizationTime",
     ),
-    (Flag("redundancy-zone-tag", STRING, "Has no effect in this edition.", optional=True), "RedundancyZoneTag"),
     (
-        Flag("disable-upgrade-migration", BOOL, "Has no effect in this edition.", optional=True),
+        Flag(
+            "redundancy-zone-tag", STRING, "Consul Enterprise's tag for redundancy zones; has no effect.", optional=True
+        ),
+        "RedundancyZoneTag",
+    ),
+    (
+        Flag(
+            "disable-upgrade-migration",
+            BOOL,
+            "Consul Enterprise's switch for automated upgrades; has no effect.",
+            optional=True,
+        ),
         "DisableUpgradeMigration",
     ),
-    (Flag("upgrade-version-tag", STRING, "Has no effect in this edition.", optional=True), "UpgradeVersionTag"),
+    (
+        Flag(
+            "upgrade-version-tag", STRING, "Consul Enterprise's version tag for upgrades; has no effect.", optional=True
+        ),
+        "UpgradeVersionTag",
+    ),
 )
 
 
@@ -143,7 +190,8 @@ COMMANDS = {
         sets="CS",
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Shows the settings of autopilot.",
+        about="Shows the datacenter's autopilot configuration, which decides when servers count as healthy, are "
+        "promoted to voters, and are removed.",
         examples=("operator autopilot get-config",),
     ),
     "operator autopilot set-config": CliCommand(
@@ -152,7 +200,7 @@ COMMANDS = {
         flags=tuple(flag for flag, _ in SETTINGS),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Changes the settings of autopilot that are given as flags; the others stay.",
+        about="Changes the datacenter's autopilot configuration. Settings that no flag names keep their values.",
         examples=("operator autopilot set-config -cleanup-dead-servers=false",),
     ),
     "operator autopilot state": CliCommand(
@@ -161,8 +209,8 @@ COMMANDS = {
         flags=(FORMAT_FLAG,),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Shows how healthy autopilot finds the servers, how many may fail before the cluster stops, and whether "
-        "the format of the data still allows a downgrade.",
+        about="Shows each server's health as autopilot sees it, how many voters can fail before the quorum is lost, "
+        "and whether the data format still allows a downgrade.",
         examples=("operator autopilot state",),
     ),
 }

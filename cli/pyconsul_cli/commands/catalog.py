@@ -12,7 +12,12 @@ if TYPE_CHECKING:
     from typing import Any
 
 NO_MATCH = "No {} match the given query - try expanding your search."
-META_FLAG = Flag("node-meta", PAIRS, "Only nodes with this key=value; may be repeated.", value_name="key=value")
+META_FLAG = Flag(
+    "node-meta",
+    PAIRS,
+    "Consider only nodes with this key=value in their metadata; may be repeated.",
+    value_name="key=value",
+)
 
 
 def datacenters(context: Context) -> int:
@@ -104,21 +109,35 @@ COMMANDS = {
         datacenters,
         sets="CS",
         flags=(FORMAT_FLAG,),
-        about="Lists the known datacenters, the nearest first.",
+        about="Lists the known datacenters, sorted by estimated round-trip time with the nearest first.",
         examples=("catalog datacenters",),
     ),
     "catalog nodes": CliCommand(
         nodes,
         sets="CSP",
         flags=(
-            Flag("detailed", BOOL, "Show whole ids, all addresses and the metadata."),
-            Flag("filter", STRING, "Show nodes for which this expression is true; @FILE or - reads it."),
+            Flag("detailed", BOOL, "Show each node's full ID, tagged addresses and metadata."),
+            Flag(
+                "filter",
+                STRING,
+                "List only nodes that match this filter expression; @FILE reads it from a file, - from stdin.",
+            ),
             FORMAT_FLAG,
-            Flag("near", STRING, "Sort by distance from this node; _agent is the agent's.", value_name="node"),
+            Flag(
+                "near",
+                STRING,
+                "Sort the nodes by estimated round-trip time from this node; _agent means the agent's own node.",
+                value_name="node",
+            ),
             META_FLAG,
-            Flag("service", STRING, "Only nodes with this service, one line per instance.", value_name="name"),
+            Flag(
+                "service",
+                STRING,
+                "List only nodes that run this service, with one line per instance.",
+                value_name="name",
+            ),
         ),
-        about="Lists the nodes that the servers know.",
+        about="Lists the nodes in the catalog with their IDs and addresses, whether they are healthy or not.",
         examples=("catalog nodes -service=consul",),
     ),
     "catalog services": CliCommand(
@@ -126,11 +145,11 @@ COMMANDS = {
         sets="CSN",
         flags=(
             FORMAT_FLAG,
-            Flag("node", STRING, "Only services of this node.", value_name="node"),
+            Flag("node", STRING, "List only the services on the node with this name.", value_name="node"),
             META_FLAG,
-            Flag("tags", BOOL, "Show the tags too."),
+            Flag("tags", BOOL, "Also show the tags of each service."),
         ),
-        about="Lists the names of the services that the servers know.",
+        about="Lists the names of the services in the catalog, whether they are healthy or not.",
         examples=("catalog services -tags",),
     ),
 }

@@ -324,16 +324,29 @@ COMMANDS = {
     "cluster up": CliCommand(
         run,
         flags=(
-            Flag("n", INT, "How many servers.", SIZE_DEFAULT, value_name="count"),
-            Flag("dir", STRING, "Where data and logs go.", "pyconsul-cluster", value_name="dir"),
-            Flag("datacenter", STRING, "Name of the datacenter.", "dc1", value_name="dc"),
-            Flag("secure", BOOL, "Encrypt everything, and let nobody do anything without a token."),
-            Flag("timeout", DURATION, "How long to wait for a leader.", 60 * SECOND),
+            Flag(
+                "n",
+                INT,
+                f"Number of servers to start, from 1 to {SIZE_MAX}. Three tolerate the failure of one, five that of "
+                "two.",
+                SIZE_DEFAULT,
+                value_name="count",
+            ),
+            Flag("dir", STRING, "Directory for the servers' data and log files.", "pyconsul-cluster", value_name="dir"),
+            Flag("datacenter", STRING, "Name of the cluster's datacenter.", "dc1", value_name="dc"),
+            Flag("secure", BOOL, "Enable TLS, gossip encryption, and ACLs that deny requests without a token."),
+            Flag(
+                "timeout",
+                DURATION,
+                "Time to wait for a leader and for all servers to join, before the command stops them and fails. "
+                "Raise it on a slow host; 0 fails at once.",
+                60 * SECOND,
+            ),
         ),
-        about="Starts servers on 127.0.0.1, 127.0.0.2, 127.0.0.3 … with the usual ports, makes them one cluster and "
-        "keeps them running until Ctrl-C. Data stays in the directory; started again, the cluster goes on with it.\n\n"
-        "With -secure, the folder 'secured' in the directory holds what 'pyconsul secure' makes. From then on the "
-        "cluster stays secured, also without the flag.",
+        about="Starts a cluster of servers on 127.0.0.1, 127.0.0.2, 127.0.0.3 … with the default ports, and runs it "
+        "until Ctrl-C. The data stays in -dir, and the next start continues with it.\n\n"
+        "With -secure, the subdirectory 'secured' holds the certificates, keys and tokens, as 'pyconsul secure' "
+        "generates them. The cluster then stays secured at later starts, even without the flag.",
         examples=("cluster up", "cluster up -n 5 -dir /tmp/five", "cluster up -secure"),
     )
 }

@@ -12,11 +12,17 @@ if TYPE_CHECKING:
     from typing import Any
 
 PATH = "/v1/config"
-KIND = Flag("kind", STRING, "The kind of the entry, for example service-defaults.", value_name="kind")
-NAME = Flag("name", STRING, "The name of the entry.", value_name="name")
+KIND = Flag("kind", STRING, "Kind of config entry, for example service-defaults.", value_name="kind")
+NAME = Flag("name", STRING, "Name of the config entry.", value_name="name")
 CAS = (
-    Flag("cas", BOOL, "Only if the entry has not changed since -modify-index."),
-    Flag("modify-index", UINT, "The entry's ModifyIndex, for -cas; 0: there must be none.", value_name="index"),
+    Flag("cas", BOOL, "Check-and-set: fail unless the config entry's ModifyIndex equals -modify-index."),
+    Flag(
+        "modify-index",
+        UINT,
+        "ModifyIndex that -cas expects. With 0, 'config write' succeeds only if the entry does not exist; 'config "
+        "delete' refuses 0.",
+        value_name="index",
+    ),
 )
 
 
@@ -103,28 +109,43 @@ COMMANDS = {
         usage="FILE",
         sets="CSN",
         flags=CAS,
-        about="Creates or replaces the config entry in a file of HCL or JSON; - is the standard input.",
+        about="Creates or replaces a config entry. FILE defines it in HCL or JSON; - reads it from stdin.",
         examples=("config write web.hcl",),
     ),
     "config read": CliCommand(
         read,
         sets="CSN",
         flags=(KIND, NAME),
-        about="Shows a config entry as JSON.",
+        about="Prints the config entry that -kind and -name select, as JSON.",
         examples=("config read -kind=service-defaults -name=web",),
     ),
     "config list": CliCommand(
         list_names,
         sets="CSN",
-        flags=(KIND, Flag("filter", STRING, "Only entries that fit this expression.", value_name="expression")),
-        about="Lists the names of all config entries of a kind.",
+        flags=(
+            KIND,
+            Flag(
+                "filter", STRING, "List only config entries that match this filter expression.", value_name="expression"
+            ),
+        ),
+        about="Lists the names of the config entries of one kind. -kind is required.",
         examples=("config list -kind=service-intentions",),
     ),
     "config delete": CliCommand(
         delete,
         sets="CSN",
-        flags=(KIND, NAME, Flag("filename", STRING, "A file that names the entry.", value_name="file"), *CAS),
-        about="Deletes a config entry.",
+        flags=(
+            KIND,
+            NAME,
+            Flag(
+                "filename",
+                STRING,
+                "HCL or JSON file with the config entry to delete, instead of -kind and -name.",
+                value_name="file",
+            ),
+            *CAS,
+        ),
+        about="Deletes the config entry that -kind and -name select, or the one that -filename defines.",
         examples=("config delete -kind=service-defaults -name=web",),
     ),
 }

@@ -33,17 +33,22 @@ COMMANDS = {
     "connect ca get-config": CliCommand(
         get_config,
         sets="CS",
-        about="Shows the configuration of the certificate authority for services.",
+        about="Prints the configuration of the service mesh's certificate authority (CA) as JSON.",
         examples=("connect ca get-config",),
     ),
     "connect ca set-config": CliCommand(
         set_config,
         sets="CS",
         flags=(
-            Flag("config-file", STRING, "A file with the configuration as JSON.", value_name="file"),
-            Flag("force-without-cross-signing", BOOL, "Accepted, but never needed: old roots sign new ones."),
+            Flag("config-file", STRING, "JSON file with the new CA configuration; required.", value_name="file"),
+            Flag(
+                "force-without-cross-signing",
+                BOOL,
+                "Has no effect: the old root certificate always cross-signs the new one.",
+            ),
         ),
-        about="Replaces the configuration of the certificate authority. A change of the key makes a new root.",
+        about="Replaces the configuration of the service mesh's certificate authority (CA). Changing the CA's private "
+        "key, or its type or size, rotates the root certificate.",
         examples=("connect ca set-config -config-file=ca.json",),
     ),
 }

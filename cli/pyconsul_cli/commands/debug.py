@@ -186,28 +186,48 @@ COMMANDS = {
         run,
         sets="C",
         flags=(
-            Flag("archive", BOOL, "Make one file of all.", True),
+            Flag(
+                "archive",
+                BOOL,
+                "Pack the captured files into a .tar.gz archive; false leaves them in a directory.",
+                True,
+            ),
             Flag(
                 "capture",
                 STRINGS,
-                "What to capture; may be repeated (default all but pprof, for which the agent needs enable_debug).",
+                "Data to capture: metrics, logs, pprof, host, agent or members; may be repeated. The default is all "
+                "but pprof, which needs enable_debug on the agent.",
                 value_name="what",
             ),
-            Flag("duration", DURATION, "How long to capture metrics, logs and profiles.", 120 * SECOND),
-            Flag("interval", DURATION, "How often.", 30 * SECOND),
-            Flag("output", STRING, "The file, less .tar.gz (default consul-debug-TIME).", value_name="path"),
+            Flag(
+                "duration",
+                DURATION,
+                "Total time for which metrics, logs and profiles are captured; at least 10s. A longer capture catches "
+                "rarer events.",
+                120 * SECOND,
+            ),
+            Flag(
+                "interval",
+                DURATION,
+                "Time between two samples of metrics and profiles, from 5s up to -duration. Lower values give more "
+                "detail and a larger archive.",
+                30 * SECOND,
+            ),
+            Flag(
+                "output", STRING, "Path of the archive, without .tar.gz (default consul-debug-TIME).", value_name="path"
+            ),
         ),
         repeat="==> Error parsing flags: {}",
-        about="Collects facts about an agent into an archive, for those who look for the cause of a problem. What to "
-        "capture: metrics, logs, pprof, host, agent, members.",
+        about="Captures an agent's configuration, host information, member list, metrics and debug log into an "
+        "archive, for troubleshooting or a bug report.",
         examples=("debug -duration=1m -output=case42", "debug wal /var/lib/pyconsul"),
     ),
     "debug wal": CliCommand(
         wal,
         usage="DATA_DIR",
-        flags=(Flag("records", BOOL, "Show every record, not only the files and what is wrong."),),
-        about="Shows what the replicated log in a data directory holds, and where it is damaged. It changes nothing; "
-        "the agent may run. Exits with 1 when something is wrong.",
+        flags=(Flag("records", BOOL, "Also list every record of the log, not only its files and their damage."),),
+        about="Lists the files of the Raft write-ahead log (WAL) in a server's data directory, and reports where they "
+        "are damaged. It only reads, so the server may keep running. It exits with 1 if it finds a problem.",
         examples=("debug wal ./data", "debug wal -records ./data"),
     ),
 }

@@ -119,17 +119,23 @@ COMMANDS = {
         run,
         sets="CS",
         flags=(
-            Flag("fix", BOOL, "Cure what is damaged, after showing the changes and asking."),
-            Flag("yes", BOOL, "With -fix: do not ask."),
-            Flag("prefix", STRING, "What precedes docker/ in the names of the keys: PATH in consul://HOST:PORT/PATH."),
-            Flag("wait", DURATION, "How long something must be wrong to count as damage.", 5 * SECOND),
+            Flag("fix", BOOL, "Repair the damage, after showing the changes and asking for confirmation."),
+            Flag("yes", BOOL, "With -fix: repair without asking for confirmation."),
+            Flag("prefix", STRING, "Key prefix of Docker's cluster store: the PATH in consul://HOST:PORT/PATH."),
+            Flag(
+                "wait",
+                DURATION,
+                "Time between two scans; only an inconsistency that both find counts as damage. Raise it for slow "
+                "engines. With 0, an operation in progress may be taken for damage.",
+                5 * SECOND,
+            ),
         ),
-        about="Looks at the networks that Docker engines keep here when they were started with "
-        "--cluster-store=consul://…, and says what is damaged, what harm that does and which changes cure it: networks "
-        "that were removed only halfway, wrong numbers of endpoints, addresses and VXLAN ids that no network uses. "
-        "What is wrong only for a moment, while networks and containers come and go, does not count.\n\n"
-        "With -fix it makes the changes, each only if nobody else has changed the same keys meanwhile. It works with "
-        "agents of Consul too, and exits with 0 when nothing is damaged (any more), with 2 when something is.",
+        about="Checks the network records that Docker engines with --cluster-store=consul://… keep in the KV store. "
+        "It finds half-removed networks, wrong endpoint counts, and leaked addresses and VXLAN IDs, and prints the "
+        "effect and the repair of each. Transient inconsistencies, while networks and containers are created or "
+        "removed, do not count.\n\n"
+        "With -fix, it applies each repair unless its keys have changed in the meantime. It also works with Consul's "
+        "agents. It exits with 0 if no damage is left, and with 2 if there is some.",
         examples=("docker check", "docker check -fix", "docker check -fix -yes"),
     )
 }

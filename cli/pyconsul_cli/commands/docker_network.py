@@ -68,25 +68,36 @@ def _log_to_stderr(name: str) -> None:
 
 
 FLAGS = (
-    Flag("pool", STRING, "Networks without a subnet get a part of this one.", "10.77.0.0/16"),
-    Flag("encrypt", BOOL, "All networks that are made on this host are encrypted, as with -o encrypted."),
-    Flag("resolve", BOOL, "Containers may ask it for all names that this host knows."),
+    Flag(
+        "pool",
+        STRING,
+        "IPv4 range, in CIDR notation, from which networks without --subnet get their subnets.",
+        "10.77.0.0/16",
+    ),
+    Flag("encrypt", BOOL, "Encrypt every network that is created on this host, as -o encrypted does."),
+    Flag("resolve", BOOL, "Forward containers' DNS queries for external names to this host's resolver."),
     Flag(
         "data-dir",
         STRING,
-        "Where it keeps which networks the engine has.",
+        "Directory in which the plugin records the Docker engine's networks.",
         "/var/lib/pyconsul-docker-network",
         value_name="dir",
     ),
-    Flag("engine", STRING, "The engine's socket.", "/run/docker.sock", value_name="path"),
+    Flag("engine", STRING, "Unix socket of the Docker engine's API.", "/run/docker.sock", value_name="path"),
     Flag(
         "socket",
         STRING,
-        "Where the engine looks for the plugin.",
+        "Unix socket on which the plugin listens for the Docker engine.",
         "/run/docker/plugins/pyconsul.sock",
         value_name="path",
     ),
-    Flag("log-level", STRING, "TRACE, DEBUG, INFO, WARN or ERR.", "INFO", value_name="level"),
+    Flag(
+        "log-level",
+        STRING,
+        "Lowest level that the plugin logs: TRACE, DEBUG, INFO, WARN or ERR.",
+        "INFO",
+        value_name="level",
+    ),
 )
 
 COMMANDS = {
@@ -94,8 +105,9 @@ COMMANDS = {
         run,
         sets="C",
         flags=FLAGS,
-        about="Runs the plugin that gives the containers of several Docker hosts common networks. Each host needs it, "
-        "as root, beside an agent, and before the engine starts. SIGHUP renews this host's key for encrypted networks.",
+        about="Runs the Docker network plugin, which connects the containers of several hosts by overlay networks. "
+        "Run it as root on each host, beside an agent, and start it before the Docker engine. SIGHUP rotates this "
+        "host's key for encrypted networks.",
         examples=("docker-network",),
     )
 }

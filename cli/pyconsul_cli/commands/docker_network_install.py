@@ -248,8 +248,15 @@ def _systemctl(command: list[str]) -> CompletedProcess[str]:
 
 _PATHS = {flag.name for flag in (*FLAGS, *CLIENT_FLAGS) if flag.value_name in ("file", "dir", "path")}
 _COMMON = (
-    Flag("yes", BOOL, "Do not ask."),
-    Flag("root", STRING, "Change the system below this directory: that of an image.", "/", value_name="dir"),
+    Flag("yes", BOOL, "Apply the changes without asking for confirmation."),
+    Flag(
+        "root",
+        STRING,
+        "Root directory of the system to change, such as a mounted image. Services are started or stopped only if it "
+        "is /.",
+        "/",
+        value_name="dir",
+    ),
 )
 
 COMMANDS = {
@@ -257,15 +264,17 @@ COMMANDS = {
         install,
         sets="C",
         flags=(*FLAGS, *_COMMON),
-        about="Makes the plugin start with this host, before Docker, and makes Docker ask it for names of containers. "
-        "It shows all changes first, and asks. The flags of docker-network are kept for the service.",
+        about="Installs the Docker network plugin as a systemd service that starts before Docker, and configures "
+        "Docker to resolve container names through it. It needs root, shows all changes first, and asks for "
+        "confirmation. All flags but -yes and -root are passed on to the service. Restart Docker afterwards.",
         examples=("docker-network install",),
     ),
     "docker-network uninstall": CliCommand(
         uninstall,
         flags=(*(flag for flag in FLAGS if flag.name in ("data-dir", "engine", "socket")), *_COMMON),
-        about="Undoes what docker-network install did, and removes the shared networks from this host. Others keep "
-        "them. Containers of this host must have left them.",
+        about="Removes the systemd service and the Docker settings that 'docker-network install' added, and removes "
+        "the plugin's networks from this host. The other hosts keep these networks. Disconnect this host's containers "
+        "from them first.",
         examples=("docker-network uninstall",),
     ),
 }

@@ -119,16 +119,16 @@ COMMANDS = {
         status,
         sets="C",
         flags=SOCKETS,
-        about="Lists the hosts with the plugin and the networks that they share. If something is wrong, it says how to "
-        "mend it, and exits with 2.",
+        about="Lists the hosts that run the Docker network plugin, which other hosts each can reach, and their "
+        "overlay networks. If it finds a problem, it prints the remedy and exits with 2.",
         examples=("docker-network status",),
     ),
     "docker-network forget": CliCommand(
         forget,
         sets="C",
         usage="HOST",
-        about="For a host that will never come back: frees the addresses of its containers, which keep networks from "
-        "being removed.",
+        about="Removes a host that will never come back from the Docker network plugin's records. This releases the "
+        "IP addresses of its containers, which otherwise prevent the removal of their networks.",
         examples=("docker-network forget docker3",),
     ),
 }

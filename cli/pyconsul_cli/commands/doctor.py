@@ -292,22 +292,22 @@ COMMANDS = {
     "doctor": CliCommand(
         run,
         sets="C",
-        about="Asks all agents of a running cluster, tries their ports without a token, and says what is open and how "
-        "to close it: ports that everybody may use, what is not encrypted, certificates that end soon, old gossip "
-        "keys, permissions of everybody, different versions of pyconsul, translate_wan_addrs on the servers only, "
-        "a primary_datacenter that is not in force, a cluster "
-        "that is mixed with one of Consul. Ports on loopback and Unix sockets do not count as open. If there is no "
-        "leader, it first says why, and what helps. It names the servers whose state differed in the last "
-        "verification, those that have failed, and the sick ones: "
-        "those with a full or stalled disk, and those that are behind the leader. "
-        "It names agents that cannot sync to the catalog, and those that have the same node name. "
-        "Notes name the nodes and services with critical checks, what the token may not read, "
-        "the servers that were not compared or were repaired, and the agents of Consul. They say whether "
-        "the format of the data still allows a downgrade, and for how long, and for whom, "
-        "former values of keys stay readable. It changes nothing.\n\n"
-        "It exits with 0 when nothing is open, with 2 when something is, a server has failed, differs or is sick, "
-        "or there is no "
-        "leader, and with 1 when the agent cannot be asked.",
+        about="Checks the security and health of a running cluster, and prints a remedy for each finding. It queries "
+        "the agents and probes their ports without a token, but changes nothing. With ACLs, it needs a management "
+        "token. If there is no leader, it first explains why, and what to do.\n\n"
+        "Security findings are ports that accept requests without a token (except on loopback and Unix sockets), "
+        "unencrypted traffic, certificates that expire soon, old gossip keys, and permissions of the anonymous "
+        "token.\n\n"
+        "Health findings are servers that have failed, have a full or stalled disk, lag behind the leader, or had a "
+        "different state in the last verification; and agents that cannot sync to the catalog or share a node "
+        "name.\n\n"
+        "Configuration findings are mixed versions of pyconsul, a cluster that is mixed with one of Consul, "
+        "translate_wan_addrs on the servers only, and a primary_datacenter that is not in effect.\n\n"
+        "Notes name the nodes and services with critical checks, what the token may not read, the servers that were "
+        "not compared or were repaired, and Consul's agents. They also say whether the data format still allows a "
+        "downgrade, and who can read former values of keys for how long.\n\n"
+        "It exits with 0 if there are no findings, with 2 if there are findings or there is no leader, and with 1 if "
+        "the agent cannot be queried.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),
     )
 }

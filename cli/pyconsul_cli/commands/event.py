@@ -6,9 +6,19 @@ from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 
 FILTER_FLAGS = (
-    Flag("node", STRING, "Only nodes whose name matches this regular expression.", value_name="regexp"),
-    Flag("service", STRING, "Only nodes with a service that matches this regular expression.", value_name="regexp"),
-    Flag("tag", STRING, "With -service: only with a tag that matches this regular expression.", value_name="regexp"),
+    Flag("node", STRING, "Target only nodes whose name matches this regular expression.", value_name="regexp"),
+    Flag(
+        "service",
+        STRING,
+        "Target only nodes with a service whose name matches this regular expression.",
+        value_name="regexp",
+    ),
+    Flag(
+        "tag",
+        STRING,
+        "With -service: target only nodes where the service has a tag that matches this regular expression.",
+        value_name="regexp",
+    ),
 )
 
 
@@ -47,8 +57,9 @@ COMMANDS = {
         run,
         usage="[PAYLOAD]",
         sets="CS",
-        flags=(Flag("name", STRING, "The event's name; needed."), *FILTER_FLAGS),
-        about="Sends an event with an optional payload to all agents, or to those that the filters name.",
+        flags=(Flag("name", STRING, "Name of the event; required."), *FILTER_FLAGS),
+        about="Sends a user event with an optional PAYLOAD by gossip to all agents of the datacenter, or to those "
+        "that -node, -service and -tag select. Watches of the type event react to it.",
         examples=("event -name=deploy 1.2.3", "event -name=restart -service=web"),
     )
 }

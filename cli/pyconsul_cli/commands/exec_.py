@@ -187,14 +187,34 @@ COMMANDS = {
         sets="CS",
         flags=(
             *FILTER_FLAGS,
-            Flag("prefix", STRING, "Where in the key-value store the job is kept.", "_rexec", value_name="prefix"),
-            Flag("shell", BOOL, "Run the command by a shell.", True),
-            Flag("verbose", BOOL, "Tell what is done."),
-            Flag("wait", DURATION, "End after this time without a word from any node.", 2 * SECOND),
-            Flag("wait-repl", DURATION, "Time for the job to reach other servers.", SECOND // 5),
+            Flag(
+                "prefix",
+                STRING,
+                "Prefix in the KV store under which the job and its output are kept.",
+                "_rexec",
+                value_name="prefix",
+            ),
+            Flag("shell", BOOL, "Run COMMAND through a shell; false executes it directly.", True),
+            Flag("verbose", BOOL, "Also print each step, and the nodes' acknowledgements and heartbeats."),
+            Flag(
+                "wait",
+                DURATION,
+                "Stop collecting results after this time without a message from any node, or twice this time while a "
+                "node still runs COMMAND. Raise it if nodes are missed; 0 does not wait for results.",
+                2 * SECOND,
+            ),
+            Flag(
+                "wait-repl",
+                DURATION,
+                "Delay between storing the job and announcing it, so that it can replicate to all servers. Raise it "
+                "if servers lag; 0 announces it at once.",
+                SECOND // 5,
+            ),
         ),
-        about="Runs a command on all nodes, or those that the filters name, and shows what they print. Agents "
-        "refuse it unless their configuration says disable_remote_exec = false.",
+        about="Runs COMMAND on all nodes, or on those that -node, -service and -tag select, and prints their output "
+        "and exit codes. With -, it runs a script from stdin. Agents ignore the job unless their configuration has "
+        "disable_remote_exec = false.\n\n"
+        "It exits with 2 if COMMAND fails or does not finish on a node that has acknowledged it.",
         examples=("exec -node='^web' uptime",),
     )
 }

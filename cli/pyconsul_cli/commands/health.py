@@ -146,20 +146,29 @@ COMMANDS = {
         run,
         sets="CSN",
         flags=(
-            Flag("detailed", BOOL, "Show each check's whole output, and since when it has its status."),
+            Flag("detailed", BOOL, "Show each check's full output, and since when it has had its status."),
             FORMAT_FLAG,
-            Flag("node", STRING, "Only the checks on this node.", value_name="name"),
-            Flag("service", STRING, "Only the checks of this service, and of the nodes it runs on.", value_name="name"),
+            Flag("node", STRING, "List only the checks on the node with this name.", value_name="name"),
             Flag(
-                "status", STRING, "Only the checks in this state: critical, warning or maintenance.", value_name="state"
+                "service",
+                STRING,
+                "List only the checks of this service and of the nodes that it runs on.",
+                value_name="name",
+            ),
+            Flag(
+                "status",
+                STRING,
+                "List only the checks with this status: critical, warning or maintenance.",
+                value_name="state",
             ),
         ),
-        about="Names the services without a passing instance, and since when; then degraded services and flapping "
-        "checks. Consul and releases before 0.4.0 do not tell these.\n\n"
-        "Then it lists the failing checks of the datacenter with service, node and output: critical ones first, "
-        "then warnings, then maintenance with its reason. It says on stderr if the token may not see all of them.\n\n"
-        "It exits with 2 when a listed check is critical or warns, and with 0 when none does: maintenance is no "
-        "failure. It exits with 1 when the agent cannot be asked, or the service or node is not found.",
+        about="Lists the services that have no passing instance, and since when, followed by degraded services and "
+        "flapping checks. This summary is missing with Consul, and with pyconsul before 0.4.0.\n\n"
+        "It then lists the datacenter's failing health checks with their service, node and output: critical ones "
+        "first, then warnings, then maintenance with its reason. It warns on stderr if ACLs hide some checks from the "
+        "token.\n\n"
+        "It exits with 2 if a listed check is critical or warning, and otherwise with 0: maintenance does not count "
+        "as a failure. It exits with 1 if the agent cannot be queried, or the service or node is not found.",
         examples=("health", "health -service=web -detailed", "health -status=critical -format=json"),
     )
 }

@@ -22,7 +22,7 @@ COMMANDS = {
     "info": CliCommand(
         run,
         sets="C",
-        about="Prints the figures that the agent keeps about itself, in sections.",
+        about="Prints the agent's runtime statistics by subsystem, such as gossip and, on a server, Raft.",
         examples=("info -http-addr=192.168.10.80:8500",),
     )
 }

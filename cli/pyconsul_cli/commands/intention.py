@@ -152,20 +152,26 @@ COMMANDS = {
         usage="SOURCE DESTINATION",
         sets="CSN",
         flags=(
-            Flag("allow", BOOL, "Allow connections; this is the default."),
-            Flag("deny", BOOL, "Deny connections."),
-            Flag("file", BOOL, "The arguments are files, each with an intention as JSON."),
-            Flag("replace", BOOL, "Replace an intention for the same services."),
-            Flag("meta", PAIRS, "key=value of metadata; may be repeated.", value_name="key=value"),
+            Flag("allow", BOOL, "Create an intention that allows the connections; this is the default."),
+            Flag("deny", BOOL, "Create an intention that denies the connections."),
+            Flag("file", BOOL, "Treat the arguments as JSON files with one intention each; - is stdin."),
+            Flag(
+                "replace",
+                BOOL,
+                "Replace an existing intention with the same source and destination, instead of failing.",
+            ),
+            Flag("meta", PAIRS, "Metadata to store with the intention; may be repeated.", value_name="key=value"),
         ),
-        about="Allows or denies connections from one service to another; * stands for all services.",
+        about="Creates an intention that allows or denies connections from the service SOURCE to the service "
+        "DESTINATION. The name * matches all services.",
         examples=("intention create web db", "intention create -deny '*' db"),
     ),
     "intention check": CliCommand(
         check,
         usage="SOURCE DESTINATION",
         sets="CSN",
-        about="Tells whether a service may connect to another. The exit code is 1 if it may not.",
+        about="Checks whether the service SOURCE may connect to the service DESTINATION. It prints Allowed and exits "
+        "with 0, or prints Denied and exits with 1.",
         examples=("intention check web db",),
     ),
     "intention match": CliCommand(
@@ -173,30 +179,34 @@ COMMANDS = {
         usage="SERVICE",
         sets="CSN",
         flags=(
-            Flag("source", BOOL, "Those with this source."),
-            Flag("destination", BOOL, "Those with this destination; this is the default."),
+            Flag("source", BOOL, "List the intentions for connections from SERVICE."),
+            Flag("destination", BOOL, "List the intentions for connections to SERVICE; this is the default."),
         ),
-        about="Lists the intentions that concern a service. The first one that matches a connection counts.",
+        about="Lists the intentions that apply to SERVICE, in order of precedence: the first one that matches a "
+        "connection decides.",
         examples=("intention match db",),
     ),
     "intention get": CliCommand(
         get,
         usage="SOURCE DESTINATION",
         sets="CSN",
-        about="Shows an intention, named by its services or its ID.",
+        about="Shows the intention from the service SOURCE to the service DESTINATION. A single argument is taken as "
+        "the intention's ID.",
         examples=("intention get web db",),
     ),
     "intention delete": CliCommand(
         delete,
         usage="SOURCE DESTINATION",
         sets="CSN",
-        about="Deletes an intention, named by its services or its ID.",
+        about="Deletes the intention from the service SOURCE to the service DESTINATION. A single argument is taken "
+        "as the intention's ID.",
         examples=("intention delete web db",),
     ),
     "intention list": CliCommand(
         list_all,
         sets="CSN",
-        about="Lists all intentions.",
+        about="Lists all intentions with their source, action, destination and precedence. It exits with 2 if there "
+        "are none.",
         examples=("intention list",),
     ),
 }

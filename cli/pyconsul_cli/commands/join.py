@@ -54,8 +54,9 @@ COMMANDS = {
         run,
         usage="ADDRESS ...",
         sets="CP",
-        flags=(Flag("wan", BOOL, "Join the pool of servers of all datacenters."),),
-        about="Makes the agent join the cluster of one or more other agents. One address that answers is enough.",
+        flags=(Flag("wan", BOOL, "Join the WAN gossip pool, which connects the servers of all datacenters."),),
+        about="Makes the agent join a cluster by contacting existing members at their gossip addresses, given as HOST "
+        "or HOST:PORT. It succeeds if at least one of them can be joined.",
         examples=("join 192.168.10.80", "join -http-addr=192.168.10.81:8500 192.168.10.80 192.168.10.82:8301"),
     )
 }

@@ -22,7 +22,8 @@ def run(context: Context) -> int:
 COMMANDS = {
     "keygen": CliCommand(
         run,
-        about="Prints a new random key for gossip encryption, to be given to every agent as -encrypt.",
+        about="Prints a new random gossip encryption key: 32 bytes in base64. Give it to every agent of a new cluster "
+        "as -encrypt, or add it to a running one with 'keyring -install'.",
         examples=("keygen",),
     )
 }

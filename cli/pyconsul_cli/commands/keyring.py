@@ -108,16 +108,38 @@ COMMANDS = {
         sets="C",
         flags=(
             FORMAT_FLAG,
-            Flag("list", BOOL, "List all keys, and how many nodes have each."),
-            Flag("list-primary", BOOL, "List the keys that messages are encrypted with."),
-            Flag("install", STRING, "Give all nodes a new key, which is not used yet.", value_name="key"),
-            Flag("use", STRING, "Encrypt with this key, which all nodes must have.", value_name="key"),
-            Flag("remove", STRING, "Take a key from all nodes that is not the one in use.", value_name="key"),
-            Flag("relay-factor", INT, "Send answers over this many other nodes too, 0 to 5.", value_name="count"),
-            Flag("local-only", BOOL, "With a list: ask the local datacenter only."),
+            Flag("list", BOOL, "List the installed gossip keys, and how many agents have each."),
+            Flag("list-primary", BOOL, "List the primary gossip keys, with which the agents encrypt."),
+            Flag(
+                "install",
+                STRING,
+                "Install this gossip key on all agents. They accept messages with it, but do not encrypt with it yet.",
+                value_name="key",
+            ),
+            Flag(
+                "use",
+                STRING,
+                "Make this gossip key the primary one, with which all agents encrypt. It must be installed on all of "
+                "them.",
+                value_name="key",
+            ),
+            Flag(
+                "remove",
+                STRING,
+                "Remove this gossip key from all agents. The primary key cannot be removed.",
+                value_name="key",
+            ),
+            Flag(
+                "relay-factor",
+                INT,
+                "Number of other agents, from 0 to 5, through which each agent also relays its response. Higher "
+                "values tolerate more packet loss, but add traffic; with 0, agents only respond directly.",
+                value_name="count",
+            ),
+            Flag("local-only", BOOL, "With -list or -list-primary: query only this datacenter's LAN pool."),
         ),
-        about="Lists and changes the keys of gossip encryption on all nodes. A key is changed by -install, then "
-        "-use, then -remove of the old one.",
+        about="Manages the gossip encryption keys of all agents, with one action per call. To rotate the key, run it "
+        "with -install for the new key, then with -use for the new key, then with -remove for the old one.",
         examples=("keyring -list", "keyring -install=$(pyconsul keygen)"),
     )
 }

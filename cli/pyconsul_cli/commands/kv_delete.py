@@ -66,13 +66,21 @@ COMMANDS = {
         usage="KEY or PREFIX",
         sets="CSN",
         flags=(
-            Flag("cas", BOOL, "Delete only if the key's ModifyIndex is -modify-index."),
-            Flag("forget", BOOL, "Also forget the values in the history, for instance of a secret. There is no undo."),
-            Flag("modify-index", UINT, "The index for -cas."),
-            Flag("recurse", BOOL, "Delete all keys that begin with PREFIX; an empty PREFIX: every key there is."),
+            Flag("cas", BOOL, "Check-and-set: delete only if the key's ModifyIndex equals -modify-index."),
+            Flag(
+                "forget",
+                BOOL,
+                "Also erase the values from the key history, for example those of a secret. This cannot be undone.",
+            ),
+            Flag("modify-index", UINT, "ModifyIndex that -cas expects the key to have; must be greater than 0."),
+            Flag(
+                "recurse",
+                BOOL,
+                "Delete all keys that begin with PREFIX. Without a PREFIX, this deletes every key in the store.",
+            ),
         ),
-        about="Deletes a key, or all keys that begin with a prefix. Deleting what does not exist succeeds. "
-        "Former and deleted values stay readable in the history (kv history), unless -forget is given.",
+        about="Deletes a key from the KV store, or with -recurse all keys that begin with PREFIX. It also succeeds if "
+        "there is no such key. Former and deleted values stay readable with 'kv history', unless -forget is given.",
         examples=("kv delete app/limit", "kv delete -recurse app/", "kv delete -forget app/password"),
     )
 }

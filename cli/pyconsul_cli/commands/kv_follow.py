@@ -92,16 +92,28 @@ COMMANDS = {
         sets="CSN",
         flags=(
             FORMAT_FLAG,
-            Flag("index", UINT, "Print only the changes after this index, or else a reset.", 0),
-            Flag("timeline", STRING, "The Timeline of that index in -format=json. A rebuilt cluster then resets.", ""),
+            Flag(
+                "index",
+                UINT,
+                "Resume after this Raft index, and print only later changes. If the server no longer has them, a "
+                "reset follows. 0 starts with the existing keys.",
+                0,
+            ),
+            Flag(
+                "timeline",
+                STRING,
+                "Timeline that -format=json printed with the index given as -index. With it, a restored or rebuilt "
+                "cluster causes a reset instead of resuming at an unrelated index.",
+                "",
+            ),
         ),
-        about="Prints the keys that begin with a PREFIX, or all keys, and then every put and delete as it happens, in "
-        "order. Ctrl-C ends it. If it loses the agent, it says so on stderr, reconnects, and goes on where it was.\n\n"
-        'Each line begins with an index: "INDEX put KEY VALUE" or "INDEX delete KEY". The changes of a transaction '
-        'share one. The keys that exist come first, with the index 0, up to "INDEX end-of-snapshot". "0 reset REASON" '
-        "means that changes were missed, and that all keys follow again. Keys and values that are not plain text are "
-        "quoted. With -format=json, each line is an object with Event, Index, Timeline, Op and KV, whose Value is in "
-        "base64.",
+        about="Prints the keys that begin with a PREFIX, or all keys, and then streams every put and delete in order, "
+        "until Ctrl-C. If the connection to the agent is lost, it warns on stderr, reconnects, and resumes where it "
+        "stopped.\n\n"
+        'Each line is "INDEX put KEY VALUE" or "INDEX delete KEY"; the changes of a transaction share one index. The '
+        'existing keys come first, with the index 0, followed by "INDEX end-of-snapshot". "0 reset REASON" means that '
+        "changes were missed, and that all keys follow again. Keys and values that are not plain text are quoted. "
+        "With -format=json, each line is an object with Event, Index, Timeline, Op and KV, whose Value is in base64.",
         examples=("kv follow app/", "kv follow -format=json -index=1042 app/ db/"),
         flags_anywhere=True,
     )

@@ -141,16 +141,34 @@ COMMANDS = {
         usage="[KEY or PREFIX]",
         sets="CSN",
         flags=(
-            Flag("at", STRING, "As it was: at an index, a duration ago (2h, 3d), or at a time.", value_name="moment"),
-            Flag("base64", BOOL, "Print values in base64."),
-            Flag("detailed", BOOL, "Print indexes, flags and session too."),
+            Flag(
+                "at",
+                STRING,
+                "Read former values from the key history: at a Raft index, a duration ago (2h, 3d), or at a time "
+                "(2026-12-23T14:02:00Z). Cannot be used with -keys.",
+                value_name="moment",
+            ),
+            Flag("base64", BOOL, "Print the values encoded in base64."),
+            Flag("detailed", BOOL, "Also print each key's indexes, its flags, and the session that locks it."),
             FORMAT_FLAG,
-            Flag("keys", BOOL, "Print only the names of the keys that begin with PREFIX."),
-            Flag("recurse", BOOL, "Print all keys that begin with PREFIX, as key:value; with -keys their names."),
-            Flag("separator", STRING, "With -keys: fold what follows this text after PREFIX.", "/"),
+            Flag("keys", BOOL, "List the names of the keys that begin with PREFIX, without values."),
+            Flag(
+                "recurse",
+                BOOL,
+                "Print all keys that begin with PREFIX, as key:value. With -keys, list their full names, ignoring "
+                "-separator.",
+            ),
+            Flag(
+                "separator",
+                STRING,
+                "With -keys: cut each name after the first separator that follows PREFIX, so that a folder is listed "
+                "once. An empty separator lists full names.",
+                "/",
+            ),
         ),
-        about="Prints the value of a key, or of all keys that begin with a prefix. Flags stand before the key. A "
-        "newline follows each value: for its exact bytes, take -base64, and decode that.",
+        about="Prints the value of a key in the KV store, and exits with 1 if the key does not exist. With -recurse "
+        "or -keys, it lists the keys that begin with PREFIX. Flags must come before the key. A newline is added after "
+        "each value: to get the exact bytes, use -base64 and decode the output.",
         examples=("kv get docker/nodes/192.168.10.80:2375", "kv get -recurse docker/nodes/"),
     )
 }

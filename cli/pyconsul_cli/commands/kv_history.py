@@ -221,15 +221,29 @@ COMMANDS = {
         usage="[KEY or FOLDER/]",
         sets="CSN",
         flags=(
-            Flag("diff", BOOL, "Show what changed in the values, line by line."),
-            Flag("forget", BOOL, "Forget all former values of KEY on all servers, for instance of a secret."),
+            Flag("diff", BOOL, "Show each change as a unified diff of the old and the new value."),
+            Flag(
+                "forget",
+                BOOL,
+                "Erase the former values of KEY on all servers instead of showing them, for example those of a "
+                "secret. The current value stays.",
+            ),
             FORMAT_FLAG,
-            Flag("limit", INT, "So many changes at most; 0: all there are.", CHANGES_DEFAULT),
-            Flag("recurse", BOOL, "Show all keys that begin with KEY."),
-            Flag("yes", BOOL, "With -forget: do not ask."),
+            Flag(
+                "limit",
+                INT,
+                "Maximum number of changes to show. Higher values reach further back; 0 shows all retained changes.",
+                CHANGES_DEFAULT,
+            ),
+            Flag(
+                "recurse",
+                BOOL,
+                "Treat KEY as a prefix, and include all keys that begin with it; without KEY, every key in the store.",
+            ),
+            Flag("yes", BOOL, "With -forget: erase without asking for confirmation."),
         ),
-        about="Shows who changed a key and when, the newest change first. Times are in UTC. For a folder, which ends "
-        "with a slash, it shows all keys in it.",
+        about="Shows who changed a key in the KV store and when, with the newest change first. Times are in UTC. An "
+        "argument that ends with a slash is a folder, and includes all keys below it.",
         examples=("kv history app/dsn", "kv history -diff app/"),
         flags_anywhere=True,
     ),
@@ -238,12 +252,22 @@ COMMANDS = {
         usage="[KEY or FOLDER/]",
         sets="CSN",
         flags=(
-            Flag("recurse", BOOL, "Undo changes of all keys that begin with KEY; of every key there is without KEY."),
-            Flag("to", STRING, f"Go back to this moment: {MOMENT}.", value_name="moment"),
-            Flag("yes", BOOL, "Do not ask."),
+            Flag(
+                "recurse",
+                BOOL,
+                "Treat KEY as a prefix, and restore all keys that begin with it; without KEY, every key in the store.",
+            ),
+            Flag(
+                "to",
+                STRING,
+                f"Point in the history to restore, instead of undoing only the last change: {MOMENT}.",
+                value_name="moment",
+            ),
+            Flag("yes", BOOL, "Restore the keys without asking for confirmation."),
         ),
-        about="Undoes the last change of a key, or of a folder, which ends with a slash: also when it was deleted. It "
-        "shows what will change, and asks. Nothing is done if somebody changes one of these keys meanwhile.",
+        about="Undoes the last change or deletion of a key, or restores the state that -to names. An argument that "
+        "ends with a slash is a folder, and includes all keys below it. The command lists the keys that would change, "
+        "and asks for confirmation. If one of them is changed in the meantime, it restores nothing.",
         examples=("kv undo app/dsn", "kv undo -to=2h app/", "kv undo -recurse -to=2026-12-23T14:00:00Z"),
         flags_anywhere=True,
     ),

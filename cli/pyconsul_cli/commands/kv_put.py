@@ -65,16 +65,30 @@ COMMANDS = {
         usage="KEY [DATA]",
         sets="CSN",
         flags=(
-            Flag("acquire", BOOL, "Take the lock on the key for -session."),
-            Flag("base64", BOOL, "DATA is base64."),
-            Flag("cas", BOOL, "Write only if the key's ModifyIndex is -modify-index; 0: only if there is no such key."),
-            Flag("flags", UINT, "A number of 64 bits that is kept with the key."),
-            Flag("modify-index", UINT, "The index for -cas."),
-            Flag("release", BOOL, "Give back the lock on the key that -session holds."),
-            Flag("session", STRING, "The session for -acquire and -release."),
+            Flag("acquire", BOOL, "Acquire the key's lock for -session, and write only if that succeeds."),
+            Flag("base64", BOOL, "Decode DATA from base64 before storing it."),
+            Flag(
+                "cas",
+                BOOL,
+                "Check-and-set: write only if the key's ModifyIndex equals -modify-index. Overrides -acquire and "
+                "-release.",
+            ),
+            Flag(
+                "flags",
+                UINT,
+                "Unsigned 64-bit number to store with the key, for the application's own use; 0 by default.",
+            ),
+            Flag(
+                "modify-index",
+                UINT,
+                "ModifyIndex that -cas expects the key to have; 0 means that the key must not exist. Ignored without "
+                "-cas.",
+            ),
+            Flag("release", BOOL, "Release the key's lock that -session holds, and write only if that succeeds."),
+            Flag("session", STRING, "ID of the session that -acquire or -release acts for."),
         ),
-        about="Writes a key. DATA is the value, @FILE for a file, - for the standard input; without it the value is "
-        "empty. Flags stand before the key.",
+        about="Creates a key in the KV store, or replaces its value. DATA is the value itself, @FILE to read it from "
+        "a file, or - to read it from stdin; without DATA, the value is empty. Flags must come before the key.",
         examples=("kv put app/limit 25", "kv put app/config @config.json", "kv put -cas -modify-index=42 app/limit 30"),
     )
 }

@@ -186,16 +186,18 @@ COMMANDS = {
         export,
         usage="[PREFIX]",
         sets="CSN",
-        about="Prints all keys that begin with a prefix as JSON, values in base64, for 'kv import'.",
+        about="Prints all keys that begin with PREFIX, or the whole KV store, as JSON that 'kv import' reads. The "
+        "values are in base64.",
         examples=("kv export app/ > app.json",),
     ),
     "kv import": CliCommand(
         import_,
         usage="DATA",
         sets="CSN",
-        flags=(Flag("prefix", STRING, "Put this and a slash before every key."),),
-        about="Writes the keys of an export, one by one. DATA is the JSON itself, @FILE for a file, - for the standard "
-        "input. It stops at the first error; what was written until then stays.",
+        flags=(Flag("prefix", STRING, "Folder to import into: each key is written as PREFIX/KEY."),),
+        about="Imports the keys that 'kv export' printed, and overwrites existing keys of the same names. DATA is the "
+        "JSON itself, @FILE to read it from a file, or - to read it from stdin. The import is not atomic: it stops at "
+        "the first error, and the keys written until then stay.",
         examples=("kv import @app.json", "kv export app/ | pyconsul kv import -prefix=copy -"),
     ),
 }

@@ -35,8 +35,8 @@ COMMANDS = {
     "leave": CliCommand(
         leave,
         sets="C",
-        about="Makes the agent leave its cluster in good order and then stop. A server also leaves the set of servers "
-        "that replicate the state.",
+        about="Makes the agent leave the cluster gracefully and shut down, so that the other members list it as left "
+        "rather than failed. A server is also removed from the Raft configuration.",
         examples=("leave -http-addr=192.168.10.82:8500",),
     ),
     "force-leave": CliCommand(
@@ -44,10 +44,11 @@ COMMANDS = {
         usage="NODE",
         sets="CP",
         flags=(
-            Flag("prune", BOOL, "Take the node out of the list of members altogether."),
-            Flag("wan", BOOL, "In the pool of servers of all datacenters; its names are NODE.DATACENTER."),
+            Flag("prune", BOOL, "Remove the node from the member list, instead of listing it as left."),
+            Flag("wan", BOOL, "Act on the WAN gossip pool of servers, whose members are named NODE.DATACENTER."),
         ),
-        about="Tells the cluster that a node that failed will not come back. A node that is alive refutes it.",
+        about="Changes the gossip status of a failed member to left. Use it for a node that will not come back: one "
+        "that is still alive refutes the change and stays a member.",
         examples=("force-leave docker3",),
     ),
 }

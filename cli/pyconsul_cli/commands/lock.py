@@ -181,18 +181,46 @@ COMMANDS = {
         usage="PREFIX COMMAND ...",
         sets="CS",
         flags=(
-            Flag("child-exit-code", BOOL, "Exit with 2 when the command fails."),
-            Flag("monitor-retry", INT, "Errors of the agent to bear while the lock is held.", 3, value_name="count"),
-            Flag("n", INT, "How many may hold it at once.", 1, value_name="count"),
-            Flag("name", STRING, "Name of the session.", value_name="name"),
-            Flag("pass-stdin", BOOL, "Give the standard input to the command."),
-            Flag("shell", BOOL, "Run the command by a shell.", True),
-            Flag("timeout", DURATION, "Give up after this time; 0: wait without end."),
-            Flag("try", DURATION, "The same, an older name."),
-            Flag("verbose", BOOL, "Tell what is done."),
+            Flag(
+                "child-exit-code",
+                BOOL,
+                "Exit with 2 if COMMAND fails. Without this flag, the exit code is 0 even then.",
+            ),
+            Flag(
+                "monitor-retry",
+                INT,
+                "Number of consecutive errors to tolerate while monitoring the held lock. Higher values survive "
+                "longer outages, up to the session's TTL of 15s; with 0, the first error counts as losing the lock.",
+                3,
+                value_name="count",
+            ),
+            Flag(
+                "n",
+                INT,
+                "Maximum number of simultaneous holders, at least 1. More than 1 makes the lock a semaphore, whose "
+                "contenders must all give the same number.",
+                1,
+                value_name="count",
+            ),
+            Flag(
+                "name",
+                STRING,
+                "Name of the lock's session; by default it is built from COMMAND and PREFIX.",
+                value_name="name",
+            ),
+            Flag("pass-stdin", BOOL, "Pass stdin on to COMMAND, which otherwise reads from /dev/null."),
+            Flag("shell", BOOL, "Run COMMAND through $SHELL, or else /bin/sh; false executes it directly.", True),
+            Flag(
+                "timeout",
+                DURATION,
+                "Longest time to wait for the lock before exiting with 1; 0 waits forever. It does not limit how long "
+                "COMMAND runs.",
+            ),
+            Flag("try", DURATION, "Deprecated name of -timeout."),
+            Flag("verbose", BOOL, "Print each step of acquiring and releasing the lock."),
         ),
-        about="Waits for the lock at PREFIX, runs the command, and gives the lock back. When the lock is lost, "
-        "the command is ended. -shell=false runs it directly.",
+        about="Acquires a distributed lock at the key PREFIX/.lock, runs COMMAND, and releases the lock when COMMAND "
+        "exits. If the lock is lost in the meantime, COMMAND is terminated.",
         examples=("lock deploy/web ./deploy.sh", "lock -n=3 -timeout=10s jobs/convert convert.sh"),
     )
 }

@@ -53,18 +53,35 @@ COMMANDS = {
         login,
         sets="CSN",
         flags=(
-            Flag("method", STRING, "The auth method.", value_name="name"),
-            Flag("bearer-token-file", STRING, "File with the token that the auth method knows.", value_name="file"),
-            Flag("token-sink-file", STRING, "File to which the new token's secret is written.", value_name="file"),
-            Flag("meta", PAIRS, "key=value for the new token's description; may be repeated.", value_name="key=value"),
+            Flag("method", STRING, "Name of the auth method to log in with; required.", value_name="name"),
+            Flag(
+                "bearer-token-file",
+                STRING,
+                "File with the bearer token to present, such as a JWT; required.",
+                value_name="file",
+            ),
+            Flag(
+                "token-sink-file",
+                STRING,
+                "File to write the new ACL token's secret ID to, with mode 0600; required.",
+                value_name="file",
+            ),
+            Flag(
+                "meta",
+                PAIRS,
+                "Metadata to add to the new ACL token's description; may be repeated.",
+                value_name="key=value",
+            ),
         ),
-        about="Logs in with an auth method, and writes the secret of the new token to a file.",
+        about="Exchanges a bearer token, such as a JWT, for a new ACL token, and writes that token's secret ID to a "
+        "file. An auth method verifies the bearer token, and its binding rules decide the ACL token's permissions.",
         examples=("login -method ci -bearer-token-file jwt -token-sink-file token",),
     ),
     "logout": CliCommand(
         logout,
         sets="CS",
-        about="Revokes the token that the command uses. It must come from a login.",
+        about="Revokes the ACL token that this command sends, for example from -token-file. This works only for "
+        "tokens that were created by a login.",
         examples=("logout -token-file token",),
     ),
 }

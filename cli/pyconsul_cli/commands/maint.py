@@ -58,15 +58,21 @@ COMMANDS = {
         run,
         sets="C",
         flags=(
-            Flag("enable", BOOL, "Switch maintenance on."),
-            Flag("disable", BOOL, "Switch maintenance off."),
-            Flag("reason", STRING, "With -enable: why, for those who look."),
+            Flag("enable", BOOL, "Enable maintenance mode for the node, or for -service."),
+            Flag("disable", BOOL, "Disable maintenance mode for the node, or for -service."),
             Flag(
-                "service", STRING, "The id of a service of this agent; without it the node is meant.", value_name="id"
+                "reason", STRING, "With -enable: reason for the maintenance, stored in the notes of its health check."
+            ),
+            Flag(
+                "service",
+                STRING,
+                "ID of the agent's service instance to enable or disable maintenance for, instead of the whole node.",
+                value_name="id",
             ),
         ),
-        about="Switches maintenance of the agent's node, or of one of its services, on and off. What is in maintenance "
-        "counts as unhealthy. Without an action it shows what is in maintenance.",
+        about="Enables or disables maintenance mode for the agent's node, or for one of its service instances. "
+        "Maintenance adds a critical health check, which takes the instances out of DNS answers and of queries for "
+        "passing instances. Without -enable or -disable, the command lists what is in maintenance on this agent.",
         examples=("maint -enable -reason='new disk'", "maint -disable"),
     )
 }

@@ -100,14 +100,25 @@ COMMANDS = {
         run,
         sets="CP",
         flags=(
-            Flag("detailed", BOOL, "Show all tags of each member."),
-            Flag("filter", STRING, "Show members for which this expression is true."),
+            Flag("detailed", BOOL, "Show all gossip tags of each member."),
+            Flag("filter", STRING, "List only members that match this filter expression."),
             FORMAT_FLAG,
-            Flag("segment", STRING, "Show members of this network segment.", ALL_SEGMENTS),
-            Flag("status", STRING, "Show members whose status matches this regular expression.", ANY_STATUS),
-            Flag("wan", BOOL, "Show the pool of servers of all datacenters."),
+            Flag(
+                "segment",
+                STRING,
+                "Network segment to list. Only Consul Enterprise has segments; pyconsul refuses any name but _all.",
+                ALL_SEGMENTS,
+            ),
+            Flag(
+                "status",
+                STRING,
+                "List only members whose status (alive, leaving, left or failed) matches this regular expression.",
+                ANY_STATUS,
+            ),
+            Flag("wan", BOOL, "List the WAN gossip pool, which has the servers of all datacenters."),
         ),
-        about="Lists the members of the cluster as the agent sees them. Exits with 2 when there is none to show.",
+        about="Lists the members of the datacenter's LAN gossip pool as this agent sees them, with their address, "
+        "status and type. It exits with 2 if no member matches.",
         examples=("members", "members -status=failed -http-addr=192.168.10.81:8500"),
     )
 }

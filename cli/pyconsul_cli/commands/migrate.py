@@ -103,29 +103,60 @@ COMMANDS = {
         run,
         sets="C",
         flags=(
-            Flag("from", STRING, "Copy from this cluster to the agent here.", value_name="address"),
-            Flag("to", STRING, "Copy from the agent here to this cluster.", value_name="address"),
-            Flag("prefix", STRING, "Only keys that begin with this.", value_name="prefix"),
-            Flag("once", BOOL, "Copy, compare and end, without following changes."),
-            Flag("overwrite", BOOL, "Replace keys that the target has of its own without a question."),
-            Flag("snapshot", BOOL, "Move everything in one step, with sessions and locks: see above."),
-            Flag("agents", BOOL, "Move everything, and the client agents to the new servers: see above."),
-            Flag("check", BOOL, "Only compare both sides and try the target: see above."),
-            Flag("print-config", BOOL, "Only print a configuration for new servers, derived from the source's."),
-            Flag("agent-ca-file", STRING, "With -agents: the ca_file of the client agents.", value_name="path"),
-            Flag("agent-cert", STRING, "With -agents: the cert_file of a client agent, to try.", value_name="path"),
-            Flag("agent-key", STRING, "The key_file for -agent-cert.", value_name="path"),
+            Flag(
+                "from", STRING, "HTTP address of a remote cluster to copy from, into -http-addr.", value_name="address"
+            ),
+            Flag("to", STRING, "HTTP address of a remote cluster to copy to, from -http-addr.", value_name="address"),
+            Flag(
+                "prefix", STRING, "Copy only keys with this prefix; not with -snapshot or -agents.", value_name="prefix"
+            ),
+            Flag("once", BOOL, "Copy and compare the keys once, without following later changes."),
+            Flag("overwrite", BOOL, "Replace the target's data, and accept losses, without confirmation."),
+            Flag(
+                "snapshot",
+                BOOL,
+                "Replace the target's whole state by a snapshot of the source, with sessions and locks, and print how "
+                "long that took.",
+            ),
+            Flag(
+                "agents",
+                BOOL,
+                "Like -snapshot, but also move the client agents to the target and make the old servers leave. It "
+                "first reports what would not work.",
+            ),
+            Flag(
+                "check",
+                BOOL,
+                "Dry run: exit with 0 if the migration would work, with 2 if it would lose something, and with 1 if "
+                "it would be refused.",
+            ),
+            Flag("print-config", BOOL, "Only print a configuration for new servers, based on the source's."),
+            Flag(
+                "agent-ca-file",
+                STRING,
+                "With -agents: the client agents' ca_file, to verify the new servers.",
+                value_name="path",
+            ),
+            Flag(
+                "agent-cert",
+                STRING,
+                "With -agents: a client agent's cert_file, to test the new servers.",
+                value_name="path",
+            ),
+            Flag("agent-key", STRING, "With -agents: the private key (key_file) of -agent-cert.", value_name="path"),
             *(
-                Flag(f"remote-{flag.name}", STRING, f"As -{flag.name}, for -from or -to.", value_name=flag.value_name)
+                Flag(
+                    f"remote-{flag.name}",
+                    STRING,
+                    f"Like -{flag.name}, for the remote cluster of -from or -to.",
+                    value_name=flag.value_name,
+                )
                 for flag in REMOTE
             ),
         ),
-        about="Copies all keys from one cluster to another while both work, follows changes until you press Enter, and "
-        "compares both sides key by key. Either side may be Consul. Interrupted and started again, it goes on. Keys "
-        "that only the target has are deleted, after a question. -snapshot replaces the whole state of the target "
-        "instead, and measures how long that takes. -agents does that, too, and moves the client agents of the cluster "
-        "to the target: it says beforehand what would not work, and lets the old servers leave. -check moves nothing, "
-        "and exits with 0 if the move would work, 2 if it names losses, and 1 if it would be refused. See "
+        about="Copies all keys from one running cluster to another, replicates changes until you press Enter, and "
+        "then compares both sides key by key. Either side may be Consul. Keys that only the target has are deleted, "
+        "after confirmation. If the copy is interrupted, run the same command to resume it. See "
         "docs/tutorial/replace-consul.md.",
         examples=(
             "migrate -from=http://old:8500",

@@ -51,10 +51,17 @@ COMMANDS = {
         run,
         sets="C",
         flags=(
-            Flag("log-level", STRING, "Show lines of this level and above.", "INFO", value_name="level"),
-            Flag("log-json", BOOL, "Show lines as JSON."),
+            Flag(
+                "log-level",
+                STRING,
+                "Lowest log level to show: TRACE, DEBUG, INFO, WARN or ERR.",
+                "INFO",
+                value_name="level",
+            ),
+            Flag("log-json", BOOL, "Print each log message as a JSON object."),
         ),
-        about="Shows the agent's log from now on, whatever level the agent itself writes. Ctrl-C ends it.",
+        about="Streams the agent's new log messages until Ctrl-C. -log-level is independent of the agent's own log "
+        "level, so you can see debug messages without reconfiguring the agent.",
         examples=("monitor -log-level=DEBUG",),
     )
 }

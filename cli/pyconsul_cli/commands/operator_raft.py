@@ -135,28 +135,42 @@ COMMANDS = {
         flags=(FORMAT_FLAG,),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Lists the servers that replicate the state, who leads, who votes, and how far each lags behind.",
+        about="Lists the servers in the Raft configuration, and shows which is the leader, which are voters, and how "
+        "far each lags behind the leader. If there is no leader, add -stale.",
         examples=("operator raft list-peers",),
     ),
     "operator raft remove-peer": CliCommand(
         remove_peer,
         sets="CS",
         flags=(
-            Flag("address", STRING, "The server's host:port.", value_name="address"),
-            Flag("id", STRING, "The server's id."),
+            Flag(
+                "address",
+                STRING,
+                "Raft address (host:port) of the server to remove, as list-peers shows it.",
+                value_name="address",
+            ),
+            Flag("id", STRING, "Raft ID of the server to remove, instead of -address."),
         ),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Takes a server out of the replication. For one that is gone for good; one that lives comes back.",
+        about="Removes a server from the Raft configuration, so that it no longer counts towards the quorum. This "
+        "needs a leader. Use it for a server that is permanently gone: one that is still alive is added again.",
         examples=("operator raft remove-peer -address=192.168.10.82:8300",),
     ),
     "operator raft transfer-leader": CliCommand(
         transfer_leader,
         sets="CS",
-        flags=(Flag("id", STRING, "The server that shall lead; without it the leader chooses."),),
+        flags=(
+            Flag(
+                "id",
+                STRING,
+                "Raft ID of the server that should become the leader, as list-peers shows it. By default, the leader "
+                "chooses.",
+            ),
+        ),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Hands the leadership to another server, for example before the leader's host is switched off.",
+        about="Transfers the Raft leadership to another voter, for example before you shut down the leader's host.",
         examples=("operator raft transfer-leader",),
     ),
     "operator raft verify": CliCommand(
@@ -165,11 +179,11 @@ COMMANDS = {
         flags=(FORMAT_FLAG,),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Has all servers hash their replicated state at the same log index, and shows which of them differ, and "
-        "in which tables. A server that differs from a majority goes out of service and is repaired, as after a "
-        "periodic verification; the command does not wait for that.\n\n"
-        "It exits with 0 when all servers agree, with 2 when one differs, and with 1 when one could not be compared, "
-        "or after an error.",
+        about="Makes all servers hash their replicated state at the same log index, and shows which servers differ, "
+        "and in which tables. A server that differs from the majority is quarantined and repaired, as after a "
+        "periodic verification; the command does not wait for the repair.\n\n"
+        "It exits with 0 if all servers agree, with 2 if one differs, and with 1 if one could not be compared or an "
+        "error occurred.",
         examples=("operator raft verify", "operator raft verify -format=json"),
     ),
 }

@@ -78,14 +78,24 @@ COMMANDS = {
         run,
         sets="CS",
         flags=(
-            Flag("all-datacenters", BOOL, "Count in all datacenters."),
-            Flag("billable", BOOL, "Only services that are no proxies, and nodes."),
-            Flag("connect", BOOL, "Only proxies, gateways and services that speak for themselves in a mesh."),
+            Flag("all-datacenters", BOOL, "Show the counts of every datacenter, and their totals."),
+            Flag(
+                "billable",
+                BOOL,
+                "Show only the counts of nodes, services and billable instances: all but proxies, gateways and the "
+                "servers' own service.",
+            ),
+            Flag(
+                "connect",
+                BOOL,
+                "Show only the counts of service mesh instances: proxies, gateways and Connect-native services.",
+            ),
             FORMAT_FLAG,
         ),
         repeat=REPEAT,
         connect_error=CONNECT_ERROR,
-        about="Counts nodes, services and their instances.",
+        about="Counts the nodes, services and service instances in the catalog, and the service mesh's instances by "
+        "kind.",
         examples=("operator usage instances",),
     )
 }

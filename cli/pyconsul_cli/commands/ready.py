@@ -58,9 +58,17 @@ COMMANDS = {
     "ready": CliCommand(
         run,
         sets="C",
-        flags=(Flag("wait", DURATION, "Keep asking for this long, also while the agent does not listen yet."),),
-        about="Tells whether the agent can serve reads and writes now, for health checks and scripts. It needs no "
-        "token.\n\nIt exits with 0 if so. Otherwise it prints the reason on stderr and exits with 1.",
+        flags=(
+            Flag(
+                "wait",
+                DURATION,
+                "Longest time to retry until the agent is ready, even if it does not listen yet. With 0, the default, "
+                "the command checks once.",
+            ),
+        ),
+        about="Checks whether the agent can serve reads and writes now, for readiness probes and scripts. It needs no "
+        "ACL token.\n\n"
+        "It exits with 0 if the agent is ready. Otherwise it prints the reason on stderr and exits with 1.",
         examples=("ready", "ready -wait=30s"),
     )
 }

@@ -17,7 +17,8 @@ COMMANDS = {
     "reload": CliCommand(
         run,
         sets="C",
-        about="Makes the agent read its configuration files again. When they are wrong it keeps what it has.",
+        about="Makes the agent reload its configuration files. If they are invalid, the command fails and the agent "
+        "keeps its current configuration. Some settings need a restart instead; see docs/reference/configuration.md.",
         examples=("reload",),
     )
 }

@@ -75,9 +75,9 @@ COMMANDS = {
         run,
         usage="NODE [NODE]",
         sets="C",
-        flags=(Flag("wan", BOOL, "Use the coordinates between datacenters; names are NODE.DATACENTER."),),
-        about="Estimates the round-trip time between two nodes, or between the agent and a node, from what gossip has "
-        "measured. Nothing is sent to them.",
+        flags=(Flag("wan", BOOL, "Use the WAN coordinates of servers, which are named NODE.DATACENTER."),),
+        about="Estimates the network round-trip time between two nodes; the second is the agent's own by default. The "
+        "estimate comes from the network coordinates that gossip maintains, so no packet is sent to the nodes.",
         examples=("rtt docker1 docker2",),
     )
 }

@@ -233,7 +233,7 @@ def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
     _print_history(context, folder, hosts)
     context.out(f"\n{token_text(folder)}\n")
     context.out(f"To use the cluster from here:  . {folder.path}/use.sh")
-    context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
+    context.out(f"Its web UI:  {folder.url(next(iter(hosts)))}/ui/")
 
 
 def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str]) -> None:
@@ -288,20 +288,38 @@ COMMANDS = {
         run,
         usage="DIR",
         flags=(
-            Flag("host", STRINGS, "A server's host, and its IP address; may be repeated.", value_name="name=address"),
-            Flag("client", STRINGS, "The same for a host whose agent is no server.", value_name="name=address"),
-            Flag("datacenter", STRING, "Name of the datacenter.", "dc1", value_name="dc"),
-            Flag("renew", BOOL, "Make new certificates for all hosts."),
-            Flag("rotate", BOOL, "Give the running agents a new gossip key, and take the old one from them."),
+            Flag("host", STRINGS, "Node name and IP address of a server; may be repeated.", value_name="name=address"),
+            Flag(
+                "client",
+                STRINGS,
+                "Node name and IP address of a client agent; may be repeated. The servers must be running already.",
+                value_name="name=address",
+            ),
+            Flag(
+                "datacenter",
+                STRING,
+                "Datacenter of the new hosts. If DIR has a cluster already, they join its primary datacenter unless "
+                "this flag is given.",
+                "dc1",
+                value_name="dc",
+            ),
+            Flag("renew", BOOL, "Issue new TLS certificates for all hosts in DIR."),
+            Flag(
+                "rotate",
+                BOOL,
+                "Rotate the gossip key of the running cluster: install a new key on all agents, and remove the old "
+                "ones.",
+            ),
         ),
         flags_anywhere=True,
-        about="Makes a folder for each host with all that its agent needs for a cluster in which everything is "
-        "encrypted and nobody may do anything without a token: configuration, certificate, keys, tokens. It prints "
-        "what to copy where, and your token. Former values of keys are shown only to tokens that may write them.\n\n"
-        "To add a host later, run it again with the same DIR. What is there stays as it is. Three to five servers are "
-        "enough: name further hosts with -client. With another -datacenter, the new hosts are a cluster of their own, "
-        "in which the same tokens and policies hold. Only -client, another datacenter and -rotate ask the running "
-        "cluster.",
+        about="Generates the files for a cluster with TLS, gossip encryption, and ACLs that deny requests without a "
+        "token. DIR gets a directory for each host, with its agent's configuration, certificate, keys and tokens. The "
+        "command prints what to copy where, and the management token. In such a cluster, only tokens that may write a "
+        "key can read its former values.\n\n"
+        "To add a host later, run the command again with the same DIR; the existing hosts' files stay unchanged. "
+        "Three to five servers are enough, so add further hosts with -client. With a new -datacenter, the hosts form "
+        "a secondary datacenter, in which the same tokens and policies are valid. The cluster has to be running only "
+        "for -client, -rotate and secondary datacenters.",
         examples=(
             "secure secured -host docker1=10.0.0.1 -host docker2=10.0.0.2 -host docker3=10.0.0.3",
             "secure secured -client docker4=10.0.0.4",

@@ -174,25 +174,52 @@ COMMANDS = {
         usage="[FILE ...]",
         sets="CSN",
         flags=(
-            Flag("name", STRING, "The service's name; with it no files.", value_name="name"),
-            Flag("id", STRING, "Its id, if that is not the name.", value_name="id"),
-            Flag("address", STRING, "Where it listens, if not at the node's address.", value_name="address"),
-            Flag("port", INT, "Its port.", value_name="port"),
-            Flag("socket", STRING, "Its Unix socket.", value_name="path"),
-            Flag("kind", STRING, "Its kind.", value_name="kind"),
-            Flag("tag", STRINGS, "A tag; may be repeated.", value_name="tag"),
-            Flag("meta", PAIRS, "key=value of metadata; may be repeated.", value_name="key=value"),
-            Flag("tagged-address", PAIRS, "NAME=HOST:PORT; may be repeated.", value_name="name=address"),
+            Flag("name", STRING, "Name of the service to register; cannot be used with FILE.", value_name="name"),
+            Flag(
+                "id",
+                STRING,
+                "ID of the service instance, unique on this agent; by default the service's name.",
+                value_name="id",
+            ),
+            Flag(
+                "address", STRING, "Address of the service instance; by default that of its node.", value_name="address"
+            ),
+            Flag("port", INT, "Port on which the service instance listens; 0 means none.", value_name="port"),
+            Flag(
+                "socket",
+                STRING,
+                "Unix socket on which the service instance listens, instead of an address and port.",
+                value_name="path",
+            ),
+            Flag(
+                "kind",
+                STRING,
+                "Kind of service in the mesh, such as mesh-gateway. Omit it for an ordinary service.",
+                value_name="kind",
+            ),
+            Flag("tag", STRINGS, "Tag of the service instance; may be repeated.", value_name="tag"),
+            Flag("meta", PAIRS, "Metadata of the service instance; may be repeated.", value_name="key=value"),
+            Flag(
+                "tagged-address",
+                PAIRS,
+                "Additional address of the service instance, as NAME=HOST:PORT with a name such as wan; may be "
+                "repeated.",
+                value_name="name=address",
+            ),
         ),
-        about="Puts services on the agent: one that flags describe, or those of agent configuration files.",
+        about="Registers services with the agent, which syncs them to the catalog. Describe one service by flags, or "
+        "name agent configuration files with service definitions. Only files can define health checks.",
         examples=("services register -name=web -port=80 -tag=v1", "services register web.hcl"),
     ),
     "services deregister": CliCommand(
         deregister,
         usage="[FILE ...]",
         sets="CSN",
-        flags=(Flag("id", STRING, "The service's id; with it no files.", value_name="id"),),
-        about="Takes services off the agent: one by its id, or those of agent configuration files.",
+        flags=(
+            Flag("id", STRING, "ID of the service instance to deregister; cannot be used with FILE.", value_name="id"),
+        ),
+        about="Deregisters services from the agent, which removes them from the catalog. Name one instance by -id, or "
+        "name agent configuration files with the definitions of the services.",
         examples=("services deregister -id=web",),
     ),
 }

@@ -115,15 +115,16 @@ COMMANDS = {
         save,
         usage="FILE",
         sets="CS",
-        about="Saves the servers' state to a file, which Consul's servers can restore, too. Keep it secret: it holds "
-        "the secrets of all tokens.",
+        about="Saves a snapshot of the datacenter's replicated state to FILE, and verifies it. Consul's servers can "
+        "restore it, too. Keep the file secret: it contains the secret IDs of all ACL tokens.",
         examples=("snapshot save backup.snap",),
     ),
     "snapshot restore": CliCommand(
         restore,
         usage="FILE",
         sets="CS",
-        about="Replaces the state of all servers by that of a file. What was written after it was saved is lost.",
+        about="Replaces the state of all servers in the datacenter by the snapshot in FILE, without asking for "
+        "confirmation. Everything that was written after the snapshot was saved is lost.",
         examples=("snapshot restore backup.snap",),
     ),
     "snapshot inspect": CliCommand(
@@ -131,12 +132,25 @@ COMMANDS = {
         usage="FILE",
         flags=(
             FORMAT_FLAG,
-            Flag("kvdepth", INT, "With -kvdetails: parts of keys to keep apart.", KVDEPTH, value_name="count"),
-            Flag("kvdetails", BOOL, "Show sizes of keys too."),
-            Flag("kvfilter", STRING, "With -kvdetails: only keys that begin with this.", value_name="prefix"),
+            Flag(
+                "kvdepth",
+                INT,
+                "With -kvdetails: number of leading path segments by which keys are grouped. Higher values give a "
+                "finer breakdown; 0 puts all keys into one group.",
+                KVDEPTH,
+                value_name="count",
+            ),
+            Flag("kvdetails", BOOL, "Also show the number and size of the KV store's keys, by prefix."),
+            Flag(
+                "kvfilter",
+                STRING,
+                "With -kvdetails: count only the keys that begin with this prefix.",
+                value_name="prefix",
+            ),
         ),
         repeat="{}",
-        about="Shows what a snapshot file holds, and whether it is whole. Needs no agent.",
+        about="Verifies a snapshot file, and shows its Raft index and the number and size of its records by type. It "
+        "needs no agent.",
         examples=("snapshot inspect backup.snap",),
     ),
 }

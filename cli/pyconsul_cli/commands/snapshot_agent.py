@@ -7,11 +7,24 @@ from pyconsul.codec.go_flags import DURATION, INT, STRING, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context
 
 STORAGE_FLAGS = (
-    Flag("local-path", STRING, "Folder for the snapshots.", ".", value_name="folder"),
-    Flag("aws-s3-bucket", STRING, "Keep them in this bucket instead; needs the package boto3.", value_name="name"),
-    Flag("aws-s3-key-prefix", STRING, "Folder in the bucket.", "consul-snapshot", value_name="prefix"),
-    Flag("aws-s3-region", STRING, "Region of the bucket.", value_name="region"),
-    Flag("aws-s3-endpoint", STRING, "Address of a store that is not Amazon's.", value_name="url"),
+    Flag("local-path", STRING, "Existing local directory in which the snapshots are stored.", ".", value_name="folder"),
+    Flag(
+        "aws-s3-bucket",
+        STRING,
+        "S3 bucket in which the snapshots are stored, instead of -local-path. Needs the Python package boto3.",
+        value_name="name",
+    ),
+    Flag(
+        "aws-s3-key-prefix",
+        STRING,
+        "Key prefix (folder) of the snapshots in the S3 bucket.",
+        "consul-snapshot",
+        value_name="prefix",
+    ),
+    Flag("aws-s3-region", STRING, "AWS region of the S3 bucket.", value_name="region"),
+    Flag(
+        "aws-s3-endpoint", STRING, "URL of an S3-compatible object store to use instead of Amazon S3.", value_name="url"
+    ),
 )
 
 
@@ -43,15 +56,42 @@ COMMANDS = {
         agent,
         sets="C",
         flags=(
-            Flag("interval", DURATION, "Time between two snapshots; 0: take one and end.", 3600 * SECOND),
-            Flag("retain", INT, "How many to keep; 0: all.", 30, value_name="count"),
+            Flag(
+                "interval",
+                DURATION,
+                "Time between two snapshots. With a lower value, a restore loses fewer writes, but the servers have "
+                "more load. 0 takes one snapshot and exits.",
+                3600 * SECOND,
+            ),
+            Flag(
+                "retain",
+                INT,
+                "Number of snapshots to keep; older ones are deleted. Higher values reach further back and need more "
+                "storage; 0 keeps all.",
+                30,
+                value_name="count",
+            ),
             *STORAGE_FLAGS,
-            Flag("lock-key", STRING, "Key whose lock decides who works.", "consul-snapshot/lock", value_name="key"),
-            Flag("deregister-after", STRING, "When a lost process is forgotten.", "72h", value_name="duration"),
+            Flag(
+                "lock-key",
+                STRING,
+                "Key of the lock by which several snapshot agents elect the active one.",
+                "consul-snapshot/lock",
+                value_name="key",
+            ),
+            Flag(
+                "deregister-after",
+                STRING,
+                "Time after which the service consul-snapshot is deregistered if its check stays critical; less than "
+                "1m counts as 1m. Higher values keep a failure visible for longer; 0s never deregisters it.",
+                "72h",
+                value_name="duration",
+            ),
         ),
-        about="Takes a snapshot at each interval, reads it again from where it is kept, and deletes the oldest ones. "
-        "Registers the service consul-snapshot, whose check is critical without a good snapshot for two intervals. Run "
-        "it on several hosts if you like: one works, and another takes over when that one is lost.",
+        about="Saves a snapshot at each interval, verifies the stored copy, and deletes the oldest snapshots. It "
+        "registers the service consul-snapshot, whose health check turns critical after two intervals without a good "
+        "snapshot. For failover, run it on several hosts: one process is active, and another takes over if that one "
+        "fails.",
         examples=(
             "snapshot agent -local-path=/var/backups/consul",
             "snapshot agent -interval=15m -retain=96 -aws-s3-bucket=backups",
@@ -61,8 +101,8 @@ COMMANDS = {
         drill,
         usage="[FILE]",
         flags=STORAGE_FLAGS,
-        about="Restores the newest snapshot, or FILE, in a server that exists only for that, and tells what is in it. "
-        "Your cluster is not touched.",
+        about="Tests a backup: restores FILE, or else the newest snapshot of 'snapshot agent', in a temporary server, "
+        "and shows how many records were saved and restored. It does not contact your cluster.",
         examples=("snapshot drill -local-path=/var/backups/consul", "snapshot drill backup.snap"),
     ),
 }

@@ -42,8 +42,15 @@ def run(context: Context) -> int:
 COMMANDS = {
     "systemd": CliCommand(
         run,
-        flags=(Flag("consul", BOOL, "A unit in the place of Consul's: for /etc/consul.d and the user consul."),),
-        about="Prints a systemd unit that runs an agent with the configuration files in /etc/pyconsul.d.",
+        flags=(
+            Flag(
+                "consul",
+                BOOL,
+                "Print a unit that replaces Consul's: it reads /etc/consul.d and runs as the user consul.",
+            ),
+        ),
+        about="Prints a systemd unit that runs this installation of pyconsul as an agent, with the configuration "
+        "files in /etc/pyconsul.d. It does not install the unit.",
         examples=(
             "systemd > /etc/systemd/system/pyconsul.service",
             "systemd -consul > /etc/systemd/system/consul.service",

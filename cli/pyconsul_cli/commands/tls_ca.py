@@ -38,16 +38,50 @@ COMMANDS = {
     "tls ca create": CliCommand(
         run,
         flags=(
-            Flag("days", INT, "How long it is valid.", 1825, value_name="days"),
-            Flag("domain", STRING, "The cluster's domain.", "consul", value_name="domain"),
-            Flag("common-name", STRING, "Its name, if it shall not be a made one.", value_name="name"),
-            Flag("cluster-id", STRING, "The cluster's id, to stand in its names.", value_name="id"),
-            Flag("name-constraint", BOOL, "Sign only for names in the domain."),
-            Flag("additional-name-constraint", STRINGS, "Sign for names in this domain too.", value_name="domain"),
+            Flag(
+                "days",
+                INT,
+                "Number of days for which the CA certificate is valid, at least 1. When it expires, all certificates "
+                "that it signed stop working.",
+                1825,
+                value_name="days",
+            ),
+            Flag(
+                "domain",
+                STRING,
+                "DNS domain of the cluster, for the file names, -cluster-id and -name-constraint.",
+                "consul",
+                value_name="domain",
+            ),
+            Flag(
+                "common-name",
+                STRING,
+                "Common name (CN) of the CA certificate; by default 'Agent CA' and its serial number.",
+                value_name="name",
+            ),
+            Flag(
+                "cluster-id",
+                STRING,
+                "Cluster ID to put into the CA certificate, as the URI spiffe://ID.DOMAIN.",
+                value_name="id",
+            ),
+            Flag(
+                "name-constraint",
+                BOOL,
+                "Add an X.509 name constraint, which limits the CA to DNS names in -domain and to localhost.",
+            ),
+            Flag(
+                "additional-name-constraint",
+                STRINGS,
+                "Further DNS domain to permit in the CA's name constraint; may be repeated. Without -name-constraint, "
+                "only these domains are permitted.",
+                value_name="domain",
+            ),
         ),
         repeat=REPEAT,
-        about="Makes the certificate authority of a cluster: DOMAIN-agent-ca.pem for every agent, and "
-        "DOMAIN-agent-ca-key.pem, which signs certificates and belongs in a safe place.",
+        about="Creates a certificate authority (CA) for the agents' TLS, as two files in the current directory. Every "
+        "agent needs the certificate DOMAIN-agent-ca.pem. The private key DOMAIN-agent-ca-key.pem signs new "
+        "certificates: keep it secret.",
         examples=("tls ca create",),
     )
 }

@@ -74,21 +74,64 @@ COMMANDS = {
     "tls cert create": CliCommand(
         run,
         flags=(
-            Flag("server", BOOL, "For a server."),
-            Flag("client", BOOL, "For an agent that is no server."),
-            Flag("cli", BOOL, "For the command line and other HTTP clients."),
-            Flag("ca", STRING, "The CA's certificate.", "#DOMAIN#-agent-ca.pem", value_name="file"),
-            Flag("key", STRING, "The CA's key.", "#DOMAIN#-agent-ca-key.pem", value_name="file"),
-            Flag("days", INT, "How long it is valid.", 365, value_name="days"),
-            Flag("dc", STRING, "The datacenter.", "dc1", value_name="dc"),
-            Flag("domain", STRING, "The cluster's domain.", "consul", value_name="domain"),
-            Flag("node", STRING, "With -server: the node's name, to stand in the certificate.", value_name="node"),
-            Flag("additional-dnsname", STRINGS, "A further name; may be repeated.", value_name="name"),
-            Flag(ADDRESSES, STRINGS, "A further address; may be repeated.", value_name="ip"),
+            Flag("server", BOOL, "Create a certificate for a server, named server.DC.DOMAIN."),
+            Flag("client", BOOL, "Create a certificate for a client agent, named client.DC.DOMAIN."),
+            Flag("cli", BOOL, "Create a certificate for the command line and other HTTP clients."),
+            Flag(
+                "ca",
+                STRING,
+                "File with the certificate of the signing CA; #DOMAIN# stands for -domain.",
+                "#DOMAIN#-agent-ca.pem",
+                value_name="file",
+            ),
+            Flag(
+                "key",
+                STRING,
+                "File with the private key of the signing CA; #DOMAIN# stands for -domain.",
+                "#DOMAIN#-agent-ca-key.pem",
+                value_name="file",
+            ),
+            Flag(
+                "days",
+                INT,
+                "Number of days for which the certificate is valid. Lower values limit the use of a leaked key, but "
+                "need more renewals. With 0, it expires at once.",
+                365,
+                value_name="days",
+            ),
+            Flag("dc", STRING, "Datacenter in the certificate's name; it must be the agent's.", "dc1", value_name="dc"),
+            Flag(
+                "domain",
+                STRING,
+                "DNS domain of the cluster, for the certificate's name.",
+                "consul",
+                value_name="domain",
+            ),
+            Flag(
+                "node",
+                STRING,
+                "With -server: node name to add to the certificate, as NODE.server.DC.DOMAIN.",
+                value_name="node",
+            ),
+            Flag(
+                "additional-dnsname",
+                STRINGS,
+                "Further DNS name for which the certificate is valid; may be repeated. Agents' certificates always "
+                "include localhost.",
+                value_name="name",
+            ),
+            Flag(
+                ADDRESSES,
+                STRINGS,
+                "Further IP address for which the certificate is valid; may be repeated. Agents' certificates always "
+                "include 127.0.0.1.",
+                value_name="ip",
+            ),
         ),
         repeat=REPEAT,
-        about="Makes a certificate and its key, signed by the CA that 'tls ca create' made. The files are named "
-        "DC-KIND-DOMAIN-N.pem and -N-key.pem with the first free number.",
+        about="Creates a TLS certificate and its private key, signed by the CA from 'tls ca create'. Give exactly one "
+        "of -server, -client and -cli. The files are written to the current directory as DC-KIND-DOMAIN-N.pem and "
+        "DC-KIND-DOMAIN-N-key.pem, where N is the first unused number.",
         examples=("tls cert create -server -dc=dc1", "tls cert create -cli"),
     )
 }

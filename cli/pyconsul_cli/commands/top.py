@@ -170,24 +170,37 @@ COMMANDS = {
             Flag(
                 "by",
                 STRING,
-                "Group requests by client, token, route or resource, or by all four.",
+                "Group the requests by client, token, route or resource; all groups them by the four together.",
                 "all",
                 value_name="field",
             ),
-            Flag("duration", STRING, "Measure once, for this long; at most 30s.", "2s", value_name="duration"),
+            Flag(
+                "duration",
+                STRING,
+                "Length of the measurement, from 10ms to 30s; a longer one evens out bursts. With this flag, the "
+                "command measures only once.",
+                "2s",
+                value_name="duration",
+            ),
             FORMAT_FLAG,
-            Flag("limit", INT, f"Show this many groups of requests; at most {ROWS_MAX}.", 10),
-            Flag("prefix", STRING, "Group keys by the folder that follows this prefix.", value_name="prefix"),
+            Flag("limit", INT, f"Maximum number of request groups to show, from 1 to {ROWS_MAX}.", 10),
+            Flag(
+                "prefix", STRING, "Group the KV store's keys by the next folder below this prefix.", value_name="prefix"
+            ),
             Flag("server", STRING, "Measure only the server with this node name.", value_name="name"),
             Flag(
-                "sort", STRING, "Sort requests by cpu, requests, errors, bytes or watches.", "cpu", value_name="measure"
+                "sort",
+                STRING,
+                "Sort the request groups by cpu, requests, errors, bytes or watches, with the highest first.",
+                "cpu",
+                value_name="measure",
             ),
         ),
-        about="Shows who loads the servers: CPU time, requests, errors, bytes and open watches by client, token, route "
-        "and key prefix or service. It also shows what takes their memory, and which prefixes grow. It needs "
-        "operator:read, and works without a leader. See docs/reference/top.md.\n\n"
-        "On a terminal it repeats until Ctrl-C. With -duration, with -format=json or in a pipe it prints once, and "
-        "exits with 2 if a server could not be measured.",
+        about="Shows the servers' load: CPU time, requests, errors, bytes and open watches, by client, token, route, "
+        "and key prefix or service. It also shows what uses the servers' memory, and which key prefixes grow. It "
+        "needs operator:read, and works without a leader. See docs/reference/top.md.\n\n"
+        "On a terminal, it refreshes until Ctrl-C. With -duration, with -format=json or in a pipe, it prints one "
+        "report, and exits with 2 if a server could not be measured.",
         examples=("top", "top -by=client -sort=errors", "top -prefix=jobs/", "top -format=json -duration=3s"),
     )
 }

@@ -35,11 +35,18 @@ COMMANDS = {
         run,
         usage="FILE or DIRECTORY ...",
         flags=(
-            Flag("config-format", STRING, "Read all files so.", value_name="format"),
-            Flag("quiet", BOOL, "Print errors only."),
+            Flag(
+                "config-format",
+                STRING,
+                "Parse all files as hcl or as json, whatever their extensions.",
+                value_name="format",
+            ),
+            Flag("quiet", BOOL, "Print only errors, without warnings or the message of success."),
         ),
         repeat="{}",
-        about="Reads configuration as an agent would, and says what is wrong with it.",
+        about="Loads and validates configuration files and directories as an agent would, without starting one. Name "
+        "all of an agent's files together, because they are merged first. It exits with 1 if the configuration is "
+        "invalid.",
         examples=("validate /etc/pyconsul.d",),
     )
 }

@@ -38,7 +38,8 @@ COMMANDS = {
     "version": CliCommand(
         run,
         flags=(FORMAT_FLAG,),
-        about="Prints the Consul release whose interfaces are served, pyconsul's own version, and its data format.",
+        about="Prints the Consul version that this program is compatible with, pyconsul's own version, and its data "
+        "format. It does not query the running agent.",
         examples=("version -format=json",),
     )
 }

@@ -134,19 +134,56 @@ COMMANDS = {
         usage="[COMMAND ...]",
         sets="CS",
         flags=(
-            Flag("type", STRING, "What to watch; needed.", value_name="type"),
-            Flag("key", STRING, "The key, for type key.", value_name="key"),
-            Flag("prefix", STRING, "The prefix of keys, for type keyprefix; / for all.", value_name="prefix"),
-            Flag("service", STRING, "The service, for types service and checks.", value_name="name"),
-            Flag("tag", STRINGS, "For type service: only with this tag; may be repeated.", value_name="tag"),
-            Flag("passingonly", STRING, "For type service: only healthy instances.", value_name="bool"),
-            Flag("state", STRING, "For type checks: only in this state.", value_name="state"),
-            Flag("filter", STRING, "For lists but of keys and events: only what this expression is true for."),
-            Flag("name", STRING, "The event's name, for type event.", value_name="name"),
-            Flag("shell", BOOL, "Run the command by a shell.", True),
+            Flag(
+                "type",
+                STRING,
+                "Type of watch: key, keyprefix, services, nodes, service, checks or event; required.",
+                value_name="type",
+            ),
+            Flag("key", STRING, "Key to watch; required for -type=key.", value_name="key"),
+            Flag(
+                "prefix",
+                STRING,
+                "Prefix of the keys to watch, or / for all; required for -type=keyprefix.",
+                value_name="prefix",
+            ),
+            Flag(
+                "service",
+                STRING,
+                "Name of the service to watch; required for -type=service, optional for -type=checks.",
+                value_name="name",
+            ),
+            Flag(
+                "tag",
+                STRINGS,
+                "With -type=service: include only instances with this tag; may be repeated.",
+                value_name="tag",
+            ),
+            Flag(
+                "passingonly",
+                STRING,
+                "With -type=service: if true, include only instances whose checks all pass.",
+                value_name="bool",
+            ),
+            Flag(
+                "state",
+                STRING,
+                "With -type=checks: include only checks with this status: passing, warning, critical or any. Cannot "
+                "be used with -service.",
+                value_name="state",
+            ),
+            Flag(
+                "filter",
+                STRING,
+                "With the types services, nodes, service and checks: include only results that match this filter "
+                "expression.",
+            ),
+            Flag("name", STRING, "With -type=event: include only user events with this name.", value_name="name"),
+            Flag("shell", BOOL, "Run COMMAND through $SHELL, or else /bin/sh; false executes it directly.", True),
         ),
-        about="Shows a piece of the state as JSON. With a command it runs that at the start and at each change, with "
-        "the JSON on its standard input, until Ctrl-C. Types: key, keyprefix, services, nodes, service, checks, event.",
+        about="Watches keys, services, nodes, health checks or user events with blocking queries. It runs COMMAND at "
+        "the start and after each change, with the result as JSON on stdin and its index in CONSUL_INDEX, until "
+        "Ctrl-C or until COMMAND fails. Without COMMAND, it prints the current result once and exits.",
         examples=("watch -type=keyprefix -prefix=docker/nodes/", "watch -type=key -key=app/config ./reload.sh"),
     )
 }
