@@ -104,14 +104,14 @@ def page() -> str:
         if kind is not AsyncClient:
             parts.append(text(kind))
         parts += members(kind, prefix)
-    parts += ["## Transactions", "Steps for `client.transaction([…])`, from `pyconsul.client.txn`."]
+    parts += ["## Transactions", "`pyconsul.client.txn` builds the operations for `client.transaction([…])`."]
     parts += [f"{signature(step.__name__, step)}\n\n{text(step)}" for step in OPERATIONS]
     parts.append("## Records")
     parts += [f"**`{kind.__name__}({', '.join(kind._fields)})`**\n\n{text(kind)}" for kind in RECORDS]
     parts += [
         "## Errors",
-        "All are attributes of `pyconsul`, as in `except pyconsul.NotAcquired:`.",
-        "| error | when |\n| --- | --- |",
+        "All exceptions are attributes of `pyconsul`, as in `except pyconsul.NotAcquired:`.",
+        "| exception | meaning |\n| --- | --- |",
     ]
     rows = [f"| `{kind.__name__}` | {' '.join(text(kind).split())} |" for kind in ERRORS]
     parts[-1] += "\n" + "\n".join(rows)

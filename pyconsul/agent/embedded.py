@@ -34,19 +34,27 @@ log.addHandler(logging.NullHandler())  # otherwise Python prints warnings on std
 
 
 class Server:
-    """One server of a cluster. ``async with`` runs it on the current event loop, ``with`` in a thread of its own.
+    """A server agent that runs inside your program, alone or as one server of a cluster.
 
-    - ``data_dir``: where everything is stored, across restarts.
-    - ``node``: its name, by default that of the host. Several servers on one host need different ones.
-    - ``bind``: the address for other servers. ``client``: addresses of the HTTP API, by default the same one.
-    - ``expect``: the number of servers that elect the first leader together. ``join``: addresses of others.
-    - ``http_port``, ``server_port``, ``serf_port``: several servers on one address need different ones, also for DNS
-      (``config={"ports": {"dns": 8601}}``).
-    - ``config``: any other keys of a configuration file.
+    ``async with`` runs it on the current event loop, and ``with`` in a thread of its own.
 
-    It stops without leaving the cluster, so that it comes back as the same server. It also stops by itself: after a
-    leave over HTTP, and after an error that would end the process of an agent. That error is logged, and kept in
-    ``failure``. The program goes on, and may start the server again.
+    - ``data_dir``: the directory in which the server keeps its state across restarts.
+    - ``node``: the node name, by default the host name. Several servers on one host need different names.
+    - ``bind``: the IP address for RPC and gossip with other agents.
+    - ``client``: the addresses on which the HTTP API and DNS listen; by default ``bind``.
+    - ``expect``: the number of servers that must have joined before they elect the first leader. With 1, the server
+      elects itself; with 0, it waits to join an existing cluster.
+    - ``join``: the gossip addresses of other agents, which it retries until it has joined one.
+    - ``http_port``, ``server_port``, ``serf_port``: the ports of the HTTP API, of RPC and of LAN gossip. Several
+      servers on one address need different ports, also for DNS (``config={"ports": {"dns": 8601}}``).
+    - ``ui``: whether to serve the web UI.
+    - ``config``: any other keys of a configuration file, as a dict.
+
+    Raises ConfigError if the settings are invalid.
+
+    The server stops without leaving the cluster, so that it comes back as the same member. It also stops by itself
+    after a leave over HTTP, and after an error that would end an agent's process. That error is logged, and kept in
+    ``failure``. Your program keeps running, and may start the server again.
     """
 
     def __init__(
@@ -64,7 +72,7 @@ class Server:
         ui: bool = False,
         config: Mapping[str, Any] | None = None,
     ) -> None:
-        """Raises ConfigError for settings that cannot work."""
+        """Validates the settings without starting the server. Raises ConfigError if they are invalid."""
         arguments = ["-server", f"-bootstrap-expect={expect}", f"-data-dir={data_dir}", f"-bind={bind}"]
         arguments += [f"-client={client or bind}", f"-http-port={http_port}", f"-server-port={server_port}"]
         arguments += [f"-serf-lan-port={serf_port}", "-serf-wan-port=-1", f"-ui={str(ui).lower()}"]
@@ -84,25 +92,32 @@ class Server:
 
     @property
     def address(self) -> str:
-        """``host:port`` of the HTTP API."""
+        """The address (``host:port``) of the server's HTTP API, to pass to a client."""
         [first, *_] = self.config.addresses.http
         return join_host_port(first.host, first.port)
 
     @property
     def failure(self) -> BaseException | None:
-        """The error with which the server has stopped by itself, such as that of a failed disk. Otherwise None."""
+        """The error that made the server stop by itself, such as a disk failure; None if there was none."""
         return None if self._agent is None else self._agent.failure
 
     def wait(self, timeout_s: float | None = None) -> bool:
-        """Blocks until the server has stopped, for whatever reason. Returns False if the timeout comes first."""
+        """Blocks until the server has stopped for any reason, or for at most ``timeout_s`` seconds.
+
+        None waits forever, and 0 only checks. Returns True if the server is not running, and False on timeout.
+        """
         return bool(futures.wait([self._stopped], timeout_s).done)
 
     async def wait_stopped(self) -> None:
-        """``wait`` for asyncio, on any event loop."""
+        """Waits until the server has stopped for any reason. This coroutine may be awaited on any event loop."""
         await asyncio.wrap_future(self._stopped)
 
     async def start(self) -> None:
-        """Returns when the HTTP API is serving. Raises ConfigError or StorageError, with nothing left running."""
+        """Starts the server on the current event loop.
+
+        This coroutine returns when the HTTP API is listening, which may be before a leader is elected. If the start
+        fails, it raises ConfigError or StorageError, and leaves nothing running.
+        """
         config = self.config
         file = TextFile(Path(config.data_dir) / FILE_NAME)
         node_id = setup_node_id(config.node_id, config.data_dir, file, in_raft=has_own_state(config), warn=log.warning)
@@ -117,7 +132,10 @@ class Server:
         self._running = asyncio.create_task(self._stop_when_ended(agent, self._stopped))
 
     async def stop(self) -> None:
-        """Returns when the ports are closed and the data directory is released. Does nothing if it has stopped."""
+        """Stops the server without leaving the cluster. Does nothing if it is not running.
+
+        This coroutine returns when the ports are closed and the data directory is released.
+        """
         if self._agent is not None and self._running is not None and not self._running.done():
             self._agent.ended.set()
             if (error := await asyncio.shield(self._running)) is not None:

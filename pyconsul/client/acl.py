@@ -9,7 +9,11 @@ from pyconsul.codec.duration import format_seconds
 
 
 class Token(NamedTuple):
-    """``secret`` is what clients send; ``accessor`` identifies the token everywhere else."""
+    """An ACL token.
+
+    ``secret`` is the secret ID, which clients send with their requests. ``accessor`` is the accessor ID, which
+    identifies the token without granting its permissions. ``policies`` has the names of its policies.
+    """
 
     accessor: str
     secret: str
@@ -21,32 +25,46 @@ Tokens = list[Token]
 
 
 class AsyncAcl:
+    """Manages ACL policies and tokens. It is available as ``client.acl``."""
+
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
 
     async def bootstrap(self) -> Token:
-        """Creates the initial management token. Works once in the life of a cluster."""
+        """Creates and returns the cluster's initial management token, which has all permissions.
+
+        This works only once: later calls raise PermissionDenied.
+        """
         return _token((await self._requests.put_json("/v1/acl/bootstrap")).json_object())
 
     async def put_policy(self, name: str, rules: str, *, description: str = "") -> None:
-        """Creates a policy or changes it. ``rules``: such as ``key_prefix "app/" { policy = "write" }``."""
+        """Creates the ACL policy with this name, or replaces its rules and description.
+
+        ``rules`` is the policy's text, such as ``key_prefix "app/" { policy = "write" }``. Raises StatusError if the
+        rules are invalid.
+        """
         known = await self._requests.read(f"/v1/acl/policy/name/{name}")
         which = "" if known.status == MISSING else f"/{known.json_object()['ID']}"
         body = {"Name": name, "Rules": rules, "Description": description}
         await self._requests.put_json(f"/v1/acl/policy{which}", body)
 
     async def create_token(self, *policies: str, description: str = "", ttl_s: float | None = None) -> Token:
-        """A token with the permissions of these policies. ``ttl_s``: its lifetime, at least a minute."""
+        """Creates and returns an ACL token with the permissions of the named policies.
+
+        The token expires after ``ttl_s`` seconds, which must be at least 60. With None or 0, it never expires. Raises
+        StatusError if a policy does not exist.
+        """
         body: dict[str, Any] = {"Policies": [{"Name": name} for name in policies], "Description": description}
         if ttl_s is not None:
             body["ExpirationTTL"] = format_seconds(ttl_s)
         return _token((await self._requests.put_json("/v1/acl/token", body)).json_object())
 
     async def delete_token(self, accessor: str) -> None:
+        """Revokes the ACL token with this accessor ID by deleting it."""
         await self._requests.send("DELETE", f"/v1/acl/token/{accessor}")
 
     async def tokens(self) -> Tokens:
-        """Without ``acl:write``, their secrets are ``<hidden>``."""
+        """Returns all ACL tokens. Unless the client's token has ``acl:write``, their secrets read ``<hidden>``."""
         return [_token(row) for row in (await self._requests.send("GET", "/v1/acl/tokens")).json_objects()]
 
 

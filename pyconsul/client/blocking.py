@@ -53,6 +53,7 @@ class Iterates(Generic[P, T]):
 
     def __init__(self, operation: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> None:
         self._operation = operation
+        self.__doc__ = operation.__doc__
 
     def __get__(self, instance: Any, owner: type) -> Callable[P, Generator[T, None, None]]:
         if instance is None:
@@ -71,6 +72,7 @@ class Wraps(Generic[P, T]):
     def __init__(self, operation: Callable[Concatenate[Any, P], Twin], wrap: Callable[[Twin], T]) -> None:
         self._operation: Callable[Concatenate[Any, P], Any] = operation
         self._wrap: Callable[[Any], T] = wrap
+        self.__doc__ = operation.__doc__
 
     def __get__(self, instance: Any, owner: type) -> Callable[P, T]:
         if instance is None:
@@ -95,8 +97,10 @@ def _iterate(found: AsyncIterator[T]) -> Generator[T, None, None]:
 
 
 class Kv:
-    """Also works like a dict: ``client.kv["app/dsn"]``, ``client.kv["a"] = "1"``, ``del client.kv["a"]``. Iterating
-    over it yields all keys.
+    """Reads and writes the KV store, as the blocking form of ``AsyncKv``. It is available as ``client.kv``.
+
+    It also works like a dict: ``client.kv["app/dsn"]``, ``client.kv["a"] = "1"``, ``del client.kv["a"]``. Reading a
+    missing key that way raises KeyError. Iterating over it yields all keys.
     """
 
     def __init__(self, twin: AsyncKv) -> None:
@@ -138,7 +142,7 @@ class Kv:
 
 
 class Recipe:
-    """What a thread maintains during a ``with`` block."""
+    """The base class of the objects that a background thread maintains during a ``with`` block."""
 
     _twin: AsyncRecipe
 
@@ -153,7 +157,7 @@ class Recipe:
 
 
 class Registration(Recipe):
-    """A service that is kept registered."""
+    """A service instance from ``client.services.registered``, which stays registered during a ``with`` block."""
 
     def __init__(self, twin: AsyncRegistration) -> None:
         self._twin = twin
@@ -162,40 +166,61 @@ class Registration(Recipe):
 
 
 class EphemeralKey(Recipe):
-    """A key that is kept bound to a session."""
+    """A key from ``client.ephemeral_key``, which exists during a ``with`` block.
+
+    It is bound to a session, and is created again with a new session if that one is lost.
+    """
 
     def __init__(self, twin: AsyncEphemeralKey) -> None:
         self._twin: AsyncEphemeralKey = twin
 
     @property
     def held(self) -> bool:
+        """Whether the key exists and is bound to this object's session. False while it is lost, or may be lost."""
         return self._twin.held
 
 
 class View(Recipe, Generic[T]):
-    """A local copy that is kept current. Threads may share it."""
+    """A local cache from ``client.kv_view`` or ``client.service_view``, kept current during a ``with`` block.
+
+    Threads may share it.
+    """
 
     def __init__(self, twin: AsyncView[T]) -> None:
         self._twin: AsyncView[T] = twin
 
     @property
     def value(self) -> T:
+        """An immutable copy of the cached keys or instances, in a state that the cluster really had.
+
+        Raises RuntimeError before the ``with`` block. If a permanent error has ended the view, that error is raised.
+        """
         return self._twin.value
 
     @property
     def staleness_s(self) -> float:
+        """An upper bound on the view's lag in seconds: ``value`` includes all writes that are older than this."""
         return self._twin.staleness_s
 
     @property
     def rollbacks(self) -> int:
+        """How often the view may have gone back in time, because the cluster was restored or rebuilt."""
         return self._twin.rollbacks
 
     def watch(self) -> Generator[T, None, None]:
+        """Yields ``value`` now and after each change, until the ``with`` block ends.
+
+        A slow consumer skips to the latest value.
+        """
         return _iterate(self._twin.watch())
 
 
 class Leadership:
-    """One term of a leader. A thread cannot be cancelled, so the work has to check ``held`` before each step."""
+    """One term as the leader of an election, which ``campaign`` passes to the work.
+
+    ``token`` is the term's fencing token, which is greater than that of every earlier term. A thread cannot be
+    cancelled, so the work has to check ``held`` before each step.
+    """
 
     def __init__(self, twin: AsyncLeadership) -> None:
         self._twin = twin
@@ -205,11 +230,18 @@ class Leadership:
 
     @property
     def held(self) -> bool:
+        """Whether this term as leader still lasts. Once False, it stays False.
+
+        It reads the clock, so it is correct even right after the process was paused.
+        """
         return self._twin.held
 
 
 class Election:
-    """A leader election, whose work runs in the thread that campaigns."""
+    """A leader election from ``client.election``, in which the caller can campaign or observe the leader.
+
+    Its leader and the holder of ``client.lock`` with the same key exclude each other.
+    """
 
     def __init__(self, twin: AsyncElection, waits: ThreadTransport) -> None:
         self._twin = twin
@@ -220,7 +252,12 @@ class Election:
     observe = Iterates(AsyncElection.observe)
 
     def campaign(self, work: Callable[[Leadership], None]) -> None:
-        """Calls ``work`` each time that this candidate is elected, until ``cancel``."""
+        """Campaigns until ``cancel`` is called, and calls ``work(leadership)`` in this thread in each term as leader.
+
+        The work must return once ``leadership.held`` is False. When it returns, the term ends and the campaign
+        continues. The same happens if the work fails by an outage, or by a transaction after its fencing token became
+        stale. Any other exception ends the campaign and is raised.
+        """
 
         async def lead(leadership: AsyncLeadership) -> None:
             self._leadership = leadership  # before the check for a cancellation, which ``cancel`` signals first
@@ -234,13 +271,15 @@ class Election:
             run(self._waits.close())
 
     def cancel(self) -> None:
-        """Ends the term and the campaign for good. For the work, or another thread."""
+        """Ends the current term and the campaign permanently. Call it from the work or from another thread."""
         self._waits.stop()
         if self._leadership is not None:
             self._leadership.end()
 
 
 class Services:
+    """Registers services with the agent, and discovers their instances. It is available as ``client.services``."""
+
     def __init__(self, twin: AsyncServices) -> None:
         self._twin = twin
 
@@ -254,6 +293,8 @@ class Services:
 
 
 class Acl:
+    """Manages ACL policies and tokens. It is available as ``client.acl``."""
+
     def __init__(self, twin: AsyncAcl) -> None:
         self._twin = twin
 
@@ -265,7 +306,10 @@ class Acl:
 
 
 class Session:
-    """A session that a thread renews, from ``begin`` to ``end`` or as a ``with`` block."""
+    """A session that a background thread renews, and to which keys can be bound.
+
+    Get one from ``client.session``. Use it as a context manager, or call ``begin`` and ``end``.
+    """
 
     def __init__(self, twin: AsyncSession) -> None:
         self._twin = twin
@@ -276,14 +320,17 @@ class Session:
 
     @property
     def id(self) -> str:
+        """The session's ID, which is empty before ``begin`` and after ``end``."""
         return self._twin.id
 
     @property
     def alive(self) -> bool:
+        """Whether the session is active. False once it is known to have ended, or was not renewed within its TTL."""
         return self._twin.alive
 
     @property
     def remaining_s(self) -> float:
+        """The seconds left of the session's TTL since its last successful renewal was sent; 0 if it is not alive."""
         return self._twin.remaining_s
 
     def __enter__(self) -> Session:
@@ -295,7 +342,11 @@ class Session:
 
 
 class Lock:
-    """A lock or a semaphore, as a ``with`` block or by ``acquire`` and ``release``."""
+    """A distributed lock or semaphore from ``client.lock`` or ``client.semaphore``.
+
+    Use it as a context manager, or call ``acquire`` and ``release``. Losing the lock does not interrupt your code:
+    ``held`` becomes False, and ``on_lost`` is called from another thread.
+    """
 
     def __init__(self, twin: AsyncLock) -> None:
         self._twin = twin
@@ -307,12 +358,12 @@ class Lock:
 
     @property
     def held(self) -> bool:
-        """False as soon as the lock is lost."""
+        """Whether this object holds the lock. It becomes False as soon as the lock is lost, or may be lost."""
         return self._twin.held
 
     @property
     def session(self) -> str:
-        """The id of the session that holds the lock, or waits for it."""
+        """The ID of the session that holds the lock for this object or waits for it; empty if there is none."""
         return self._twin.session
 
     def __enter__(self) -> Lock:
@@ -327,7 +378,11 @@ Semaphore = Lock
 
 
 class Client:
-    """A blocking client; threads may share it. The arguments are those of ``AsyncClient``."""
+    """A blocking client for the HTTP API of a pyconsul or Consul agent. Threads may share it.
+
+    Its attributes ``kv``, ``services`` and ``acl`` give access to the KV store, service discovery and ACLs. Use it as a
+    context manager, or call ``close`` at the end. ``AsyncClient`` documents the arguments and exceptions.
+    """
 
     def __init__(
         self,
@@ -364,25 +419,52 @@ class Client:
     service_view = Wraps(AsyncClient.service_view, View[Sequence[Instance]])
 
     def election(self, key: str, name: str = "", *, ttl_s: float = TTL_S) -> Election:
-        """A leader election, to campaign in or to observe. ``name``: what observers see of this candidate."""
+        """Returns a leader election on ``key``, in which the caller can campaign or observe the leader.
+
+        ``name`` identifies this candidate to observers. ``ttl_s`` is both the TTL and the lock-delay of its session in
+        seconds, from the servers' ``session_ttl_min`` (10 by default) to 60. Lower values replace a crashed leader
+        sooner; higher values keep a leader through longer outages.
+
+        Raises ValueError if the key is empty, or if ``ttl_s`` is not positive or exceeds 60.
+        """
         return Election(self._twin.election(key, name, ttl_s=ttl_s), self._transport.sibling())
 
     def lock(
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> Lock:  # fmt: skip
-        """A distributed lock: ``with client.lock("deploy"):``. ``on_lost`` is called from another thread."""
+        """Returns a distributed lock on ``key``, without acquiring it.
+
+        A ``with`` block (``async with`` in asyncio) acquires and releases it: ``with client.lock("deploy"):``.
+
+        - ``value``: the value that is written to the key when the lock is acquired.
+        - ``timeout_s``: how many seconds the block waits for the lock before it raises NotAcquired. None waits forever,
+          and 0 tries once.
+        - ``ttl_s``: the TTL of the lock's session in seconds, from the servers' ``session_ttl_min`` (10 by default) to
+          a day. Lower values free the lock of a crashed holder sooner; higher values keep it through longer outages.
+        - ``on_lost``: a function that is called if the held lock is lost. ``Client`` calls it from another thread.
+        """
         return Lock(self._twin.lock(key, value, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost))
 
     def semaphore(
         self, key: str, limit: int, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> Lock:  # fmt: skip
-        """Like ``lock``, for up to ``limit`` holders."""
+        """Returns a distributed semaphore: a lock that up to ``limit`` contenders can hold at the same time.
+
+        ``key`` is the prefix of its keys in the KV store. ``limit`` must be at least 1, and the same for all
+        contenders: acquiring with another limit raises ConflictError. The other arguments are those of ``client.lock``.
+        """
         return Lock(self._twin.semaphore(key, limit, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost))
 
     def session(self, name: str = "", *, ttl_s: float = TTL_S, delete: bool = False) -> Session:
-        """A session that renews itself. ``delete``: its keys are deleted when it ends."""
+        """Returns a session that renews itself in the background. A ``with`` block creates and destroys it.
+
+        - ``name``: a label for the session, which need not be unique.
+        - ``ttl_s``: the session's TTL in seconds, from the servers' ``session_ttl_min`` (10 by default) to a day. Lower
+          values end the session of a crashed process sooner; higher values keep it through longer outages.
+        - ``delete``: whether the keys that the session has locked are deleted when it ends, instead of being released.
+        """
         return Session(self._twin.session(name, ttl_s=ttl_s, delete=delete))
 
     def __enter__(self) -> Client:

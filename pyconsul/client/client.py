@@ -53,17 +53,28 @@ def addresses_of(address: str | Sequence[str]) -> list[str]:
 
 
 class AsyncClient:
-    """A client of an agent, by default the one that ``CONSUL_HTTP_ADDR`` names, or else ``127.0.0.1:8500``.
+    """A client for the HTTP API of a pyconsul or Consul agent.
 
-    ``address``: for example ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``. ``timeout_s``: the
-    timeout of one request. ``retry_s``: how long requests are retried while the agent is unreachable or there is no
-    leader; the logger ``pyconsul`` warns then, and when a part of the history of keys is missing from a result.
+    Its attributes ``kv``, ``services`` and ``acl`` give access to the KV store, service discovery and ACLs. Use it as a
+    context manager, or call ``close`` at the end.
 
-    With a list of addresses in one datacenter, requests fail over to the next. The first is the client's own agent,
-    which alone gets registrations, sessions and all else under ``/v1/agent/``.
+    - ``address``: the agent's address, such as ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``.
+      The default is ``CONSUL_HTTP_ADDR``, or else ``127.0.0.1:8500``. With a list of addresses in one datacenter,
+      requests fail over to the next. Registrations, sessions, ``events`` and everything under ``/v1/agent/`` always use
+      the first.
+    - ``token``: the secret ID of an ACL token; by default from ``CONSUL_HTTP_TOKEN_FILE`` or ``CONSUL_HTTP_TOKEN``.
+    - ``datacenter``: the datacenter that requests go to; by default the agent's own.
+    - ``timeout_s``: the timeout of one request in seconds, which must be positive. Blocking queries get their wait time
+      on top. Lower values detect a hung agent sooner, but fail slow requests.
+    - ``retry_s``: for how many seconds a request is retried while the agent is unreachable or there is no leader.
+      Higher values hide longer outages; 0 disables retries. A write is retried only if it was certainly not executed.
+    - ``ca_file``: a file with the CA certificates that verify the agent's TLS certificate.
+    - ``client_cert``, ``client_key``: the files of the TLS client certificate and of its private key. Omit
+      ``client_key`` if one file has both.
 
-    ``ca_file``: the CA certificates that verify the agent's certificate. ``client_cert``: the client certificate, with
-    its key in the same file or in ``client_key``.
+    Raises SettingsError for an invalid address, token file or certificate. Every method that sends a request can raise
+    RequestError or StatusError. The logger ``pyconsul`` warns about retries, and when a part of the key history is
+    missing from a result.
     """
 
     def __init__(
@@ -98,7 +109,7 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """Closes the connections, and ends the loops over ``follow``, also those of other threads or tasks."""
+        """Closes the client's connections, and ends all iterators of ``follow``, even in other threads or tasks."""
         self._streams.close()
         await self._transport.close()
 
@@ -106,65 +117,115 @@ class AsyncClient:
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> AsyncLock:  # fmt: skip
-        """A distributed lock: ``async with client.lock("deploy"):``."""
+        """Returns a distributed lock on ``key``, without acquiring it.
+
+        A ``with`` block (``async with`` in asyncio) acquires and releases it: ``with client.lock("deploy"):``.
+
+        - ``value``: the value that is written to the key when the lock is acquired.
+        - ``timeout_s``: how many seconds the block waits for the lock before it raises NotAcquired. None waits forever,
+          and 0 tries once.
+        - ``ttl_s``: the TTL of the lock's session in seconds, from the servers' ``session_ttl_min`` (10 by default) to
+          a day. Lower values free the lock of a crashed holder sooner; higher values keep it through longer outages.
+        - ``on_lost``: a function that is called if the held lock is lost. ``Client`` calls it from another thread.
+        """
         return AsyncLock(self._requests, key, value, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 
     def command_lock(
         self, prefix: str, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> AsyncLock:  # fmt: skip
-        """The lock that ``pyconsul lock PREFIX`` and ``consul lock PREFIX`` take. Its key is ``PREFIX/.lock``."""
+        """Returns the lock that the commands ``pyconsul lock PREFIX`` and ``consul lock PREFIX`` acquire.
+
+        Its key is ``PREFIX/.lock``. The other arguments are those of ``client.lock``.
+        """
         return self.lock(command_key(prefix), timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 
     def semaphore(
         self, key: str, limit: int, *, timeout_s: float | None = None, ttl_s: float = TTL_S,
         on_lost: Callable[[], None] | None = None,
     ) -> AsyncSemaphore:  # fmt: skip
-        """Like ``lock``, for up to ``limit`` holders."""
+        """Returns a distributed semaphore: a lock that up to ``limit`` contenders can hold at the same time.
+
+        ``key`` is the prefix of its keys in the KV store. ``limit`` must be at least 1, and the same for all
+        contenders: acquiring with another limit raises ConflictError. The other arguments are those of ``client.lock``.
+        """
         return AsyncSemaphore(self._requests, key, limit, timeout_s=timeout_s, ttl_s=ttl_s, on_lost=on_lost)
 
     def session(self, name: str = "", *, ttl_s: float = TTL_S, delete: bool = False) -> AsyncSession:
-        """A session that renews itself. ``delete``: its keys are deleted when it ends."""
+        """Returns a session that renews itself in the background. A ``with`` block creates and destroys it.
+
+        - ``name``: a label for the session, which need not be unique.
+        - ``ttl_s``: the session's TTL in seconds, from the servers' ``session_ttl_min`` (10 by default) to a day. Lower
+          values end the session of a crashed process sooner; higher values keep it through longer outages.
+        - ``delete``: whether the keys that the session has locked are deleted when it ends, instead of being released.
+        """
         return AsyncSession(self._requests, name, ttl_s, delete=delete)
 
     def election(self, key: str, name: str = "", *, ttl_s: float = TTL_S) -> AsyncElection:
-        """A leader election, to campaign in or to observe. ``name``: what observers see of this candidate.
-        ``ttl_s``: both the TTL and the lock-delay of its session, at most 60.
+        """Returns a leader election on ``key``, in which the caller can campaign or observe the leader.
+
+        ``name`` identifies this candidate to observers. ``ttl_s`` is both the TTL and the lock-delay of its session in
+        seconds, from the servers' ``session_ttl_min`` (10 by default) to 60. Lower values replace a crashed leader
+        sooner; higher values keep a leader through longer outages.
+
+        Raises ValueError if the key is empty, or if ``ttl_s`` is not positive or exceeds 60.
         """
         return AsyncElection(self._requests, key, name, ttl_s)
 
     def ephemeral_key(
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S
     ) -> AsyncEphemeralKey:
-        """A key that exists during a ``with`` block, and expires if the process dies. It is created again if it is
-        lost. While another session has the key, entering waits as for a lock.
+        """Returns a context manager that keeps ``key`` in the KV store during a ``with`` block.
+
+        The key is bound to a session, so it expires if the process dies. If it is lost during the block, it is created
+        again. While another session holds the key, entering the block waits. ``timeout_s`` and ``ttl_s`` work as for
+        ``client.lock``.
+
+        Raises ValueError if the key is empty or ``ttl_s`` is not positive.
         """
         return AsyncEphemeralKey(self._requests, key, value, timeout_s, ttl_s)
 
     def kv_view(self, prefix: str) -> AsyncView[Mapping[str, Entry]]:
-        """A local copy of the entries with this prefix, by key, which is kept current during a ``with`` block."""
+        """Returns a live view of the keys with this prefix: a local cache, kept current during a ``with`` block.
+
+        The view's ``value`` maps each full key to its ``Entry``.
+        """
         return AsyncView(self._requests, KvSource(prefix))
 
     def service_view(self, name: str, *, tag: str = "", passing: bool = True) -> AsyncView[Sequence[Instance]]:
-        """A local copy of what ``services.find`` returns, which is kept current during a ``with`` block."""
+        """Returns a live view of a service's instances: a local cache that is kept current during a ``with`` block.
+
+        The view's ``value`` has the instances that ``client.services.find`` returns for the same arguments.
+        """
         return AsyncView(self._requests, ServiceSource(name, tag, passing))
 
     async def transaction(self, operations: Sequence[Operation]) -> None:
-        """Applies all operations atomically, or none. Raises TransactionError."""
+        """Applies several KV operations atomically: either all take effect, or none.
+
+        Build up to 128 ``operations`` with ``put``, ``cas``, ``delete`` and ``check`` from ``pyconsul.client.txn``.
+        Raises TransactionError if one of them fails.
+        """
         await transact(self._requests, operations)
 
     def follow(
         self, kv: str | Sequence[str] = (), services: str | Sequence[str] = (), *, index: int = 0, stale: bool = False,
         addresses: str | Sequence[str] = (), timeline: str = "",
     ) -> AsyncGenerator[StreamEvent, None]:  # fmt: skip
-        """Yields the keys with the prefixes ``kv`` and the instances of ``services``, then every change, in order and
-        once. With ``index``, it yields only the changes after that index, or else a reset. Give the ``timeline`` of
-        the same event, too: then the index of a cluster that was rebuilt or recovered since is not taken for its own.
+        """Streams keys and service instances: yields their current state, then every change, in order and exactly once.
 
         Once connected, it reconnects and resumes through outages of any length, and the logger ``pyconsul`` warns.
-        ``addresses``: further agents of the datacenter to change to, with the same token and TLS settings. ``stale``:
-        also follows a server that has no leader. Raises PermissionDenied, also when the token is revoked later, and
-        StatusError 404 at the start if the agents are Consul or an older pyconsul.
+
+        - ``kv``: one or more key prefixes to follow; ``""`` follows all keys.
+        - ``services``: one or more names of services to follow.
+        - ``index``: the index of an earlier event to resume after; 0 starts with the current state. If the server no
+          longer has the changes since then, a ``reset`` event and the current state follow.
+        - ``timeline``: the ``timeline`` of that same event. With it, a cluster that was rebuilt or recovered since
+          causes a ``reset``, instead of resuming at an unrelated index.
+        - ``stale``: whether to follow a server even while it has no leader.
+        - ``addresses``: further agents of the datacenter to fail over to, with the same token and TLS settings.
+
+        Raises ValueError if neither ``kv`` nor ``services`` is given. The iterator raises PermissionDenied, even if the
+        token is revoked later, and StatusError 404 at the start if the agents are Consul or an older pyconsul.
         """
         query = [*(("kv", each) for each in _several(kv)), *(("service", each) for each in _several(services))]
         if not query:
@@ -175,11 +236,14 @@ class AsyncClient:
         return self._streams.follow(query, index, event_of, _several(addresses), timeline)
 
     async def fire(self, event: str, payload: Value = b"") -> None:
-        """Sends a user event to all agents."""
+        """Sends a user event with the name ``event`` and an optional payload to all agents of the datacenter."""
         await self._requests.send("PUT", f"/v1/event/fire/{event}", (), encoded(payload))
 
     async def events(self, event: str) -> AsyncIterator[bytes]:
-        """Yields the payload of each such event from now on, forever."""
+        """Yields the payload of each user event with the name ``event``, forever.
+
+        Events that the agent received before the iteration began are skipped.
+        """
         known: set[str] | None = None
         async for response in self._requests.watch("/v1/event/list", (("name", event),)):
             found = {row["ID"]: b64decode(row["Payload"] or "") for row in response.json_objects()}
@@ -189,17 +253,24 @@ class AsyncClient:
             known = set(found)
 
     async def nodes(self) -> dict[str, str]:
-        """The addresses of all nodes in the catalog, by name."""
+        """Returns the addresses of all nodes in the catalog, by node name."""
         rows = (await self._requests.send("GET", "/v1/catalog/nodes")).json_objects()
         return {row["Node"]: row["Address"] for row in rows}
 
     async def leader(self) -> str:
-        """``host:port`` of the leader; empty when there is none."""
+        """Returns the Raft address (``host:port``) of the datacenter's leader, or an empty string if there is none."""
         response = await self._requests.send("GET", "/v1/status/leader")
         return str(response.json())
 
     async def request(self, method: str, path: str, query: Query = (), body: Any = None) -> Answer:
-        """Any other request of the HTTP API; a body other than bytes is sent as JSON. Raises StatusError."""
+        """Sends any request to the HTTP API, with the client's token, datacenter and retries.
+
+        ``path`` begins with ``/v1/``. ``query`` is a list of pairs, such as ``[("stale", "")]``. A ``body`` of bytes is
+        sent unchanged, and any other is serialized as JSON.
+
+        Returns the response, which has ``status``, ``headers``, ``body`` and ``json()``. Raises StatusError for any
+        status but 200.
+        """
         query = list_of_parameters(query)
         if body is None or isinstance(body, bytes):
             return await self._requests.send(method, path, query, body)

@@ -32,9 +32,11 @@ def encoded(value: Value) -> bytes:
 
 
 class Entry(NamedTuple):
-    """A key with its value.
+    """A key of the KV store with its value and metadata.
 
-    ``modify_index``: the index of its last change, for ``cas``. ``session``: the session that holds its lock.
+    ``value`` is bytes; the property ``text`` decodes it. ``modify_index`` is the Raft index of the key's last change,
+    which ``cas`` expects. ``flags`` is the number stored with the key. ``session`` is the ID of the session that holds
+    the key's lock, or empty.
     """
 
     key: str
@@ -45,23 +47,31 @@ class Entry(NamedTuple):
 
     @property
     def text(self) -> str:
+        """The value, decoded as UTF-8. Raises UnicodeDecodeError if it is not valid UTF-8."""
         return self.value.decode()
 
 
 class Change(NamedTuple):
-    """``entry`` is None when the key was deleted."""
+    """A change of a key, from ``client.kv.watch`` or ``client.follow``.
+
+    ``entry`` is the key's new state, or None if the key was deleted.
+    """
 
     key: str
     entry: Entry | None
 
 
 class FormerChange(NamedTuple):
-    """A change in the history of a key. ``time``: as ``2026-12-23T14:02:11.5Z``. ``by``: the description of the token,
-    or the address of the client.
+    """A change in the history of a key, from ``client.kv.history``.
 
-    ``before`` and ``after`` are None when there was no key, and when the value was not retained. ``times``: how many
-    changes in quick succession it merges. ``size`` and ``flags``: of the key after the change. ``way``: the kind of
-    write, ``kv``, ``txn``, ``session`` or ``undo``.
+    - ``modify_index``, ``time``: the Raft index of the change, and its time, such as ``2026-12-23T14:02:11.5Z``.
+    - ``by``: the description of the writer's token, or else its accessor ID, or else the writer's ``address``.
+    - ``before``, ``after``: the old and the new value. Each is None if the key did not exist, or if the value was not
+      retained.
+    - ``times``: the number of changes in quick succession that this record merges.
+    - ``deleted``: whether the change deleted the key.
+    - ``size``, ``flags``: the value's size in bytes and the key's flags after the change.
+    - ``way``: the kind of write, which is ``kv``, ``txn``, ``session`` or ``undo``.
     """
 
     key: str
@@ -79,8 +89,10 @@ class FormerChange(NamedTuple):
 
 
 class UndoPlan(NamedTuple):
-    """What an undo would do. ``values``: the keys' new values; None: it is deleted. ``left``: the keys that cannot be
-    restored, and why. Pass ``to`` and ``cas`` to ``undo`` to apply exactly this plan.
+    """The changes that an undo would make, from ``client.kv.plan_undo``.
+
+    ``values`` maps each key to the value that it would get, or to None if it would be deleted. ``left`` maps each key
+    that cannot be restored to the reason. Pass ``to`` and ``cas`` to ``client.kv.undo`` to apply exactly this plan.
     """
 
     values: dict[str, bytes | None]
@@ -97,18 +109,30 @@ Moment = int | str
 
 
 class AsyncKv:
-    """Reads are served by the leader. With ``stale``, any server may serve them, and may lag behind."""
+    """Reads and writes the KV store. It is available as ``client.kv``.
+
+    Values are written as bytes, or as a string that is encoded in UTF-8; other types raise TypeError. They are read as
+    bytes. By default, the leader serves reads. With ``stale=True``, any server may serve them, even without a leader,
+    but the result may be out of date.
+    """
 
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
 
     async def get(self, key: str, *, stale: bool = False, at: Moment | None = None) -> bytes | None:
-        """The value; None if there is no such key. ``at``: as it was at an index, a duration ago (``"2h"``, ``"3d"``),
-        or at a time (``"2026-12-23T14:02:00Z"``); raises StatusError if the value of then was not kept."""
+        """Returns the value of a key, or None if the key does not exist.
+
+        ``at`` reads a former value from the key history: at a Raft index, a duration ago (``"2h"``, ``"3d"``), or at a
+        time (``"2026-12-23T14:02:00Z"``). Raises StatusError if that value was not retained.
+        """
         entry = await self.entry(key, stale=stale, at=at)
         return None if entry is None else entry.value
 
     async def entry(self, key: str, *, stale: bool = False, at: Moment | None = None) -> Entry | None:
+        """Returns a key's value with its modify index, flags and session, or None if the key does not exist.
+
+        ``at`` reads from the key history, as in ``client.kv.get``.
+        """
         if at is None:
             found = _entries(await self._requests.read(_path(key), _query(stale)))
         else:
@@ -125,11 +149,16 @@ class AsyncKv:
         return _entries(response)
 
     async def put(self, key: str, value: Value, *, flags: int = 0) -> None:
+        """Creates a key, or replaces its value and flags.
+
+        ``flags`` is an unsigned 64-bit number that is stored with the key, for the application's own use.
+        """
         await self._write(key, value, flags)
 
     async def cas(self, key: str, value: Value, index: int, *, flags: int = 0) -> bool:
-        """Check-and-set: writes if the key's modify index is ``index``; 0: if it does not exist. Returns whether it
-        did.
+        """Writes a key only if its modify index equals ``index`` (check-and-set).
+
+        With ``index`` 0, it writes only if the key does not exist. Returns whether the key was written.
         """
         return await self._write(key, value, flags, ("cas", str(index)))
 
@@ -139,17 +168,23 @@ class AsyncKv:
         return _is_true(await self._requests.send("PUT", _path(key), query, encoded(value)))
 
     async def delete(self, key: str, *, index: int | None = None, forget: bool = False) -> bool:
-        """With ``index``, only if that is the key's modify index. Returns whether the key is gone.
+        """Deletes a key. Its former values stay readable in the key history, unless ``forget`` is true.
 
-        Its values stay readable in the history. ``forget``: drops them there in the same step; an agent that cannot do
-        so deletes nothing, and StatusError is raised.
+        With ``index``, it deletes only if that is the key's modify index. Returns whether the key is gone, which is
+        also true if it did not exist.
+
+        With ``forget``, it raises StatusError and deletes nothing if the agent is Consul, or a pyconsul that is too old
+        to delete and forget in one step.
         """
         _path(key)
         query = () if index is None else (("cas", str(index)),)
         return await self._delete(key, query, forget)
 
     async def delete_all(self, prefix: str, *, forget: bool = False) -> None:
-        """All keys that begin with the prefix; an empty one deletes everything. ``forget``: as for ``delete``."""
+        """Deletes all keys that begin with ``prefix``. An empty prefix deletes every key in the store.
+
+        ``forget`` also erases their values from the key history, as in ``client.kv.delete``.
+        """
         await self._delete(prefix, (("recurse", ""),), forget)
 
     async def _delete(self, key: str, query: Query, forget: bool) -> bool:
@@ -161,7 +196,11 @@ class AsyncKv:
         return _is_true(response)
 
     async def history(self, key: str, *, recurse: bool = False, limit: int = 100) -> FormerChanges:
-        """Who changed a key, and what it was: the newest change first. ``recurse``: of all keys that begin with it."""
+        """Returns the changes of a key with their writers, times and values, the newest first.
+
+        With ``recurse``, ``key`` is a prefix. ``limit`` is the maximum number of changes: higher values reach further
+        back, and 0 returns none.
+        """
         found: FormerChanges = []
         warnings: Names = []
         following = ""
@@ -180,43 +219,65 @@ class AsyncKv:
         return found
 
     async def plan_undo(self, key: str, *, to: Moment | None = None, recurse: bool = False) -> UndoPlan:
-        """What ``undo`` would do, and what it would leave. Nothing is changed."""
+        """Returns the changes that ``client.kv.undo`` would make with the same arguments, without making them.
+
+        The plan also names the keys that cannot be restored.
+        """
         plan = (await self._requests.send("GET", f"/v1/undo/{key}", _undo_query(to, recurse))).json_object()
         values = {each["Key"]: _former_value(each["After"]) for each in plan["Changes"]}
         return UndoPlan(values, {each["Key"]: each["Why"] for each in plan["Left"]}, plan["To"], plan["Index"])
 
     async def undo(self, key: str, *, to: Moment | None = None, recurse: bool = False, cas: int | None = None) -> Names:
-        """Restores a key to a point in time, or undoes its last change; ``recurse``: all keys that begin with it.
+        """Undoes the last change of a key, or restores the key to an earlier state.
+
+        - ``to``: the point in the history to restore, as a Raft index, a duration ago (``"2h"``) or a time.
+        - ``recurse``: whether ``key`` is a prefix, all of whose keys are restored.
+        - ``cas``: the ``cas`` of a plan from ``client.kv.plan_undo``, to apply exactly that plan together with its
+          ``to``.
+
         Returns the keys that it changed. Raises StatusError if one of them is changed concurrently, or was changed
-        since the plan that ``cas`` comes from.
+        since the plan was made.
         """
         query = [("facts", ""), *_undo_query(to, recurse), *([("cas", str(cas))] if cas is not None else [])]
         response = await self._requests.send("PUT", f"/v1/undo/{key}", query)
         return [each["Key"] for each in response.json_object()["Changes"]]
 
     async def forget(self, key: str, *, recurse: bool = False) -> None:
-        """Drops the former values of a key on all servers; ``recurse``: of all keys that begin with it."""
+        """Erases the former values of a key from the key history on all servers. The current value stays.
+
+        With ``recurse``, ``key`` is a prefix. This cannot be undone.
+        """
         await self._requests.send("DELETE", f"/v1/history/{key}", (("recurse", ""),) if recurse else ())
 
     async def list(self, prefix: str = "", *, stale: bool = False, at: Moment | None = None) -> Entries:
-        """All entries whose keys begin with the prefix, sorted by key. ``at``: as for ``get``; keys whose values of
-        then were not kept are left out, and named in warnings of the logger ``pyconsul``.
+        """Returns the entries of all keys that begin with ``prefix``, sorted by key.
+
+        ``at`` reads from the key history, as in ``client.kv.get``. Keys whose values at that point were not retained
+        are left out, and the logger ``pyconsul`` names them in warnings.
         """
         if at is not None:
             return await self._read_history(prefix, (("recurse", ""), ("at", str(at)), *_query(stale)))
         return _entries(await self._requests.read(f"/v1/kv/{prefix}", (("recurse", ""), *_query(stale))))
 
     async def keys(self, prefix: str = "", separator: str = "", *, stale: bool = False) -> Names:
-        """Keys without their values. With a separator, keys that continue after it are listed once, up to it."""
+        """Returns the sorted names of all keys that begin with ``prefix``, without their values.
+
+        With a ``separator``, each name is cut after the first separator that follows the prefix. So ``"/"`` lists each
+        subfolder once, instead of its keys.
+        """
         return _names(await self._requests.read(f"/v1/kv/{prefix}", _keys_query(separator, stale)))
 
     async def iter_entries(
         self, prefix: str = "", *, after: str = "", page_size: int = PAGE_SIZE, stale: bool = False
     ) -> AsyncIterator[Entry]:
-        """Yields the entries of ``list`` that sort after the key ``after``, reading ``page_size`` at a time.
+        """Yields the entries of all keys that begin with ``prefix``, sorted by key, and fetches them page by page.
 
-        ``list`` is one consistent read; this is one for each page. A key that exists all the time comes exactly once;
-        one that is created or deleted meanwhile, at most once. Consul and older servers send all as one page.
+        It starts after the key ``after``. ``page_size`` is the maximum number of keys per request: higher values need
+        fewer requests but more memory, and values below 1 raise ValueError.
+
+        Unlike ``client.kv.list``, it does not read one consistent state, because each page is a separate read. A key
+        that exists throughout is yielded exactly once; one that is created or deleted meanwhile, at most once. Consul
+        and older servers send everything as one page.
         """
         async for response, passed in self._pages(prefix, [("recurse", ""), *_query(stale)], after, page_size):
             for entry in _entries(response):
@@ -226,7 +287,10 @@ class AsyncKv:
     async def iter_keys(
         self, prefix: str = "", separator: str = "", *, after: str = "", page_size: int = PAGE_SIZE, stale: bool = False
     ) -> AsyncIterator[str]:
-        """Yields the names of ``keys``, in pages as ``iter_entries`` does."""
+        """Yields the sorted names of all keys that begin with ``prefix``, and fetches them page by page.
+
+        ``separator`` works as in ``client.kv.keys``; ``after`` and ``page_size`` work as in ``client.kv.iter_entries``.
+        """
         async for response, passed in self._pages(prefix, _keys_query(separator, stale), after, page_size):
             for name in _names(response):
                 if _may_follow(name, passed):
@@ -251,10 +315,10 @@ class AsyncKv:
             passed = following
 
     async def watch(self, prefix: str = "") -> AsyncIterator[Change]:
-        """Yields every existing key, then each change, forever.
+        """Watches the keys that begin with ``prefix``: yields every existing key, then each change, forever.
 
-        The latest state is never missed, even across outages of the agent. Of several changes of a key in a short time,
-        only the last may be reported.
+        It uses blocking queries, and never misses the latest state, even across outages of the agent. If a key changes
+        several times in quick succession, only the last change may be yielded; ``client.follow`` yields all.
         """
         known: dict[str, Entry] = {}
         async for response in self._requests.watch(f"/v1/kv/{prefix}", (("recurse", ""),)):

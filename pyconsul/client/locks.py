@@ -31,15 +31,15 @@ REFUSED_PAUSE_S = 1.0
 
 
 class NotAcquired(ClientError, TimeoutError):
-    """The timeout expired before the lock was free. It is a TimeoutError, too."""
+    """A lock, semaphore or ephemeral key could not be acquired within ``timeout_s``. It is also a TimeoutError."""
 
 
 class ConflictError(ClientError):
-    """The key is used for something else."""
+    """The key of a lock or semaphore exists but is not of that kind, or the semaphore has a different limit."""
 
 
 class InUseError(ClientError):
-    """Somebody else uses the lock, so it is not removed."""
+    """``lock.remove`` did not delete the key of a lock or semaphore, because it is held or was just changed."""
 
 
 def command_key(prefix: str) -> str:
@@ -49,13 +49,14 @@ def command_key(prefix: str) -> str:
 
 
 class AsyncLock:
-    """One holder at a time. ``value``: the key's value while it is held.
+    """A distributed lock: a key in the KV store that one session at a time can hold.
 
-    ``held`` becomes False when the lock is lost, for example because no server can be reached; ``on_lost`` is called
-    then, from another thread in the blocking client. ``timeout_s``: how long ``async with`` waits; None: forever.
+    Get one from ``client.lock``. Use it as a context manager, or call ``acquire`` and ``release``. A semaphore has the
+    same methods. A held lock can be lost, for example if no server is reachable for its TTL. That does not interrupt
+    your code: ``held`` becomes False, and ``on_lost`` is called.
 
-    The wait goes on through outages, unless the client has ``retry_s=0``. One that outlasts both ``timeout_s`` and
-    ``retry_s`` raises its error.
+    Waiting for the lock continues through outages, unless the client has ``retry_s=0``. If an outage outlasts both
+    ``timeout_s`` and ``retry_s``, its error is raised.
     """
 
     KIND = "lock"
@@ -85,11 +86,12 @@ class AsyncLock:
 
     @property
     def held(self) -> bool:
+        """Whether this object holds the lock. It becomes False as soon as the lock is lost, or may be lost."""
         return self._holds and self._session.alive
 
     @property
     def session(self) -> str:
-        """The id of the session that holds the lock, or waits for it."""
+        """The ID of the session that holds the lock for this object or waits for it; empty if there is none."""
         return self._session.id
 
     async def __aenter__(self) -> AsyncLock:
@@ -102,8 +104,9 @@ class AsyncLock:
             await self.release()
 
     async def prepare(self) -> None:
-        """Creates the session, which ``acquire`` does otherwise. For callers that interrupt the wait, but not this
-        step.
+        """Creates the lock's session in advance, which ``acquire`` otherwise does itself.
+
+        Call it if you may interrupt the wait for the lock, but do not want to interrupt the session's creation.
         """
         self._session = AsyncSession(
             self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose,
@@ -112,9 +115,13 @@ class AsyncLock:
         await self._session.begin()
 
     async def acquire(self, timeout_s: float | None = None) -> bool:
-        """Returns False on timeout. Raises ConflictError if the key is used for something else.
+        """Waits until the lock is free, and acquires it.
 
-        Threads and tasks need an object each: RuntimeError is raised if this one has the lock already, or waits for it.
+        ``timeout_s`` limits the wait in seconds: None waits forever, and 0 tries once. The ``timeout_s`` of
+        ``client.lock`` does not apply here. Returns True if the lock was acquired, and False on timeout.
+
+        Raises ConflictError if the key is used for something else. Raises RuntimeError if this object already holds the
+        lock or waits for it: each thread or task needs its own object.
         """
         with self._changing:
             if self._acquiring or self._releasing or self.held:
@@ -182,7 +189,7 @@ class AsyncLock:
             raise
 
     async def release(self) -> None:
-        """Releases the lock. One that was lost is left to its next holder."""
+        """Releases the lock and destroys its session. If the lock was lost, its next holder is not affected."""
         self._releasing = True  # the next ``acquire`` must not reuse this session
         try:
             self._mark_released()
@@ -197,7 +204,7 @@ class AsyncLock:
                 self._releasing = False
 
     async def remove(self) -> None:
-        """Deletes the key, if there is one. Raises InUseError if somebody holds the lock."""
+        """Deletes the lock's key from the KV store, if it exists. Raises InUseError if somebody holds the lock."""
         index, holders = self._holders(await self._requests.read(*self._watched))
         if index:
             query = (("cas", str(index)),)
@@ -285,7 +292,10 @@ class RecipeLock(AsyncLock):
 
 
 class AsyncSemaphore(AsyncLock):
-    """Up to ``limit`` holders, which must all use the same limit. ``key`` is the prefix of the contenders' keys."""
+    """A distributed semaphore from ``client.semaphore``: a lock with up to ``limit`` holders at the same time.
+
+    All contenders must use the same limit. ``key`` is the prefix of their keys.
+    """
 
     KIND = "semaphore"
     DELETES = True

@@ -36,7 +36,7 @@ AGENT_PATHS = ("/v1/agent/", "/v1/event/list", "/v1/session/create", "/v1/sessio
 
 
 class PermissionDenied(StatusError):
-    """The token lacks the permission, or is unknown."""
+    """The ACL token lacks a required permission, or is unknown. It is a StatusError with the code 403."""
 
 
 class RemoteSessionError(StatusError):

@@ -12,7 +12,11 @@ from pyconsul.codec.duration import format_seconds
 
 
 class Instance(NamedTuple):
-    """One instance of a service. ``status``: the worst of its checks."""
+    """One instance of a service in the catalog.
+
+    ``id`` is unique on its ``node``. ``address`` is the instance's own address, or else the node's. ``status`` is the
+    worst status of the instance's and the node's health checks: ``passing``, ``warning`` or ``critical``.
+    """
 
     id: str
     service: str
@@ -25,6 +29,8 @@ class Instance(NamedTuple):
 
 
 class AsyncServices:
+    """Registers services with the agent, and discovers their instances. It is available as ``client.services``."""
+
     def __init__(self, requests: Requests) -> None:
         self._requests = requests
 
@@ -32,10 +38,14 @@ class AsyncServices:
         self, name: str, *, port: int = 0, address: str = "", id: str = "", tags: Strings = (),  # noqa: A002
         meta: Mapping[str, str] | None = None, check: Mapping[str, Any] | None = None,
     ) -> None:  # fmt: skip
-        """Registers a service at the agent, or replaces the one with this id.
+        """Registers an instance of the service ``name`` with the agent, or replaces the instance with the same ID.
 
-        ``check``: as in the HTTP API, for example ``{"HTTP": "http://127.0.0.1:80/health", "Interval": "10s"}`` or
-        ``{"TTL": "30s"}``, which ``report`` keeps passing.
+        - ``port``, ``address``: where the instance listens. Port 0 means none; the default address is the node's.
+        - ``id``: the instance's ID, unique on this agent; by default ``name``.
+        - ``tags``, ``meta``: a list of tags and a mapping of metadata. A single string as ``tags`` raises TypeError.
+        - ``check``: a health check as the HTTP API defines it. Examples are
+          ``{"HTTP": "http://127.0.0.1:80/health", "Interval": "10s"}``, and ``{"TTL": "30s"}``, which
+          ``client.services.report`` must keep passing.
         """
         body = _definition(name, port, address, id, tags, meta, check)
         await self._requests.put_json("/v1/agent/service/register", body)
@@ -44,8 +54,16 @@ class AsyncServices:
         self, name: str, *, port: int = 0, address: str = "", id: str = "", tags: Strings = (),  # noqa: A002
         meta: Mapping[str, str] | None = None, ttl_s: float = 15.0, deregister_after_s: float = 600.0,
     ) -> AsyncRegistration:  # fmt: skip
-        """Keeps a service registered during a ``with`` block, with a TTL check that gets three heartbeats per
-        ``ttl_s``. If the process dies, the instance turns critical, and is removed ``deregister_after_s`` later.
+        """Returns a context manager that keeps a service instance registered during a ``with`` block.
+
+        The instance has a TTL check, which gets three heartbeats per TTL in the background.
+
+        - ``ttl_s``: the seconds without a heartbeat after which the instance turns critical. Lower values detect a dead
+          process sooner, but tolerate only shorter pauses. 0 or less raises ValueError.
+        - ``deregister_after_s``: the seconds after which the agent deregisters an instance that stays critical. Less
+          than 60 counts as 60, but 0 never deregisters it.
+
+        The other arguments are those of ``client.services.register``.
         """
         if ttl_s <= 0:
             raise ValueError(f"ttl_s must be positive, not {ttl_s:g}")
@@ -53,23 +71,38 @@ class AsyncServices:
         return AsyncRegistration(self._requests, _definition(name, port, address, id or name, tags, meta, check), ttl_s)
 
     async def deregister(self, id: str) -> None:  # noqa: A002
+        """Deregisters the service instance with this ID, and its health checks, from the agent.
+
+        Raises StatusError if the agent has no such instance.
+        """
         await self._requests.send("PUT", f"/v1/agent/service/deregister/{id}")
 
     async def report(self, id: str, status: str = "passing", output: str = "") -> None:  # noqa: A002
-        """Renews the TTL check of a service. ``status``: passing, warning or critical."""
+        """Sets the status of a service instance's TTL check, and restarts its TTL.
+
+        ``id`` is the instance's ID. ``status`` is ``passing``, ``warning`` or ``critical``, and ``output`` is a message
+        that is shown with it. Raises StatusError if the instance has no TTL check.
+        """
         body = {"Status": status, "Output": output}
         await self._requests.put_json(f"/v1/agent/check/update/service:{id}", body)
 
     async def names(self) -> dict[str, list[str]]:
-        """All services of the datacenter, with the tags of their instances."""
+        """Returns the names of all services in the datacenter's catalog, each mapped to the tags of its instances."""
         return (await self._requests.send("GET", "/v1/catalog/services")).json_object()
 
     async def find(self, name: str, *, tag: str = "", passing: bool = True) -> list[Instance]:
-        """The instances of a service; by default only those whose checks all pass."""
+        """Returns the healthy instances of the service ``name``, or an empty list if there are none.
+
+        ``tag`` selects only the instances with this tag. ``passing=False`` also includes those with a warning or
+        critical health check.
+        """
         return _instances(objects(await self._requests.read(*_health_request(name, tag, passing))))
 
     async def watch(self, name: str, *, tag: str = "", passing: bool = True) -> AsyncIterator[list[Instance]]:
-        """Yields the instances now, and again whenever they change, forever."""
+        """Watches a service with blocking queries: yields the list of its instances now and after each change, forever.
+
+        The arguments are those of ``client.services.find``. Changes in quick succession may be merged.
+        """
         known: list[Instance] | None = None
         async for response in self._requests.watch(*_health_request(name, tag, passing)):
             found = _instances(objects(response))

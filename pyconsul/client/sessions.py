@@ -24,9 +24,10 @@ def hidden_behind(raised: type[BaseException] | None) -> AbstractContextManager[
 
 
 class AsyncSession:
-    """A session that renews itself from ``begin`` to ``end``.
+    """A session that is renewed in the background, and to which keys can be bound.
 
-    ``alive`` becomes False when the session has ended, or may have: it could not be renewed for its TTL.
+    Get one from ``client.session``. Use it as a context manager, or call ``begin`` and ``end``. Its attribute ``id`` is
+    the session's ID, which is empty before ``begin`` and after ``end``.
     """
 
     def __init__(
@@ -46,14 +47,19 @@ class AsyncSession:
 
     @property
     def alive(self) -> bool:
+        """Whether the session is active. False once it is known to have ended, or was not renewed within its TTL."""
         return self.remaining_s > 0
 
     @property
     def remaining_s(self) -> float:
-        """What is left of the TTL, counted from when the last successful renewal was sent."""
+        """The seconds left of the session's TTL since its last successful renewal was sent; 0 if it is not alive."""
         return max(self._alive_until - self._requests.transport.now(), 0.0) if self.id else 0.0
 
     async def begin(self) -> None:
+        """Creates the session on the servers, and starts to renew it three times per TTL.
+
+        Raises StatusError if the servers refuse it, for example because its TTL is below ``session_ttl_min``.
+        """
         await self._requests.retry(self._create, _may_create_again)
         self._helper = self._requests.transport.beside(self._renew)
 
@@ -75,8 +81,10 @@ class AsyncSession:
         self._alive_until = began + self._ttl_s
 
     async def put(self, key: str, value: Value = b"") -> bool:
-        """Writes a key and binds it to the session. Returns False, and writes nothing, if another session has the key
-        or its lock-delay is running.
+        """Writes a key and acquires its lock, so that the key is released or deleted when the session ends.
+
+        Returns False, and writes nothing, if another session holds the key or its lock-delay is running. Raises
+        RuntimeError before ``begin`` and after ``end``.
         """
         if not self.id:
             raise RuntimeError("the session has not begun, or has ended: call put() within its with block")
@@ -84,7 +92,10 @@ class AsyncSession:
         return response.body.strip() == b"true"
 
     async def end(self) -> None:
-        """Releases, or deletes, all keys that it has locked. If this is interrupted, they are free after the TTL."""
+        """Destroys the session, which releases or deletes all keys that it has locked.
+
+        If this call fails or is interrupted, the session is no longer renewed, and expires by its TTL.
+        """
         session, self.id = self.id, ""  # nothing renews it from here on
         try:
             if self._helper is not None:

@@ -40,7 +40,10 @@ NO_STREAM = (
 
 
 class InstanceChange(NamedTuple):
-    """``node`` and ``id`` identify an instance. ``instance`` is None when it was deregistered."""
+    """A change of a service instance, from ``client.follow``.
+
+    ``node`` and ``id`` identify the instance. ``instance`` is its new state, or None if it was deregistered.
+    """
 
     service: str
     node: str
@@ -57,11 +60,14 @@ class _EventFields(NamedTuple):
 
 
 class StreamEvent(_EventFields):
-    """An event of ``follow``. ``kind``: ``snapshot`` (a part of the current state), ``end-of-snapshot``, ``change``
-    (one write or transaction), or ``reset`` (discard all you have, for this ``reason``; a snapshot follows).
+    """An event from ``client.follow``.
 
-    ``index`` and the attribute ``timeline``: where a later ``follow`` can continue; 0 and empty until a snapshot is
-    complete. Apply ``keys`` and ``instances`` in their order.
+    - ``kind``: ``snapshot`` (a part of the current state), ``end-of-snapshot``, ``change`` (one write or transaction),
+      or ``reset`` (discard your copy of the state, because a new snapshot follows).
+    - ``index``, and the attribute ``timeline``: the position from which a later ``client.follow`` can resume. They are
+      0 and empty until a snapshot is complete.
+    - ``keys``, ``instances``: the lists of ``Change`` and ``InstanceChange`` records to apply, in order.
+    - ``reason``: the cause of a ``reset``.
     """
 
     timeline: str = ""  # no item of the tuple: programs unpack it

@@ -14,7 +14,7 @@ CONFLICT = 409
 
 
 class Operation(NamedTuple):
-    """One step, made by ``put``, ``cas``, ``delete`` and ``check``."""
+    """One operation of ``client.transaction``, built by ``put``, ``cas``, ``delete`` or ``check`` of this module."""
 
     verb: str
     key: str
@@ -22,7 +22,10 @@ class Operation(NamedTuple):
 
 
 class TransactionError(ClientError):
-    """Nothing was changed. ``errors``: the number of each step that failed, with the reason."""
+    """A transaction failed, and nothing was changed.
+
+    ``errors`` maps the position of each failed operation, counted from 0, to the reason.
+    """
 
     def __init__(self, errors: dict[int, str]) -> None:
         super().__init__("; ".join(f"step {number}: {text}" for number, text in errors.items()))
@@ -33,21 +36,31 @@ class TransactionError(ClientError):
 
 
 def put(key: str, value: Value, flags: int = 0) -> Operation:
+    """Returns a transaction operation that creates a key, or replaces its value and flags."""
     return Operation("set", key, {"Value": _encoded(value), "Flags": flags})
 
 
 def cas(key: str, value: Value, index: int) -> Operation:
-    """Fails unless the key's modify index is ``index``; 0: unless there is no such key."""
+    """Returns a transaction operation that writes a key by check-and-set.
+
+    The transaction fails unless the key's modify index equals ``index``. With 0, it fails if the key exists.
+    """
     return Operation("cas", key, {"Value": _encoded(value), "Index": index})
 
 
 def delete(key: str, index: int | None = None) -> Operation:
-    """Deletes a key. With ``index``, fails unless that is the key's modify index."""
+    """Returns a transaction operation that deletes a key.
+
+    With ``index``, the transaction fails if the key has a different modify index.
+    """
     return Operation("delete", key, {}) if index is None else Operation("delete-cas", key, {"Index": index})
 
 
 def check(key: str, index: int) -> Operation:
-    """Changes nothing, and fails unless the key's modify index is ``index``; 0: unless there is no such key."""
+    """Returns a transaction operation that checks a key without changing it.
+
+    The transaction fails unless the key's modify index equals ``index``. With 0, it fails if the key exists.
+    """
     return Operation("check-index", key, {"Index": index}) if index else Operation("check-not-exists", key, {})
 
 

@@ -22,20 +22,23 @@ def _isolated(fixture: str, folder: Path, size: int) -> Iterator[Cluster]:
 
 @pytest.fixture
 def one_server(tmp_path: Path) -> Iterator[Cluster]:
+    """Provides a new cluster of one server process for each test."""
     yield from _isolated("one_server", tmp_path, 1)
 
 
 @pytest.fixture
 def three_servers(tmp_path: Path) -> Iterator[Cluster]:
+    """Provides a new cluster of three server processes for each test."""
     yield from _isolated("three_servers", tmp_path, 3)
 
 
 @pytest.fixture(scope="module")
 def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Provides a cluster of one server process, which all tests of a module share."""
     yield from _isolated("shared_server", tmp_path_factory.mktemp("server"), 1)
 
 
 @pytest.fixture(scope="module")
 def shared_servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three servers."""
+    """Provides a cluster of three server processes, which all tests of a module share."""
     yield from _isolated("shared_servers", tmp_path_factory.mktemp("servers"), 3)

@@ -26,7 +26,7 @@ PROGRAM = (sys.executable, "-m", "pyconsul.testing.cut_agent")
 
 
 class TestedServer:
-    """One server of the cluster."""
+    """One server process of a test cluster. ``name`` is its node name, and ``url`` the URL of its HTTP API."""
 
     __test__ = False  # not a class of tests
 
@@ -43,35 +43,42 @@ class TestedServer:
 
     @cached_property
     def client(self) -> Client:
+        """A blocking ``Client`` that connects to this server only."""
         return Client(self.url)
 
     @property
     def running(self) -> bool:
+        """Whether the server's process is running. A frozen server counts as running."""
         return self._process.running
 
     @property
     def log(self) -> str:
+        """The text of the server's log so far."""
         return self._process.log()
 
     def kill(self) -> None:
-        """Kills it with SIGKILL, like a crash."""
+        """Kills the server's process with SIGKILL, to simulate a crash. Its data stays."""
         self._process.kill9()
 
     def start(self) -> None:
-        """Starts it again, with its data."""
+        """Starts the stopped server again with its data, and waits until its HTTP API responds."""
         self._process.start()
 
     def restart(self) -> None:
-        """Stops it gracefully if it runs, and starts it again."""
+        """Stops the server gracefully if it is running, and starts it again with its data."""
         if self.running:
             self._process.terminate()
         self.start()
 
     def freeze(self) -> None:
-        """Suspends it with SIGSTOP, with its connections open, until ``resume``."""
+        """Suspends the server's process with SIGSTOP until ``resume``, to simulate a hang.
+
+        Its connections stay open.
+        """
         self._process.pause()
 
     def resume(self) -> None:
+        """Continues the server's process with SIGCONT after ``freeze``."""
         self._process.resume()
 
     def _leader(self) -> str:
@@ -88,7 +95,12 @@ class TestedServer:
 
 
 class TestCluster:
-    """``url`` is that of a server that was not the leader at first, so that it survives ``leader.kill()``."""
+    """A cluster of server processes for tests, which can be killed, frozen, partitioned and restarted. It needs Linux.
+
+    Get one from the fixture ``consul_cluster`` or from ``pyconsul.testing.cluster()``. ``servers`` lists its servers.
+    ``url`` and ``address`` (``host:port``) name the HTTP API of a server that began as a follower, if there is one, so
+    that they still work after ``leader.kill()``.
+    """
 
     __test__ = False  # not a class of tests
 
@@ -119,12 +131,15 @@ class TestCluster:
 
     @cached_property
     def client(self) -> Client:
-        """A client of the server at ``url``."""
+        """A blocking ``Client`` that connects to the server at ``url``."""
         return next(server.client for server in self.servers if server.url == self.url)
 
     @property
     def leader(self) -> TestedServer:
-        """The server that a quorum, itself included, names as leader; waits for an election."""
+        """The current leader: the server that a quorum, including itself, reports as the leader.
+
+        Reading it waits for an election, and raises AssertionError if there is no leader after about a minute.
+        """
 
         def elected() -> TestedServer | None:
             named = [server._leader() for server in self.servers]
@@ -137,14 +152,15 @@ class TestCluster:
 
     @property
     def followers(self) -> list[TestedServer]:
+        """All servers but the leader, including stopped ones. Reading it waits for an election, as ``leader`` does."""
         leader = self.leader
         return [server for server in self.servers if server is not leader]
 
     @contextmanager
     def partition(self, *servers: TestedServer) -> Iterator[None]:
-        """Partitions these servers from the others until the end of the block. Clients still reach all.
+        """Cuts the network between ``servers`` and the other servers during a ``with`` block. Clients still reach all.
 
-        The block begins when the side with a quorum has its own leader.
+        If one side has a quorum, the block begins once that side has a leader. Raises ValueError if a side is empty.
         """
         others = [server for server in self.servers if server not in servers]
         if not servers or not others:
@@ -162,7 +178,7 @@ class TestCluster:
                 server._cut_off(set())
 
     def restart(self) -> None:
-        """Stops all running servers, starts all, and returns when they are one cluster again."""
+        """Stops all running servers, starts every server with its data, and waits until they form a cluster again."""
         for server in self.servers:
             if server.running:
                 server._process.terminate()
@@ -171,7 +187,7 @@ class TestCluster:
         self.wait_until_whole()
 
     def wait_until_whole(self) -> None:
-        """Returns when all running servers have found each other and a leader."""
+        """Waits until all running servers have found each other and a leader."""
         for server in self.servers:
             if server.running:
                 server._process.wait_until_serving()
@@ -180,9 +196,13 @@ class TestCluster:
 
 @contextmanager
 def cluster(size: int = 3, within: Path | None = None) -> Iterator[TestCluster]:
-    """A running cluster, on its own loopback addresses. It is stopped and its data deleted at the end of the block.
+    """Runs a ``TestCluster`` during a ``with`` block, then stops it and deletes its data.
 
-    ``within``: the parent folder for its data; choose one that is cleaned up even if the process is killed.
+    ``size`` is the number of servers, each on its own loopback address. Three tolerate the loss of one, five that of
+    two. ``within`` is the parent directory for the data, by default the system's temporary directory; choose one that
+    is cleaned up even if the process is killed.
+
+    Raises RuntimeError on systems other than Linux.
     """
     with TemporaryDirectory(prefix="pyconsul-", dir=within) as folder:
         found = TestCluster(Path(folder), size)

@@ -2,7 +2,7 @@
 
 with pyconsul.testing.server() as consul:
     consul.client.kv["greeting"] = "hello"
-    consul.advance(60)        # sessions with a TTL below a minute have ended
+    consul.advance(60)        # sessions with a TTL below 30 s have ended
     with consul.no_leader():  # what an application does then
         ...
 """
@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 
 class Asked(NamedTuple):
-    """A request that the server got. ``path`` is as it was sent, with its query."""
+    """An HTTP request that a test server received. ``path`` is as it was sent, including the query string."""
 
     method: str
     path: str
@@ -73,7 +73,11 @@ class FaultyApp(App):
 
 
 class TestServer:
-    """A server in memory. Any client may talk to it at ``url``."""
+    """An in-memory server for tests, with a movable clock and fault injection.
+
+    Get one from the fixture ``consul_server`` or from ``pyconsul.testing.server()``. Any Consul client can use its HTTP
+    API at ``url`` or ``address`` (``host:port``). ``failure`` is the unexpected exception that made it stop, or None.
+    """
 
     __test__ = False  # not a class of tests
 
@@ -88,6 +92,7 @@ class TestServer:
 
     @cached_property
     def client(self) -> Client:
+        """A blocking ``Client`` that connects to this server."""
         return Client(self.url)
 
     def _do(self, work: Coroutine[Any, Any, T]) -> T:
@@ -102,18 +107,24 @@ class TestServer:
 
     @property
     def asked(self) -> list[Asked]:
-        """All requests so far."""
+        """All HTTP requests that the server has received so far, as ``Asked`` records with the oldest first."""
         return list(self._app.asked)
 
     def advance(self, seconds: float) -> None:
-        """Moves the server's clock forward: session and check TTLs expire."""
+        """Moves the server's clock forward by ``seconds``, and expires overdue sessions and TTL checks.
+
+        A session expires after twice its TTL. The clocks of clients do not move.
+        """
 
         self._clock.offset_s += seconds
         self._do(self._running.backend.time_has_passed())
 
     @contextmanager
     def no_leader(self) -> Iterator[None]:
-        """Simulates an election: only stale reads and the agent's own endpoints work."""
+        """Simulates the loss of the leader during a ``with`` block.
+
+        Only stale reads and the agent's own endpoints work then.
+        """
         consensus = self._running.backend.consensus
         self._set(consensus, "is_leader", False)
         try:
@@ -123,7 +134,7 @@ class TestServer:
 
     @contextmanager
     def slow(self, milliseconds: float) -> Iterator[None]:
-        """Adds this latency to every response."""
+        """Adds ``milliseconds`` of latency to every request during a ``with`` block; 0 adds none."""
         self._set(self._app, "delay_s", milliseconds / 1000)
         try:
             yield
@@ -131,13 +142,16 @@ class TestServer:
             self._set(self._app, "delay_s", 0.0)
 
     def fail_next(self, count: int = 1, status: int = 500, text: str = "rpc error making call: EOF") -> None:
-        """The next requests fail without being executed."""
+        """Makes the next ``count`` requests fail without executing them.
+
+        They get the HTTP ``status`` and the body ``text``. Each retry of a client counts as a request.
+        """
         self._app.failures.extend([text_response(status, text)] * count)
 
 
 @contextmanager
 def server() -> Iterator[TestServer]:
-    """An empty server on a free port of 127.0.0.1, which ends with the block."""
+    """Runs an empty in-memory ``TestServer`` on a free port of 127.0.0.1 during a ``with`` block."""
     clock = MovableClock()
     apps: list[FaultyApp] = []
 

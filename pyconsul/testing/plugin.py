@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    """Adds the option ``--consul``, which selects the kind of server behind the fixture ``consul_server``."""
     parser.getgroup("pyconsul").addoption(
         "--consul",
         choices=("memory", "cluster", "env"),
@@ -47,7 +48,10 @@ def _pyconsul_environment(request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.fixture
 def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[TestServer]:
-    """An empty server, by default in memory, with a movable clock and fault injection."""
+    """Provides an empty ``TestServer`` for each test.
+
+    By default, it runs in memory, with a movable clock and fault injection.
+    """
     kind = request.config.getoption("consul")
     if kind == "memory":
         from pyconsul.testing.memory_server import server
@@ -69,7 +73,10 @@ def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
 
 @pytest.fixture
 def consul_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestCluster]:
-    """Three servers as processes, which can be killed, partitioned and restarted. Linux only."""
+    """Provides a new ``TestCluster`` of three server processes for each test. It needs Linux.
+
+    The servers can be killed, partitioned and restarted.
+    """
     from pyconsul.testing.killable_cluster import cluster
 
     with cluster(within=tmp_path_factory.getbasetemp()) as found:
@@ -79,7 +86,7 @@ def consul_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.Tem
 
 @pytest.fixture(scope="session")
 def shared_consul_server() -> Iterator[TestServer]:
-    """One server for all tests, which see what the others have written."""
+    """Provides one in-memory ``TestServer`` for the whole test session. Tests see each other's writes."""
     from pyconsul.testing.memory_server import server
 
     with server() as found, isolation.serving("shared_consul_server", found.address):
@@ -88,7 +95,7 @@ def shared_consul_server() -> Iterator[TestServer]:
 
 @pytest.fixture(scope="session")
 def shared_consul_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestCluster]:
-    """One cluster for all tests."""
+    """Provides one ``TestCluster`` of three servers for the whole test session. Tests see each other's writes."""
     from pyconsul.testing.killable_cluster import cluster
 
     with (

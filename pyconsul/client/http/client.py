@@ -25,7 +25,7 @@ WARNINGS_MAX = 20
 
 
 class Answer:
-    """An HTTP response. ``headers``: names in lower case."""
+    """An agent's HTTP response, with its ``status`` code, ``headers`` by lower-case name, and ``body`` in bytes."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -36,7 +36,7 @@ class Answer:
 
     @property
     def index(self) -> int:
-        """``X-Consul-Index``, 0 when it is missing."""
+        """The header ``X-Consul-Index``, which a blocking query can wait on; 0 if it is missing."""
         text = self.headers.get("x-consul-index", "")
         return int(text) if text.isascii() and text.isdigit() else 0
 
@@ -52,7 +52,7 @@ class Answer:
         return found
 
     def json(self) -> Any:
-        """Raises AnswerError for a body that is not JSON."""
+        """Returns the body parsed as JSON. Raises AnswerError if it is not JSON."""
         import json
 
         try:
@@ -61,14 +61,14 @@ class Answer:
             raise AnswerError(f"the answer is not JSON ({error}): is this an agent's HTTP address?") from error
 
     def json_object(self) -> dict[str, Any]:
-        """Raises AnswerError unless the body is an object."""
+        """Returns the body parsed as a JSON object. Raises AnswerError for any other body."""
         value = self.json()
         if not isinstance(value, dict):
             raise AnswerError("the answer is not a JSON object: is this an agent's HTTP address?")
         return value
 
     def json_objects(self) -> list[dict[str, Any]]:
-        """``null`` counts as an empty list. Raises AnswerError unless the body is a list of objects."""
+        """Returns the body parsed as a JSON list of objects, empty for ``null``. Raises AnswerError otherwise."""
         value = self.json()
         if value is None:
             return []
@@ -77,7 +77,7 @@ class Answer:
         return value
 
     def json_strings(self) -> list[str]:
-        """``null`` counts as an empty list. Raises AnswerError unless the body is a list of strings."""
+        """Returns the body parsed as a JSON list of strings, empty for ``null``. Raises AnswerError otherwise."""
         value = self.json()
         if value is None:
             return []
@@ -86,7 +86,7 @@ class Answer:
         return value
 
     def expect_ok(self) -> Answer:
-        """Raises StatusError unless the status is 200."""
+        """Returns this response if its status is 200, and raises StatusError otherwise."""
         if self.status != 200:
             raise StatusError(self.status, self.body)
         return self

@@ -6,17 +6,18 @@ from pyconsul.errors import PyconsulError
 
 
 class ClientError(PyconsulError):
-    """The base class of the client's errors."""
+    """The base class of all errors of the client. Catch it to handle any of them."""
 
 
 class SettingsError(ClientError):
-    """An address, a token file or a certificate cannot be used. Raised before any request."""
+    """The client's address, token file or TLS certificate is invalid or unreadable. No request was sent."""
 
 
 class RequestError(ClientError):
-    """There was no response. The message is ``Get "URL": REASON``.
+    """A request got no response, because of a connection error or a timeout. The message is ``Get "URL": REASON``.
 
-    ``refused``: nothing listens at the address. ``sent``: the request may have reached the agent.
+    ``refused`` is true if nothing listens at the address. ``sent`` is true if the request may have reached the agent,
+    so that a write may have been applied.
     """
 
     def __init__(self, text: str, refused: bool = False, sent: bool = False) -> None:
@@ -26,7 +27,7 @@ class RequestError(ClientError):
 
 
 class StatusError(ClientError):
-    """The agent responded with an error status. ``str()`` holds the code and the body, trimmed."""
+    """The agent responded with an HTTP error. ``code`` is the status and ``body`` the body; the message has both."""
 
     def __init__(self, code: int, body: bytes) -> None:
         text = body.decode("utf-8", "replace")
@@ -39,7 +40,7 @@ class StatusError(ClientError):
 
 
 class AnswerError(ClientError):
-    """The response has a success status, but not the body that an agent would send."""
+    """The response has a success status but a malformed body, for example because the address is not an agent's."""
 
 
 class Failure(Exception):

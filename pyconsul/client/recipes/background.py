@@ -88,7 +88,10 @@ class AsyncRecipe(ABC):
             self._raise_if_failed()
 
     async def wait(self, timeout_s: float | None = None) -> None:
-        """Waits until the block ends, or for ``timeout_s``. Raises a permanent error as soon as there is one."""
+        """Waits until the ``with`` block ends, or for at most ``timeout_s`` seconds. None sets no limit.
+
+        If the background work fails permanently, for example with PermissionDenied, that error is raised at once.
+        """
         await self._ended.wait(timeout_s)
         self._raise_if_failed()
 

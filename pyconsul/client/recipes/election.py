@@ -32,7 +32,7 @@ CONSISTENT = (("consistent", ""),)
 
 
 class Leader(NamedTuple):
-    """The candidate that holds the key of an election, and its fencing token."""
+    """The current leader of an election: the ``name`` that it campaigned with, and its term's fencing ``token``."""
 
     name: str
     token: int
@@ -73,7 +73,10 @@ class _Candidacy(RecipeLock):
 
 
 class AsyncLeadership:
-    """One term of a leader. ``token``: the fencing token, which is greater than that of every earlier term."""
+    """One term as the leader of an election, which ``campaign`` passes to the work.
+
+    ``token`` is the term's fencing token, which is greater than that of every earlier term.
+    """
 
     def __init__(self, candidacy: _Candidacy, now: Callable[[], float]) -> None:
         self._candidacy = candidacy
@@ -82,16 +85,20 @@ class AsyncLeadership:
 
     @property
     def held(self) -> bool:
-        """Reads the clock, so it is also right after a pause of the process. Once False, it stays so."""
+        """Whether this term as leader still lasts. Once False, it stays False.
+
+        It reads the clock, so it is correct even right after the process was paused.
+        """
         if self._candidacy.remaining_s <= 0:
             self.end()
         return not self._candidacy.ended.is_set()
 
     def end(self) -> None:
+        """Ends this term as leader, so that ``held`` becomes False. The campaign continues."""
         self._candidacy.ended.set()
 
     async def sleep(self, seconds: float = math.inf) -> None:
-        """Returns after this time, or as soon as the term ends."""
+        """Sleeps for ``seconds``, but returns as soon as the term ends. By default, it sleeps until then."""
         deadline = self._now() + seconds
         while self.held and (left_s := deadline - self._now()) > 0:
             await self._candidacy.ended.wait(min(left_s, self._candidacy.remaining_s, CLOCK_CHECK_S))
@@ -101,7 +108,10 @@ Work = Callable[[AsyncLeadership], Awaitable[None]]
 
 
 class AsyncElection:
-    """A leader election. Its candidates and the holders of ``client.lock(key)`` exclude each other."""
+    """A leader election from ``client.election``, in which the caller can campaign or observe the leader.
+
+    Its leader and the holder of ``client.lock`` with the same key exclude each other.
+    """
 
     def __init__(self, requests: Requests, key: str, name: str, ttl_s: float) -> None:
         if not key:
@@ -114,11 +124,11 @@ class AsyncElection:
         self._is_campaigning = False
 
     async def leader(self) -> Leader | None:
-        """Who holds the key now; None if nobody does."""
+        """Returns the election's current leader by a consistent read, or None if there is none."""
         return _leader_of(await self._requests.read(f"/v1/kv/{self._key}", CONSISTENT))
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Yields the leader now, and again whenever it changes, forever."""
+        """Yields the election's leader, or None if there is none, now and after each change, forever."""
         is_first, known = True, None
         async for response in self._requests.watch(f"/v1/kv/{self._key}", CONSISTENT):
             if (leader := _leader_of(response)) != known or is_first:
@@ -126,7 +136,12 @@ class AsyncElection:
                 yield leader
 
     async def campaign(self, work: Work) -> None:
-        """Campaigns until it is cancelled. In each term, ``work`` runs as a task, which is cancelled at its end."""
+        """Campaigns until the calling task is cancelled, and runs ``work(leadership)`` in each term as leader.
+
+        The work runs as a task, which is cancelled when the term ends. If the work returns, the term ends and the
+        campaign continues. The same happens if the work fails by an outage, or by a transaction after its fencing token
+        became stale. Any other exception ends the campaign and is raised.
+        """
         await self.run_terms(partial(self._lead_in_task, work), self._requests.transport)
 
     async def _lead_in_task(self, work: Work, leadership: AsyncLeadership) -> None:
@@ -148,7 +163,11 @@ class AsyncElection:
                 self._requests.warn([f"The work of the leader of {self._key} failed while it stopped: {result!r}"])
 
     async def run_terms(self, lead: Work, waits: Transport) -> None:
-        """The campaign of both clients. ``lead`` returns when the work has stopped; only then is the key released."""
+        """Runs the loop behind ``campaign`` of both clients: acquires the key, calls ``lead``, and releases the key.
+
+        ``lead`` must return only when the work has stopped. Stopping the transport ``waits`` ends the campaign. Raises
+        RuntimeError if this object campaigns already.
+        """
         if self._is_campaigning:
             raise RuntimeError(f"this object campaigns for {self._key} already: make another one")
         self._is_campaigning = True

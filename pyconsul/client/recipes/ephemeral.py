@@ -21,7 +21,10 @@ class _BoundKey(RecipeLock):
 
 
 class AsyncEphemeralKey(AsyncRecipe):
-    """A key that is kept bound to a session, and to a new one if that is lost."""
+    """A key from ``client.ephemeral_key``, which exists during a ``with`` block.
+
+    It is bound to a session, and is created again with a new session if that one is lost.
+    """
 
     def __init__(self, requests: Requests, key: str, value: Value, timeout_s: float | None, ttl_s: float) -> None:
         if not key or ttl_s <= 0:
@@ -32,7 +35,7 @@ class AsyncEphemeralKey(AsyncRecipe):
 
     @property
     def held(self) -> bool:
-        """False while the key is lost, or may be."""
+        """Whether the key exists and is bound to this object's session. False while it is lost, or may be lost."""
         return self._lock.held
 
     async def _maintain(self, transport: Transport) -> None:

@@ -17,7 +17,10 @@ Status = Literal["passing", "warning", "critical"]
 
 
 class AsyncRegistration(AsyncRecipe):
-    """A service that is kept registered. ``definition``: as the HTTP API takes it, with an ID and a TTL check."""
+    """A service instance from ``client.services.registered``, which stays registered during a ``with`` block.
+
+    ``definition`` is the service as the HTTP API takes it, with an ID and a TTL check.
+    """
 
     def __init__(self, requests: Requests, definition: dict[str, Any], ttl_s: float) -> None:
         super().__init__(requests, f"The registration of {definition['ID']}")
@@ -27,7 +30,11 @@ class AsyncRegistration(AsyncRecipe):
         self._is_registered = False
 
     async def report(self, status: Status, output: str = "") -> None:
-        """Sets the check's status, now and in all later heartbeats. During an outage, it is left to them."""
+        """Sets the status and output of the instance's TTL check, now and in all later heartbeats.
+
+        During an outage, the next successful heartbeat delivers them. Raises ValueError unless ``status`` is
+        ``passing``, ``warning`` or ``critical``.
+        """
         if status not in get_args(Status):
             raise ValueError(f"status is passing, warning or critical, not {status!r}")
         self._raise_if_failed()

@@ -88,8 +88,9 @@ class ServiceSource:
 
 
 class AsyncView(AsyncRecipe, Generic[T_co]):
-    """A local copy that is kept current. ``rollbacks``: how often it has gone back, with a cluster that was restored
-    or rebuilt.
+    """A local cache from ``client.kv_view`` or ``client.service_view``, kept current during a ``with`` block.
+
+    ``rollbacks`` counts how often the view may have gone back in time, because the cluster was restored or rebuilt.
     """
 
     def __init__(self, requests: Requests, source: Source[T_co]) -> None:
@@ -105,7 +106,10 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
     @property
     def value(self) -> T_co:
-        """An immutable copy of a state that the cluster had. Raises the permanent error that has ended the view."""
+        """An immutable copy of the cached keys or instances, in a state that the cluster really had.
+
+        Raises RuntimeError before the ``with`` block. If a permanent error has ended the view, that error is raised.
+        """
         self._raise_if_failed()
         if self._current_at == -math.inf:
             raise RuntimeError(f"{self._subject} is not loaded: read it within its with block")
@@ -116,11 +120,14 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
     @property
     def staleness_s(self) -> float:
-        """An upper bound: ``value`` has all writes that are older than this."""
+        """An upper bound on the view's lag in seconds: ``value`` includes all writes that are older than this."""
         return self._requests.transport.now() - self._current_at
 
     async def watch(self) -> AsyncIterator[T_co]:
-        """Yields ``value`` now and after changes, until the block ends. A slow loop skips to the latest."""
+        """Yields ``value`` now and after each change, until the ``with`` block ends.
+
+        A slow consumer skips to the latest value.
+        """
         while True:
             changed = self._changed
             if self._ended.is_set():
