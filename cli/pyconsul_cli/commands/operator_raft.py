@@ -32,7 +32,7 @@ def list_peers(context: Context) -> int:
 
         context.out(to_json(servers))
         return 0
-    leader_index = max((_index(server) for server in servers if server.get("Leader")), default=None)
+    leader_index = max((_index(server) for server in servers if server.get("Leader")), default=0)
     context.table([HEADER, *(_row(server, leader_index) for server in servers)])
     return 0
 
@@ -42,10 +42,11 @@ def _index(server: dict[str, Any]) -> int:
     return index if isinstance(index, int) else 0
 
 
-def _row(server: dict[str, Any], leader_index: int | None) -> tuple[str, ...]:
+def _row(server: dict[str, Any], leader_index: int) -> tuple[str, ...]:
+    """``leader_index`` is 0 if it is unknown: without a leader, or with ``-stale`` at a follower."""
     index = _index(server)
-    behind = None if leader_index is None or server.get("Leader") else leader_index - index
-    trails = "-" if behind is None else f"{behind} {'commit' if behind == 1 else 'commits'}"
+    behind = leader_index - index
+    trails = "-" if server.get("Leader") or not leader_index else f"{behind} {'commit' if behind == 1 else 'commits'}"
     return (
         str(server.get("Node", "")),
         str(server.get("ID", "")),

@@ -233,7 +233,7 @@ def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
     _print_history(context, folder, hosts)
     context.out(f"\n{token_text(folder)}\n")
     context.out(f"To use the cluster from here:  . {folder.path}/use.sh")
-    context.out(f"Its web UI:  {folder.url(next(iter(hosts)))}/ui/")
+    context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
 
 
 def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str]) -> None:

@@ -88,8 +88,9 @@ def test_list_peers_prints_the_raft_configuration(run: Run, agent: CannedAgent) 
     assert agent.requests == ["GET /v1/operator/raft/configuration?stale="]
 
 
-def test_list_peers_without_a_leader_shows_no_lag(run: Run, agent: CannedAgent) -> None:
-    servers = [{"ID": "a", "LastIndex": 56}, {"ID": "b", "LastIndex": 0}]
+@pytest.mark.parametrize("has_leader", [False, True])
+def test_list_peers_shows_no_lag_without_the_leaders_index(run: Run, agent: CannedAgent, has_leader: bool) -> None:
+    servers = [{"ID": "a", "LastIndex": 56}, {"ID": "b", "LastIndex": 0, "Leader": has_leader}]
     agent.says("GET /v1/operator/raft/configuration", {"Servers": servers})
     _, stdout, _ = run("operator", "raft", "list-peers", "-stale", environ=agent.environ)
     assert [line.split()[-2:] for line in stdout.splitlines()[1:]] == [["56", "-"], ["0", "-"]]
