@@ -25,6 +25,8 @@ def run(context: Context) -> int:
     kind = kinds[0]
     if flags.string("node") and kind != "server":
         raise CommandError("-node requires -server")
+    if (days := flags.integer("days")) < 0:
+        raise CommandError(f"-days must not be negative, but is {days}")
     domain, datacenter = flags.string("domain"), flags.string("dc")
     ca_path = flags.string("ca").replace("#DOMAIN#", domain)
     ca_key_path = flags.string("key").replace("#DOMAIN#", domain)
@@ -42,7 +44,7 @@ def run(context: Context) -> int:
     more, addresses = ([text for text in flags.strings(name) if text] for name in ("additional-dnsname", ADDRESSES))
     names, addresses = names_of_agent(kind, datacenter, domain, flags.string("node"), more, addresses)
     try:
-        made = create_certificate(certificate_pem, key_pem, flags.integer("days"), names, addresses, kind != "cli")
+        made = create_certificate(certificate_pem, key_pem, days, names, addresses, kind != "cli")
     except CertificateError as error:
         raise CommandError(str(error)) from error
     public, private = _free_names(f"{datacenter}-{kind}-{domain}")

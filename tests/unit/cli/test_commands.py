@@ -389,6 +389,12 @@ def test_environment_variables_with_windows_line_endings_are_handled(run: Run, a
     assert agent.headers[-1]["authorization"] == "Basic YTpi"
 
 
+def test_a_negative_lifetime_of_a_certificate_is_refused(run: Run, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert run("tls", "ca", "create")[0] == 0
+    assert run("tls", "cert", "create", "-client", "-days=-5") == (1, "", "-days must not be negative, but is -5\n")
+
+
 def test_only_a_ca_certificate_can_sign(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert run("tls", "ca", "create")[0] == run("tls", "cert", "create", "-client")[0] == 0
