@@ -37,7 +37,7 @@ what differs, what is added, and how that is tested.
 | --- | --- |
 | xDS and the public gRPC API | The gRPC ports are closed. Only Consul's agents [configure proxies](#service-mesh) |
 | cluster peering | `GET /v1/peerings` returns an empty list |
-| API gateways, transparent proxies, virtual IPs | Their settings are [ignored](#accepted-with-a-warning) |
+| API gateways, transparent proxies, virtual IPs | They are [accepted, but do not work](#accepted-with-a-warning) |
 | WAN federation through mesh gateways | The servers must [reach each other directly](tutorial/several-datacenters.md) |
 | the auth method `aws-iam` | It is refused. `kubernetes` and `jwt` work |
 | cloud auto-join beyond `aws`, `gce` and `k8s` | The agent logs an error. Use [`exec=`](reference/cloud-auto-join.md) |
@@ -56,7 +56,7 @@ A host that runs Envoy needs Consul's client agent, which works with pyconsul's 
 | feature | Consul's agent | pyconsul's agent | test in `compat/real_consul/` |
 | --- | --- | --- | --- |
 | Envoy sidecars with intentions and resolvers | yes | no | `test_envoy.py` |
-| terminating, ingress and mesh gateways | yes | no | `test_envoy.py` |
+| terminating and ingress gateways; mesh gateways for traffic between datacenters | yes | no | `test_envoy.py` |
 | reads of gateways' services, Connect instances and the topology | yes | yes | `test_mesh_views.py`, at a server |
 | discovery chains with routers and splitters; central defaults | yes | yes | `test_config_entries.py`, at a server |
 | DNS names under `connect.consul` and `ingress.consul` | yes | yes | `test_dns_datacenters.py`, at pyconsul's agents |
@@ -83,7 +83,8 @@ These config entries and registrations are stored, but do not work. The server's
 
 - Overwritten and deleted values [stay readable](../SECURITY.md#former-values-of-keys), by default for up to 30 days.
 - A blocking query for a missing key wakes up only when that key is created. Consul also wakes it for some other keys.
-- A session can lock at most 8,000 keys, and a JSON body can have at most 2 MiB and 20,000 values.
+- A session can lock at most 8,000 keys.
+- A JSON body can have at most 20,000 values and, except for transactions, 2 MiB.
 - A transaction or the renaming of a node is refused if it would remove more than 2,000 services, checks and sessions.
 - The transaction `[null]` counts as empty. Consul closes the connection.
 - A client agent can create a session in another datacenter. Consul's refuses that.
@@ -92,10 +93,13 @@ These config entries and registrations are stored, but do not work. The server's
 ### Agents and checks
 
 - A server that joins two voters is promoted as soon as it has caught up. Consul waits for 10 s.
+- A server whose data directory is in use refuses to start. Consul waits indefinitely.
 - When disks are full, writes fail with 503, and reads still work.
 - A clone with the name and ID of a live node [cannot change the catalog](reference/repair.md#an-agent-cannot-sync).
 - If a check's file is [damaged](reference/recovery.md#a-local-file-is-damaged), its service becomes critical.
 - A script check that times out obeys `failures_before_critical`. In Consul, it is critical at once.
+- The differences in [rate limits](reference/limits.md#differences-from-consul),
+  [metrics](reference/metrics.md#differences-from-consul) and [checks](design/agent-services.md) are listed separately.
 
 ### Addresses and TLS
 
@@ -113,7 +117,7 @@ These config entries and registrations are stored, but do not work. The server's
   services, sessions and prepared queries.
 - A level with capital letters, such as `"Deny"`, forbids what it would in lower case.
 - Rules without effect cause [a warning](reference/access-control.md#mistakes-in-rules).
-- A binding rule never matches because a [claim is missing](reference/auth-methods.md#missing-claims).
+- A binding rule never matches by a comparison with a [missing claim](reference/auth-methods.md#missing-claims).
 - Every request for a leaf certificate needs `service:write`, even if the certificate is cached.
 - Registering a service or check also needs permission for the one that it replaces, and an alias check for its target.
 - A client agent without `acl.enabled` forwards `/v1/acl/…` to the servers. Consul responds with 401.
@@ -131,6 +135,9 @@ These config entries and registrations are stored, but do not work. The server's
 
 - Commands ignore `HTTP_PROXY` and `HTTPS_PROXY`, and report a redirect to another address instead of following it.
   The agent's address may end with a slash.
+- `validate` also refuses what only the agent's start would refuse in Consul.
+- `kv import`, `kv put -base64` and `services register` write nothing if their input is malformed.
+- `operator raft list-peers -stale` works without a leader.
 - `debug` captures profiles only with `-capture=pprof`.
 - Snapshot files are readable only by their owner, because they contain the secrets of tokens.
 - `lock` kills its child when it is killed itself, or cannot renew its session within the TTL. When it is stopped or
@@ -151,9 +158,10 @@ The [HTTP reference](reference/http-api.md) describes them.
 - Changes and history: `/v1/stream`, `/v1/history`, `/v1/undo`, `/v1/erase`.
 - Operations: `/v1/status/ready`, `/v1/status/leaderless`, `/v1/operator/raft/verify`, `/v1/operator/top`,
   `/v1/openapi.json`.
-- For the web UI: `/v1/internal/acl/readable-keys`, `/v1/internal/connect/decisions`, `/v1/internal/ui/catalog-changes`,
-  `/v1/internal/ui/check-history`, `/v1/internal/ui/docker-damages`, `/v1/internal/ui/health-summary`,
-  `/v1/internal/ui/instance-search`, `/v1/internal/ui/sessions`.
+- For the cache of client agents: `/v1/internal/connect/decisions`.
+- For the web UI: `/v1/internal/acl/readable-keys`, `/v1/internal/ui/catalog-changes`, `/v1/internal/ui/check-history`,
+  `/v1/internal/ui/docker-damages`, `/v1/internal/ui/health-summary`, `/v1/internal/ui/instance-search`,
+  `/v1/internal/ui/sessions`.
 
 ### Added commands
 
@@ -172,8 +180,8 @@ The [command reference](reference/cli.md) describes them.
 - [Settings](reference/configuration.md): `http_config.allow_pages_from`, `key_history`, `primary_datacenter_confirmed`,
   `raft_skip_entries`, `raft_verification`.
 
-On a terminal, commands use colours unless `NO_COLOR` is set, suggest remedies for errors and typos, and ask before
-`kv delete -recurse` deletes all keys.
+On a terminal, commands [give hints](reference/cli.md#syntax-environment-and-output), and use colours unless `NO_COLOR`
+is set.
 
 ## How compatibility is tested
 
