@@ -72,6 +72,7 @@ def signature(name: str, function: Callable[..., Any]) -> str:
             named_only = True
             words.append("*")
         star = "*" if each.kind is each.VAR_POSITIONAL else ""
+        named_only = named_only or bool(star)
         default = "" if each.default is each.empty else f" = {each.default!r}"
         words.append(f"{star}{each.name}: {each.annotation}{default}")
     result = str(found.return_annotation).replace("AsyncIterator", "Iterator").replace("Async", "")

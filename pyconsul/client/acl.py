@@ -38,7 +38,9 @@ class AsyncAcl:
         return _token((await self._requests.put_json("/v1/acl/bootstrap")).json_object())
 
     async def put_policy(self, name: str, rules: str, *, description: str = "") -> None:
-        """Creates the ACL policy with this name, or replaces its rules and description.
+        """Creates the ACL policy with this name, or replaces it entirely.
+
+        A replaced policy that was restricted to some datacenters applies in all of them afterwards.
 
         ``rules`` is the policy's text, such as ``key_prefix "app/" { policy = "write" }``. Raises StatusError if the
         rules are invalid.

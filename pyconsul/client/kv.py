@@ -112,8 +112,9 @@ class AsyncKv:
     """Reads and writes the KV store. It is available as ``client.kv``.
 
     Values are written as bytes, or as a string that is encoded in UTF-8; other types raise TypeError. They are read as
-    bytes. By default, the leader serves reads. With ``stale=True``, any server may serve them, even without a leader,
-    but the result may be out of date.
+    bytes. By default, a read needs a leader, and includes all acknowledged writes. With ``stale=True``, a server
+    answers even without a leader, but the result may be out of date. Reading, writing or deleting a single key with an
+    empty name raises ValueError.
     """
 
     def __init__(self, requests: Requests) -> None:
@@ -158,7 +159,8 @@ class AsyncKv:
     async def cas(self, key: str, value: Value, index: int, *, flags: int = 0) -> bool:
         """Writes a key only if its modify index equals ``index`` (check-and-set).
 
-        With ``index`` 0, it writes only if the key does not exist. Returns whether the key was written.
+        With ``index`` 0, it writes only if the key does not exist. Returns whether the key was written. ``flags``
+        replaces the key's flags.
         """
         return await self._write(key, value, flags, ("cas", str(index)))
 
@@ -235,8 +237,8 @@ class AsyncKv:
         - ``cas``: the ``cas`` of a plan from ``client.kv.plan_undo``, to apply exactly that plan together with its
           ``to``.
 
-        Returns the keys that it changed. Raises StatusError if one of them is changed concurrently, or was changed
-        since the plan was made.
+        A key that did not exist at that point is deleted. Returns the keys that it changed. Raises StatusError if one
+        of them is changed concurrently, or was changed since the plan was made.
         """
         query = [("facts", ""), *_undo_query(to, recurse), *([("cas", str(cas))] if cas is not None else [])]
         response = await self._requests.send("PUT", f"/v1/undo/{key}", query)
@@ -245,7 +247,8 @@ class AsyncKv:
     async def forget(self, key: str, *, recurse: bool = False) -> None:
         """Erases the former values of a key from the key history on all servers. The current value stays.
 
-        With ``recurse``, ``key`` is a prefix. This cannot be undone.
+        With ``recurse``, ``key`` is a prefix. This cannot be undone. The erased values stay on the servers' disks until
+        later writes replace the Raft log and its snapshots.
         """
         await self._requests.send("DELETE", f"/v1/history/{key}", (("recurse", ""),) if recurse else ())
 

@@ -41,7 +41,7 @@ def put(key: str, value: Value, flags: int = 0) -> Operation:
 
 
 def cas(key: str, value: Value, index: int) -> Operation:
-    """Returns a transaction operation that writes a key by check-and-set.
+    """Returns a transaction operation that writes a key by check-and-set, and resets its flags to 0.
 
     The transaction fails unless the key's modify index equals ``index``. With 0, it fails if the key exists.
     """

@@ -28,7 +28,8 @@ DEFINITION_HELP = {
     "check.docker_container_id": "Makes this a Docker check, which runs `args` in the container with this ID.",
     "check.failures_before_critical": (
         "Number of consecutive failures after which the check becomes critical. Higher values ignore brief failures, "
-        "and detect an outage later. With 0 or unset, the first failure counts."
+        "and detect an outage later. With 0 or unset, the first failure counts. A check's very first result always "
+        "counts at once."
     ),
     "check.failures_before_warning": (
         "Number of consecutive failures after which the check becomes a warning; lower values warn sooner. It may not "
@@ -80,8 +81,9 @@ DEFINITION_HELP = {
     ),
     "check.tls_skip_verify": "Do not verify the target's TLS certificate in an HTTP, gRPC or H2PING check.",
     "check.token": (
-        "ACL token with which a client agent registers a top-level check in the catalog. It is ignored in a check "
-        "inside a service."
+        "ACL token with which a client agent registers a top-level check in the catalog. The default is the token of "
+        "the check's service or, for a check of the node, `acl.tokens.agent`. The key is ignored in a check inside a "
+        "service."
     ),
     "check.ttl": (
         "Makes this a TTL check, which becomes critical unless the application reports its status within this time. "

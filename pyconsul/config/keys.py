@@ -149,7 +149,8 @@ ADDRESS_KEYS = (
     Key(
         "addresses.https",
         STRING,
-        help="IP addresses, separated by spaces, on which the agent serves HTTPS. The default is `client_addr`.",
+        help="IP addresses or `unix://` socket paths, separated by spaces, on which the agent serves HTTPS. The "
+        "default is `client_addr`.",
     ),
     Key(
         "addresses.dns",
@@ -311,9 +312,9 @@ _TLS_SWITCHES = {
         "or `ca_path`."
     ),
     "verify_server_hostname": (
-        "Require that a server's certificate is valid for `server.DATACENTER.DOMAIN`, so that a client agent cannot "
-        "pose as a server. It implies `verify_outgoing`. Set it in `tls.internal_rpc`: in `tls.defaults` it is "
-        "refused."
+        "Require that a server's certificate is valid for `server.DATACENTER.DOMAIN`, which implies "
+        "`verify_outgoing`. To keep a client agent from posing as a server, the servers also need `verify_incoming`. "
+        "Set `verify_server_hostname` in `tls.internal_rpc`: in `tls.defaults` it is refused."
     ),
 }
 _TLS_FILES = {

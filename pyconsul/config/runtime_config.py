@@ -68,7 +68,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     zone: str = setting(
         "locality.zone",
         None,
-        "Availability zone of this node, such as `us-west-1a`, which the catalog shows in its `Locality`.",
+        "Availability zone of this node, such as `us-west-1a`, which the catalog shows in its `Locality`. It is "
+        "ignored without `locality.region`.",
     )
     datacenter: str = setting(
         "datacenter",
@@ -131,8 +132,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         "bootstrap_expect",
         0,
         "Number of servers that must have joined before a new cluster elects its first leader; use the same value on "
-        "all of them. 3 servers tolerate one failure, 5 tolerate two, and 1 is the same as `bootstrap`. With 0, the "
-        "server waits to be added to an existing cluster.",
+        "all of them. 3 servers tolerate one failure, 5 tolerate two, and 1 is the same as `bootstrap`. With 0 and "
+        "without `bootstrap`, the server waits to be added to an existing cluster.",
         flag="bootstrap-expect",
     )
     protocol: int = setting(
@@ -186,8 +187,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         "reconnect_timeout",
         "72h",
         "How long the agent tries to reconnect to a failed member of the LAN pool before it removes (reaps) it. Lower "
-        "values clear dead nodes sooner, but members must be joined again after a longer partition. With 0, a failed "
-        "member is reaped within 15 s.",
+        "values clear dead nodes sooner, with their services in the catalog, but members must be joined again after a "
+        "longer partition. With 0, a failed member is reaped within 15 s.",
     )
     reconnect_timeout_wan_seconds: float = setting(
         "reconnect_timeout_wan",
@@ -242,8 +243,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     session_ttl_min_seconds: float = setting(
         "session_ttl_min",
         "0s",
-        "Shortest TTL with which a session may be created. Lower values allow locks that are released sooner after a "
-        "crash, at the cost of more renewals. 0 means 10 s.",
+        "Shortest TTL with which this server lets a session be created; set it on all servers. Lower values allow "
+        "locks that are released sooner after a crash, at the cost of more renewals. 0 means 10 s.",
     )
     limits: Limits
     key_history: KeyHistory
@@ -258,16 +259,17 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
     default_query_seconds: float = setting(
         "default_query_time",
         "300s",
-        "How long a blocking query without a `wait` parameter waits for a change. Lower values make idle clients "
-        "repeat their requests more often. Avoid 0: such queries return at once, so their clients poll in a loop.",
+        "How long a blocking query without a `wait` parameter waits for a change. For queries that a client agent "
+        "forwards, the server's value applies. Lower values make idle clients repeat their requests more often. Avoid "
+        "0: such queries return at once, so their clients poll in a loop.",
         flag="default-query-time",
     )
     max_query_seconds: float = setting(
         "max_query_time",
         "600s",
-        "Longest time that a blocking query waits for a change, whatever its `wait` parameter asks for. Lower values "
-        "make idle clients repeat their requests more often. Avoid 0: all blocking queries return at once, so their "
-        "clients poll in a loop.",
+        "Longest time that a blocking query waits for a change, whatever its `wait` parameter asks for. For queries "
+        "that a client agent forwards, the server's value applies. Lower values make idle clients repeat their "
+        "requests more often. Avoid 0: all blocking queries return at once, so their clients poll in a loop.",
         flag="max-query-time",
     )
     discovery_max_stale_seconds: float = setting(
@@ -339,7 +341,10 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         flag="enable-local-script-checks",
     )
     enable_debug: bool = setting(
-        "enable_debug", False, "Serve the agent's CPU, heap and stack profiles over HTTP, under `/debug/pprof/`."
+        "enable_debug",
+        False,
+        "Serve the agent's CPU, heap and stack profiles over HTTP, under `/debug/pprof/`. With ACLs, they need "
+        "`operator:read`.",
     )
     disable_coordinates: bool = setting(
         "disable_coordinates",

@@ -236,7 +236,7 @@ class RaftVerification(msgspec.Struct, frozen=True, kw_only=True):
         "raft_verification.repair",
         True,
         "If this server's replicated state differs from that of a majority, save a copy of it and replace it with the "
-        "majority's. With false, the server only stops serving requests.",
+        "majority's. With false, a server that differs stops serving requests, and is not repaired.",
         live=True,
     )
 
@@ -322,8 +322,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     rpc_client_timeout_seconds: float = setting(
         "limits.rpc_client_timeout",
         "60s",
-        "Timeout of a request that the agent forwards to a server or to another datacenter, except for blocking "
-        "queries. Lower values give up on a stalled server sooner, and may abort slow requests. 0 means no timeout.",
+        "Timeout of a request that a client agent forwards to a server, or a server to another datacenter, except for "
+        "blocking queries. Lower values give up on a stalled server sooner, and may abort slow requests. 0 means no "
+        "timeout.",
         live=True,
     )
     https_handshake_seconds: float = setting(
@@ -338,8 +339,8 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
         "limits.kv_max_value_size",
         524288,
         "Maximum size of a KV value in bytes; a larger one gets status 413. Higher values, up to 63 MiB, admit writes "
-        "that take longer to replicate, and 0 admits only empty values. A client agent without this setting uses its "
-        "servers' limit if that is larger.",
+        "that take longer to replicate, and 0 admits only empty values. The limit of the agent that receives the HTTP "
+        "request applies. A client agent without this setting uses its servers' limit if that is larger.",
     )
     txn_max_req_len: int = setting(
         "limits.txn_max_req_len",
@@ -410,7 +411,8 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
     exclude_prefixes: tuple[str, ...] = setting(
         "key_history.exclude_prefixes",
         None,
-        "Prefixes of the KV keys that the key history does not record, such as `secret/`. Set it on all servers.",
+        "Prefixes of the KV keys that the key history does not record, such as `secret/`. Adding a prefix also erases "
+        "the history that was recorded for it. Set it on all servers.",
     )
     require_write: bool = setting(
         "key_history.require_write",
@@ -427,7 +429,8 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
         "http_config.block_endpoints",
         None,
         "Path prefixes of the HTTP API that this agent refuses to serve, such as `/v1/acl`. Blocking any part of "
-        "`/v1/kv/` or `/v1/health/service/` also blocks `/v1/stream`.",
+        "`/v1/kv/` or `/v1/health/service/` also blocks `/v1/stream`. Other paths to the same data, such as `/v1/txn` "
+        "and `/v1/history/`, need entries of their own.",
     )
     response_headers: Mapping[str, str] = setting(
         "http_config.response_headers",
@@ -513,7 +516,8 @@ class TlsConfig(msgspec.Struct, frozen=True, kw_only=True):
         "auto_encrypt.tls",
         False,
         "Let this client agent get its TLS certificate from the servers, which need `auto_encrypt.allow_tls`. HTTPS "
-        "uses that certificate too, unless it has a `cert_file`.",
+        "uses that certificate too, unless it has a `cert_file`. The agent verifies the servers' certificates only "
+        "with `verify_outgoing` or `verify_server_hostname`.",
     )
     auto_encrypt_dns_san: tuple[str, ...] = setting(
         "auto_encrypt.dns_san",
@@ -909,15 +913,19 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
         "Enable access control (ACLs): each request gets only the permissions of its token. Set it on all agents.",
     )
     default_policy: str = setting(
-        "acl.default_policy", "allow", "Whether to `allow` or `deny` an operation that no ACL rule of the token covers."
+        "acl.default_policy",
+        "allow",
+        "Whether to `allow` or `deny` an operation that no ACL rule of the token covers. `allow` never grants the "
+        "permissions `acl:read` and `acl:write`. Set it on all agents: the server's value applies to requests that a "
+        "client agent forwards, and the client agent's own to the rest.",
     )
     down_policy: str = setting(
         "acl.down_policy",
         "extend-cache",
         "What an agent does when it cannot resolve an ACL token because the servers, or the primary datacenter, are "
-        "unreachable. `allow` permits its requests, `deny` refuses them, and `extend-cache` keeps using expired cache "
-        "entries and denies other tokens. `async-cache` is like `extend-cache`, but never makes a request wait for "
-        "the refresh of an expired entry.",
+        "unreachable. `allow` permits the requests of any such token, even a made-up one, `deny` refuses them, and "
+        "`extend-cache` keeps using expired cache entries and denies other tokens. `async-cache` is like "
+        "`extend-cache`, but never makes a request wait for the refresh of an expired entry.",
     )
     token_ttl_seconds: float = setting(
         "acl.token_ttl",
@@ -989,7 +997,7 @@ class TelemetryConfig(msgspec.Struct, frozen=True, kw_only=True):
         "telemetry.prefix_filter",
         None,
         "Rules that select metrics by the start of their names: `+consul.raft` exports those metrics, and "
-        "`-consul.raft` drops them. The longest matching rule wins.",
+        "`-consul.raft` drops them. The longest matching rule wins. The `process_…` metrics are never dropped.",
         live=True,
     )
     prometheus_retention_seconds: float = setting(

@@ -348,7 +348,7 @@ ACL_BLOCKED = {
     (what, action): _counter(
         f"acl.blocked.{what}.{action}",
         f"How often ACLs denied a {what} {action} that this agent tried to sync to the catalog. "
-        "A rise means that its token lacks write permission.",
+        "A rise means that its token lacks write permission. Client agents only.",
     )
     for what in ("node", "service", "check")
     for action in ("registration", "deregistration")
@@ -405,7 +405,9 @@ RPC_QUERY = _counter(
 )
 QUERIES_BLOCKING = _gauge("rpc.queries_blocking", "Blocking queries that are waiting at this server. Servers only.")
 BLOCKING_WOKEN = _counter(
-    "blocking_query.woken", "Blocking queries that waited at this agent and returned because their data changed."
+    "blocking_query.woken",
+    "Blocking queries that waited at this agent and returned because their data changed. Those that a client "
+    "agent forwards, or serves from a streaming view, are not counted there.",
 )
 BLOCKING_EVALUATED = _counter(
     "blocking_query.evaluated",
@@ -454,7 +456,8 @@ SESSIONS_ACTIVE = _gauge(
 SNAPSHOT_AGE = _gauge(
     "snapshot.age_seconds",
     "Seconds since `snapshot agent` last saved a backup successfully. Far above its interval, backups are failing. "
-    "Leader only.",
+    "The metric is missing while the service `consul-snapshot` is not registered, as after a clean stop of `snapshot "
+    "agent` or with `-interval=0`. Leader only.",
 )
 
 # Gossip

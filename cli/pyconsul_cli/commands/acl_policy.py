@@ -133,7 +133,8 @@ COMMANDS = {
         sets="CSN",
         flags=(_NAME, id_flag("policy"), *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Updates the ACL policy that -id or -name selects. With both flags, -name renames the policy. Fields "
-        "that no flag sets keep their values, unless -no-merge is given.",
+        "that no flag sets keep their values, unless -no-merge is given. With -no-merge and without -rules, the "
+        "policy loses all its rules.",
         examples=("acl policy update -name app -rules @app.hcl",),
     ),
     "acl policy delete": CliCommand(

@@ -266,7 +266,8 @@ COMMANDS = {
         flags=(*FLAGS, *_COMMON),
         about="Installs the Docker network plugin as a systemd service that starts before Docker, and configures "
         "Docker to resolve container names through it. It needs root, shows all changes first, and asks for "
-        "confirmation. All flags but -yes and -root are passed on to the service. Restart Docker afterwards.",
+        "confirmation. All flags but -yes and -root are written into the service's unit file, so prefer -token-file "
+        "to -token. Restart Docker afterwards.",
         examples=("docker-network install",),
     ),
     "docker-network uninstall": CliCommand(

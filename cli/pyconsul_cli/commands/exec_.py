@@ -214,7 +214,8 @@ COMMANDS = {
         about="Runs COMMAND on all nodes, or on those that -node, -service and -tag select, and prints their output "
         "and exit codes. With -, it runs a script from stdin. Agents ignore the job unless their configuration has "
         "disable_remote_exec = false.\n\n"
-        "It exits with 2 if COMMAND fails or does not finish on a node that has acknowledged it.",
+        "It exits with 2 if COMMAND fails or does not finish on a node that has acknowledged it. Otherwise it exits "
+        "with 0, even if no node has acknowledged it.",
         examples=("exec -node='^web' uptime",),
     )
 }

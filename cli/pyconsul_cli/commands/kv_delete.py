@@ -70,7 +70,8 @@ COMMANDS = {
             Flag(
                 "forget",
                 BOOL,
-                "Also erase the values from the key history, for example those of a secret. This cannot be undone.",
+                "Also erase the values from the key history, for example those of a secret. This cannot be undone. "
+                "The values stay on the servers' disks until later writes replace the Raft log and its snapshots.",
             ),
             Flag("modify-index", UINT, "ModifyIndex that -cas expects the key to have; must be greater than 0."),
             Flag(

@@ -226,7 +226,8 @@ COMMANDS = {
                 "forget",
                 BOOL,
                 "Erase the former values of KEY on all servers instead of showing them, for example those of a "
-                "secret. The current value stays.",
+                "secret. The current value stays. The erased values stay on the servers' disks until later writes "
+                "replace the Raft log and its snapshots.",
             ),
             FORMAT_FLAG,
             Flag(
@@ -265,9 +266,10 @@ COMMANDS = {
             ),
             Flag("yes", BOOL, "Restore the keys without asking for confirmation."),
         ),
-        about="Undoes the last change or deletion of a key, or restores the state that -to names. An argument that "
-        "ends with a slash is a folder, and includes all keys below it. The command lists the keys that would change, "
-        "and asks for confirmation. If one of them is changed in the meantime, it restores nothing.",
+        about="Undoes the last change or deletion of a key, or restores the state that -to names; a key that did not "
+        "exist then is deleted. An argument that ends with a slash is a folder, and includes all keys below it. The "
+        "command lists the keys that would change, and asks for confirmation. If one of them is changed in the "
+        "meantime, it restores nothing.",
         examples=("kv undo app/dsn", "kv undo -to=2h app/", "kv undo -recurse -to=2026-12-23T14:00:00Z"),
         flags_anywhere=True,
     ),

@@ -84,7 +84,12 @@ COMMANDS = {
                 "ModifyIndex that -cas expects the key to have; 0 means that the key must not exist. Ignored without "
                 "-cas.",
             ),
-            Flag("release", BOOL, "Release the key's lock that -session holds, and write only if that succeeds."),
+            Flag(
+                "release",
+                BOOL,
+                "Release the key's lock that -session holds, and write only if that succeeds. Without DATA, the value "
+                "becomes empty.",
+            ),
             Flag("session", STRING, "ID of the session that -acquire or -release acts for."),
         ),
         about="Creates a key in the KV store, or replaces its value. DATA is the value itself, @FILE to read it from "

@@ -36,7 +36,8 @@ COMMANDS = {
         leave,
         sets="C",
         about="Makes the agent leave the cluster gracefully and shut down, so that the other members list it as left "
-        "rather than failed. A server is also removed from the Raft configuration.",
+        "rather than failed. The node and its services are removed from the catalog, and a server also from the Raft "
+        "configuration, unless it is the only one.",
         examples=("leave -http-addr=192.168.10.82:8500",),
     ),
     "force-leave": CliCommand(
@@ -47,8 +48,9 @@ COMMANDS = {
             Flag("prune", BOOL, "Remove the node from the member list, instead of listing it as left."),
             Flag("wan", BOOL, "Act on the WAN gossip pool of servers, whose members are named NODE.DATACENTER."),
         ),
-        about="Changes the gossip status of a failed member to left. Use it for a node that will not come back: one "
-        "that is still alive refutes the change and stays a member.",
+        about="Changes the gossip status of a failed member to left. The leader then removes the node and its "
+        "services from the catalog, and a server also from the Raft configuration. Use it for a node that will not "
+        "come back: one that is still alive refutes the change and stays a member.",
         examples=("force-leave docker3",),
     ),
 }

@@ -115,8 +115,8 @@ COMMANDS = {
             Flag(
                 "snapshot",
                 BOOL,
-                "Replace the target's whole state by a snapshot of the source, with sessions and locks, and print how "
-                "long that took.",
+                "Replace the target's whole state by the source's, with sessions and locks, and time that. Prompts "
+                "only if the target has KV keys.",
             ),
             Flag(
                 "agents",
@@ -155,8 +155,8 @@ COMMANDS = {
             ),
         ),
         about="Copies all keys from one running cluster to another, replicates changes until you press Enter, and "
-        "then compares both sides key by key. Either side may be Consul. Keys that only the target has are deleted, "
-        "after confirmation. If the copy is interrupted, run the same command to resume it. See "
+        "then compares both sides key by key. Either side may be Consul. The target's own keys are overwritten or "
+        "deleted, after confirmation. If the copy is interrupted, run the same command to resume it. See "
         "docs/tutorial/replace-consul.md.",
         examples=(
             "migrate -from=http://old:8500",

@@ -116,7 +116,8 @@ COMMANDS = {
         usage="FILE",
         sets="CS",
         about="Saves a snapshot of the datacenter's replicated state to FILE, and verifies it. Consul's servers can "
-        "restore it, too. Keep the file secret: it contains the secret IDs of all ACL tokens.",
+        "restore it, too. It does not include the key history. Keep the file secret: it contains the secret IDs of "
+        "all ACL tokens.",
         examples=("snapshot save backup.snap",),
     ),
     "snapshot restore": CliCommand(
@@ -124,7 +125,8 @@ COMMANDS = {
         usage="FILE",
         sets="CS",
         about="Replaces the state of all servers in the datacenter by the snapshot in FILE, without asking for "
-        "confirmation. Everything that was written after the snapshot was saved is lost.",
+        "confirmation. Everything that was written after the snapshot was saved is lost, and so is the whole key "
+        "history.",
         examples=("snapshot restore backup.snap",),
     ),
     "snapshot inspect": CliCommand(

@@ -6,7 +6,7 @@ from pyconsul.errors import PyconsulError
 
 
 class ClientError(PyconsulError):
-    """The base class of all errors of the client. Catch it to handle any of them."""
+    """The base class of the client's own exceptions. Misuse raises ValueError, TypeError or RuntimeError instead."""
 
 
 class SettingsError(ClientError):
