@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 FRONT_PAGE, INDEX = ROOT / "README.md", DOCS / "README.md"
 RENAMED = {FRONT_PAGE: "index.md", INDEX: "manual.md"}
+STYLE = ROOT / "packaging" / "site.css"
 LINKED_FILE = re.compile(r"(?<=\]\()[^)#\s]+")
 
 HELPER = "https://unpkg.com/iframe-worker/shim"
@@ -85,6 +86,7 @@ def main(target: Path = ROOT / "dist" / "site") -> int:
         folder = Path(name)
         for page in (*ROOT.glob("*.md"), *DOCS.rglob("*.md")):
             copy_page(page, folder / "pages")
+        shutil.copy(STYLE, place(STYLE, folder / "pages"))
         settings = (ROOT / "packaging" / "site.yml").read_text()
         (folder / "mkdocs.yml").write_text(f"{settings}\nnav: {json.dumps(navigation())}\n")
         command = [str(Path(sys.executable).with_name("zensical")), "build", "--strict"]

@@ -25,6 +25,8 @@ theme:
       scheme: slate
       toggle: { icon: lucide/moon, name: As the system }
 
+extra_css: [packaging/site.css]
+
 plugins: [search, offline]
 
 markdown_extensions:

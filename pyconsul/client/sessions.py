@@ -94,7 +94,7 @@ class AsyncSession:
     async def end(self) -> None:
         """Destroys the session, which releases or deletes all keys that it has locked.
 
-        If this call fails or is interrupted, the session is no longer renewed, and expires by its TTL.
+        If this call fails or is interrupted, the session is no longer renewed, and expires after twice its TTL.
         """
         session, self.id = self.id, ""  # nothing renews it from here on
         try:

@@ -10,7 +10,7 @@ FILTER_FLAGS = (
     Flag(
         "service",
         STRING,
-        "Target only nodes with a service whose name matches this regular expression.",
+        "Target only nodes with a service whose ID matches this regular expression.",
         value_name="regexp",
     ),
     Flag(
