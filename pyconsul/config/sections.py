@@ -338,9 +338,10 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     kv_max_value_size: int = setting(
         "limits.kv_max_value_size",
         524288,
-        "Maximum size of a KV value in bytes; a larger one gets status 413. Higher values, up to 63 MiB, admit writes "
-        "that take longer to replicate, and 0 admits only empty values. The limit of the agent that receives the HTTP "
-        "request applies. A client agent without this setting uses its servers' limit if that is larger.",
+        "Maximum size of a KV value in bytes, by default 512 KiB; a larger one gets status 413. Higher values, up to "
+        "63 MiB, admit writes that delay all others while they are replicated, and that every server keeps in memory. "
+        "0 admits only empty values. The limit of the agent that receives the HTTP request applies. A client agent "
+        "without this setting uses its servers' limit if that is larger.",
     )
     txn_max_req_len: int = setting(
         "limits.txn_max_req_len",
