@@ -15,7 +15,7 @@ from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.system import limits
 from pyconsul.testing.processes import blocked_ms
 from tests.kit.processes_forking import forked_agents
-from tests.support.seed_of_commit import seed
+from tests.support.seeds import seed
 
 __all__ = ["forked_agents"]
 

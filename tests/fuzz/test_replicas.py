@@ -17,7 +17,7 @@ from tests.fuzz.random_commands import COMMANDS
 from tests.fuzz.random_requests import send_requests
 from tests.fuzz.replicas import walk
 from tests.support.paths import ROOT
-from tests.support.seed_of_commit import seed
+from tests.support.seeds import seed
 
 SETTINGS = 2 * FORMAT
 """So many consecutive seeds cover all data formats, with the history of keys on and off."""

@@ -11,7 +11,7 @@ import pytest
 
 from tests.sim.agent_cluster import run_seed
 from tests.sim.agents.nemesis import FAULTS
-from tests.support import seed_of_commit
+from tests.support import seeds
 
 IN_DEFAULT_RUN = ("cut-off:follower", "hung-disk:leader")
 
@@ -34,7 +34,7 @@ def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> No
 @pytest.mark.soak
 @pytest.mark.timeout(0)
 def test_the_api_stays_correct_and_available_in_new_runs() -> None:
-    first = random.Random(seed_of_commit.seed()).randrange(10_000, 10_000_000)
+    first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
     for seed in range(first, first + len(FAULTS)):
         run_seed(seed)
 

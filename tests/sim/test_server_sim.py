@@ -18,7 +18,7 @@ from tests.sim.server_cluster import run_seed
 from tests.sim.servers import cluster as sim_cluster
 from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY
-from tests.support import seed_of_commit
+from tests.support import seeds
 
 SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
@@ -43,7 +43,7 @@ def test_invariants_hold_under_faults(first: int) -> None:
     "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(5)]
 )
 def test_invariants_hold_with_new_seeds(block: int) -> None:
-    first = random.Random(f"{seed_of_commit.seed()} {block}").randrange(10_000, 10_000_000)
+    first = random.Random(f"{seeds.seed()} {block}").randrange(10_000, 10_000_000)
     print(f"block {block}: seeds {first} to {first + 9}")
     for seed in range(first, first + 10):
         run_seed(seed)
