@@ -7,7 +7,8 @@ once, with the sources of the release NAME:
     python -m tests.releases.logs NAME
 
 A log is a walk at random through everything that commands can do to each other: names in other capitals, sessions that
-end with their node or check, transactions that fail half way, a history of keys that is cut and forgotten.
+end with their node or check, transactions that fail half way, a history of keys that is cut and forgotten. Some logs
+end with bursts that chance would not produce: a flapping check, and rapid writes while the clock is set back.
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Configuration, Entry, H
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import with_header
+from pyconsul.state.history import PACE_MAX, QUICK_MS
+from pyconsul.state.status_history import CHANGES_MAX
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
 
@@ -61,6 +64,7 @@ class Walk:
         yield c.encode(c.Register(Node("", "server", "10.0.0.1", "dc1")))
         yield c.encode(c.FormatSet(FORMAT, RELEASES[FORMAT]))
         yield c.encode(c.HistoryKeep(True, at=BEGIN_MS))
+        yield c.encode(self._timeline())
         makers = [
             *[self._register] * 5, *[self._transaction] * 5, *[self._key] * 4, *[self._session] * 3, self._deregister,
             self._operator, self._access, self._mesh, self._history,
@@ -68,6 +72,9 @@ class Walk:
         for number in range(ENTRIES):
             author = msgspec.msgpack.encode(Author(self._id("d"), self._choose(["", "deploy"]), "10.0.0.9"))
             yield with_header(c.encode(self._choose(makers)()), self._choose([author, b""]), BEGIN_MS + number)
+        for burst in (self._flapping_check, self._rapid_writes, self._repeated_links):
+            if self._random.random() < 0.2:
+                yield from (with_header(c.encode(command), b"", at) for command, at in burst(BEGIN_MS + ENTRIES))
 
     def _spelled(self, *names: str) -> str:
         name = self._choose(names)
@@ -160,12 +167,37 @@ class Walk:
         trim = c.HistoryTrim(self._name(), self._index(), BEGIN_MS + ENTRIES)
         return self._choose([keep, c.HistoryForget(self._name(), self._choose([True, False])), exclude, trim])
 
+    # Bursts: commands with their times
+
+    def _flapping_check(self, at: int) -> Iterator[tuple[c.Command[Any], int]]:
+        """More changes than the status history keeps."""
+        node, service = Node("", "flapping", "10.0.0.3", "dc1"), Service("flapping", "s", "web")
+        for number in range(CHANGES_MAX + 2):
+            check = Check("flapping", "c", "check", "critical" if number % 2 else "passing", service_id="s")
+            yield c.Register(node, service, [check]), at + number
+
+    def _rapid_writes(self, at: int) -> Iterator[tuple[c.Command[Any], int]]:
+        """The history coalesces them, except across a clock that is set back far enough."""
+        name = self._name()
+        for number in range(PACE_MAX + 3):
+            yield c.KVSet(name, b"%d" % number, 0), at + number
+        yield c.KVSet(name, b"earlier", 0), at - self._choose([1, QUICK_MS])
+
+    def _repeated_links(self, at: int) -> Iterator[tuple[c.Command[Any], int]]:
+        """Changes a role that links to a policy twice."""
+        yield c.AclSet(Policy("p4", "twice")), at
+        for policies in (["p4", "p4"], ["p4"]):
+            yield c.AclSet(Role("r4", "twice", policies=policies)), at
+
     # The rest
+
+    def _timeline(self) -> c.Command[Any]:
+        return c.TimelineSet(self._id("e"), self._choose([True, False]))
 
     def _operator(self) -> c.Command[Any]:
         return self._choose([
             c.TombstoneReap(self._index()), c.AutopilotConfigSet({"MinQuorum": self._index()}, self._choose([-1, 0])),
-            c.CoordinateBatch([(self._spelled("n", "m"), [0.5] * 8, 1.5, 0.0, 1e-5)]),
+            c.CoordinateBatch([(self._spelled("n", "m"), [0.5] * 8, 1.5, 0.0, 1e-5)]), self._timeline(),
         ])  # fmt: skip
 
     def _access(self) -> c.Command[Any]:

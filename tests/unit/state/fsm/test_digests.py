@@ -62,7 +62,7 @@ def test_a_missing_row_changes_the_hash_of_its_table_alone() -> None:
                 store.parts[kind].load(rows[:-1])
                 assert [name for name, found in hashes(store).items() if found != whole[name]] == [TABLES[kind]]
                 seen.add(kind)
-    not_in_walks = {"history-settings", "foreign-records", "timeline", "check-changes", "service-losses"}
+    not_in_walks = {"history-settings", "foreign-records"}
     assert {TABLES[kind] for kind in seen} >= set(TABLES.values()) - not_in_walks
 
 
