@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from compat.docker_engine.engine import Engine, engines_on
-from tests.kit.processes import LOG_TAIL_LINES, wait_for
+from tests.kit.processes import LOG_TAIL_LINES, wait_for, wait_for_log
 from tests.support import tutorial
 from tests.support.tutorial import Host
 
@@ -58,7 +58,7 @@ class PluginHost:
         with self._log.open("ab") as log:
             command = [*tutorial.console_script(), "docker-network", "-log-level=DEBUG", *self.flags]
             self._helper = self._start("helper", command, log)
-        wait_for(f"the plugin of {self.host.name} is ready", lambda: self.log().count(READY) > starts)
+        wait_for_log(self, READY, count=starts + 1)
 
     def start_inside(self, name: str, command: Sequence[str]) -> subprocess.Popen[bytes]:
         """A program of the host in the network of its container."""

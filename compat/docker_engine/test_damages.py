@@ -8,7 +8,7 @@ import pytest
 
 from compat.docker_engine import store
 from compat.docker_engine.engine import Engine
-from tests.kit.processes import wait_for
+from tests.kit.processes import wait_for, wait_for_log
 
 DAMAGED = 2
 FLAGS = "-flags=3304740253564472344"
@@ -32,7 +32,7 @@ def test_an_engine_starts_again_once_a_half_deleted_network_is_gone(engines: lis
 
     other.start()
     assert wait_for("it crashes", other.ended) == 2
-    assert "panic: runtime error" in other.log()
+    wait_for_log(other, "panic: runtime error")
     assert running.networks() == set()
     assert "prod_net was removed only halfway" in check(running).stdout
 

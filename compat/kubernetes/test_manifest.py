@@ -14,7 +14,7 @@ import pytest
 from compat.docker_engine.conftest import image
 from compat.kubernetes.api_server import ApiServer
 from compat.kubernetes.node import Node, one_node
-from tests.kit.processes import wait_for
+from tests.kit.processes import wait_for, wait_for_log
 from tests.support.paths import ROOT
 
 yaml = pytest.importorskip("yaml", reason="PyYAML is not installed (extra compat-test)")
@@ -101,7 +101,7 @@ def test_the_manifest_runs_on_a_real_node(node: Node) -> None:
     print(f"rolling update: {len(stored)} writes succeeded, {len(failed)} failed", *failed)
     assert len(failed) <= 3, "only a write that is on its way when a leader stops may fail"
     assert before.isdisjoint(addresses(node))
-    wait_for("probes admit the last pod", lambda: "pyconsul-0 has moved" in node.run("kubectl", "logs", "pyconsul-2"))
+    wait_for_log(lambda: node.run("kubectl", "logs", "pyconsul-2"), "pyconsul-0 has moved")
 
     wait_for("the budget allows an eviction", lambda: not evict(node, "pyconsul-1"))
     assert "disruption budget" in evict(node, "pyconsul-2")

@@ -19,7 +19,7 @@ import pytest
 from compat.real_consul.fleet import KEY, XDS, client_agent, connect, is_reached
 from compat.real_consul.proxy_configuration import CLUSTERS, ENDPOINTS, LISTENERS, LOCAL, configuration
 from pyconsul.rpc.wire.grpc_server import STREAMS_MAX
-from tests.kit.processes import AgentProcess, wait_for
+from tests.kit.processes import AgentProcess, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -90,7 +90,7 @@ def test_a_consul_agent_can_have_more_subscriptions_than_one_connection_holds(
     names = [f"name{number}" for number in range(STREAMS_MAX + 100)]
     with ThreadPoolExecutor(30) as threads:
         assert not any(threads.map(instances, names))
-    assert "limit=grpc.streams" in server.log()
+    wait_for_log(server, "limit=grpc.streams")
     for name in (names[0], names[-1]):
         entry = {"Node": "external", "Address": "127.0.0.1", "Service": {"Service": name}}
         assert server.request("PUT", "/v1/catalog/register", json.dumps(entry).encode()).status == 200

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from compat.real_consul.fleet import KEY, client_agent, connect, is_reached
-from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, create_certificates, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, create_certificates, wait_for, wait_for_log
 from tests.support.rpc_tls import SETTINGS
 from tests.support.shifted_clock import ShiftedClock
 
@@ -160,7 +160,7 @@ def test_a_fleet_of_consul_agents_outlives_its_certificates_and_roots(fleet: Fle
         server.start()
     wait_for("the fleet works after an outage", lambda: works(fleet), 180)
     for agent in fleet.agents[:2]:
-        assert "client certificate has expired" in agent.log()
+        wait_for_log(agent, "client certificate has expired")
 
 
 def test_after_a_migration_certificates_have_higher_indexes_than_consuls(start: Callable[..., AgentProcess]) -> None:

@@ -17,7 +17,7 @@ from compat.real_consul.conftest import Start
 from compat.real_consul.consul_release import Old
 from compat.real_consul.fleet import client_agent
 from pyconsul.state.archive.preview import problems_in_consul, restore_warnings
-from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, new_token, run_command, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, new_token, run_command, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -117,7 +117,8 @@ def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, 
     done = run_command("snapshot", "restore", f"-token={MANAGEMENT}", str(file), address=new.address)
     warnings = restore_warnings(io.BytesIO(file.read_bytes()))
     assert (done.returncode, done.stderr) == (0, "".join(f"Warning: {warning}\n" for warning in warnings))
-    assert "1 ChunkingState" in warnings[0] and warnings[0] in new.log()
+    assert "1 ChunkingState" in warnings[0]
+    wait_for_log(new, warnings[0])
     assert ((intentions(new), decisions(new)), denials(new)) == (before, denied)
     signs(new, "second")
 
@@ -207,4 +208,4 @@ def test_tokens_and_warnings_come_from_other_datacenters(start: Start, old_consu
     wait_for("dc3 is reached", lambda: call_api(new, "GET", "/v1/catalog/nodes?dc=dc3"))
     answer = new.request("PUT", "/v1/snapshot?dc=dc3", old.request("GET", "/v1/snapshot").body)
     assert "ChunkingState" in answer.headers["x-pyconsul-warnings"]
-    wait_for("the warning is in the log of dc3", lambda: "ChunkingState" in other.log())
+    wait_for_log(other, "ChunkingState")

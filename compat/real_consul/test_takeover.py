@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for
+from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -90,6 +90,6 @@ def test_a_server_does_not_start_empty_on_consuls_data_directory(
         stack.callback(new.close)
         new.start(wait=False)
         assert new.wait_exit() == 1
-        assert "holds the data of a Consul server" in new.log() and "pyconsul migrate" in new.log()
+        wait_for_log(new, "holds the data of a Consul server", "pyconsul migrate")
         old.start()
         wait_for("Consul has its key", lambda: old.request("GET", "/v1/kv/precious?raw").body == b"1")

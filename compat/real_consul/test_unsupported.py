@@ -10,7 +10,7 @@ import pytest
 
 from compat.real_consul.conftest import Start
 from compat.real_consul.fleet import client_agent
-from tests.kit.processes import MANAGEMENT, PYCONSUL, call_api, run_command, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, call_api, run_command, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -49,4 +49,5 @@ def test_commands_at_a_client_agent_print_the_warning_and_servers_log_it(tmp_pat
             done = run_command(*words, address=client.address)
             assert done.returncode == 0 and done.stderr.startswith(f"Warning: {warning}"), done
         logged = (primary, OF_ENTRY), (server, OF_ENTRY), (server, OF_SERVICE), (client, OF_SERVICE)
-        wait_for("all have logged it", lambda: all(warning in agent.log() for agent, warning in logged))
+        for agent, warning in logged:
+            wait_for_log(agent, warning)

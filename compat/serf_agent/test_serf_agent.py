@@ -23,6 +23,7 @@ from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.queries import QueryOptions
 from pyconsul.gossip.timings import LAN, Timings
 from pyconsul.system.clock import SystemClock, seeded_random
+from tests.kit.processes import wait_for_log
 
 SERF = shutil.which("serf")
 pytestmark = [
@@ -161,7 +162,7 @@ async def test_serf_joins_our_pool_and_messages_pass_both_ways(caplog: pytest.Lo
         lambda: ("from-serf", b"their payload") in [(event.name, event.payload) for event in pair.events],
         "their event reaches us",
     )
-    await eventually(lambda: "user-event: from-us" in agent.log.read_text(), "our event reaches them")
+    await asyncio.to_thread(wait_for_log, agent.log, "user-event: from-us", deadline_s=40.0)
 
     pool.set_tags({"role": "changed"})
     await agent.run("tags", "-set", "color=blue")

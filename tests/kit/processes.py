@@ -13,6 +13,7 @@ any other layout    ``agent_at`` on an ``AddressBlock``, in ``closing_agents``
 ACLs and TLS        ``acl_flags``, ``new_token``, ``create_certificates``
 requests            ``call_api``, ``json_or_none``; ``AgentProcess.request`` for the status and the headers
 commands            ``command_output``; ``run_command`` if it may fail; ``running`` for any program in the background
+logs                ``wait_for_log``; ``AgentProcess.log`` only for what must not be there
 faults              an agent's ``kill9`` and ``pause``; in tests/support, netns.py, wan.py, shifted_clock.py
 
 Agents are forked where that is possible (processes_forking.py), so a cluster of its own costs a test little.
@@ -22,14 +23,16 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from pyconsul.testing.processes import (
     CLOCK,
+    DEADLINE_S,
     HTTP_PORT,
     LOG_TAIL_LINES,
     POLL_EVERY_S,
@@ -51,12 +54,55 @@ __all__ = [
     "CLOCK", "HTTP_PORT", "LOG_TAIL_LINES", "MANAGEMENT", "POLL_EVERY_S", "PYCONSUL", "AddressBlock", "AgentProcess",
     "Cluster", "Response", "WaitedTooLong", "acl_flags", "agent_at", "call_api", "closing_agents", "command_output",
     "cpu_seconds", "create_certificates", "json_or_none", "memory_bytes", "new_token", "raft_stats", "request",
-    "run_command", "running", "sees", "wait_for", "wan_members", "whole_cluster",
+    "run_command", "running", "sees", "wait_for", "wait_for_log", "wan_members", "whole_cluster",
 ]  # fmt: skip
 
 MANAGEMENT = "11111111-2222-3333-4444-555555555555"
 """The secret of the token that may do everything."""
 TIMEOUT_SECONDS = 30.0
+
+
+class HasLog(Protocol):
+    """An agent, a container or another process whose output is kept."""
+
+    def log(self) -> str: ...
+
+
+def wait_for_log(
+    source: HasLog | Path | Callable[[], str],
+    *expected: str | re.Pattern[str],
+    count: int = 1,
+    deadline_s: float = DEADLINE_S,
+) -> str:
+    """Waits until a log has each text or pattern at least ``count`` times, and returns the whole log.
+
+    Agents write their log from a thread, so a line can appear after the response to the request that caused it.
+    Lines keep their order: to show that one is absent, wait for a later one, and search the result.
+
+    ``source`` is a process, a file, or a function that reads the log. Raises WaitedTooLong.
+    """
+    assert expected, "nothing to wait for"
+    log, missing = "", list(expected)
+
+    def occurrences(each: str | re.Pattern[str]) -> int:
+        return log.count(each) if isinstance(each, str) else len(each.findall(log))
+
+    def has_all() -> bool:
+        nonlocal log, missing
+        if isinstance(source, Path):
+            log = source.read_text(errors="replace")
+        else:
+            log = source() if callable(source) else source.log()
+        missing = [each for each in expected if occurrences(each) < count]
+        return not missing
+
+    try:
+        wait_for(f"the log of {getattr(source, 'name', 'the process')} has all expected lines", has_all, deadline_s)
+    except WaitedTooLong as error:
+        lines = [str(error), *(f"missing: {each!r}, found {occurrences(each)} of {count} times" for each in missing)]
+        lines += ["--- the end of the log", *log.splitlines()[-LOG_TAIL_LINES:]]
+        raise WaitedTooLong("\n".join(lines)) from None
+    return log
 
 
 def agent_at(

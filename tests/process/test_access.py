@@ -17,6 +17,7 @@ from tests.kit.processes import (
     new_token,
     request,
     wait_for,
+    wait_for_log,
     whole_cluster,
 )
 from tests.support.permissions_table import IDS, SITE, TABLE, TOKENS, complaint, with_ids
@@ -90,7 +91,7 @@ def test_a_revoked_token_stops_working_everywhere_and_a_client_agent_lasts_witho
         client.start()
         found = "/v1/catalog/service/web-of-a-file"
         wait_for("the token of the file was used", lambda: server.request("GET", found).json())
-        wait_for("the other one is refused", lambda: "Registration of service without-token blocked" in client.log())
+        wait_for_log(client, "Registration of service without-token blocked")
         registered = client.request("PUT", "/v1/agent/service/register", b'{"Name": "web"}', token=secret)
         assert registered.status == 200, registered
         wait_for("the catalog has the service", lambda: server.request("GET", "/v1/catalog/service/web").json())

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, wait_for, wait_for_log, whole_cluster
 
 pytestmark = pytest.mark.slow
 
@@ -30,12 +30,13 @@ def test_a_moved_server_votes_and_the_clone_of_a_paused_one_does_not(tmp_path: P
         first.terminate()
         moved = start_copy(cluster, first, 4)
         accepted = f"{first.name} has moved to {moved.address}:"
-        wait_for("the probes admit it", lambda: accepted in leader.log() and accepted in second.log())
+        wait_for_log(leader, accepted)
+        wait_for_log(second, accepted)
         voters = {leader.address, second.address, moved.address}
         wait_for("Raft has its new address", lambda: voter_hosts(leader) == voters)
 
         second.pause()
         clone = start_copy(cluster, second, 5)
-        wait_for("the leader refuses the clone", lambda: "its old address accepts connections" in leader.log())
+        wait_for_log(leader, "its old address accepts connections")
         moved.kv_put("key", b"committed by the leader and the moved server")
         assert voter_hosts(leader) == voters and not clone.leader_address()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for
+from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for, wait_for_log
 
 
 def register(agent: AgentProcess, **definition: object) -> None:
@@ -131,8 +131,8 @@ def test_configuration_files_register_services_and_checks(tmp_path: Path) -> Non
         stored.touch()
         file.write_text(web)
         agent.signal(signal.SIGHUP)
-        wait_for("the broken disk is told", lambda: "Reload config failed" in agent.log())
-        assert "check the disk" in agent.log() and {"web", "by-http"} <= services(agent), "the agent goes on"
+        wait_for_log(agent, "Reload config failed", "check the disk")
+        assert {"web", "by-http"} <= services(agent), "the agent goes on"
         stored.unlink()
         aside.rename(stored)
 
@@ -167,5 +167,5 @@ def test_a_bad_definition_is_refused_at_the_start(tmp_path: Path, refused: str, 
         agent.arguments += ["-hcl", refused]
         agent.start(wait=False)
         assert agent.wait_exit() == 1
-        assert f'Error starting agent: error="{why}"' in agent.log()
+        wait_for_log(agent, f'Error starting agent: error="{why}"')
     cluster.assert_no_tracebacks()

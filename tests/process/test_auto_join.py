@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import Cluster, run_command, wait_for
+from tests.kit.processes import Cluster, run_command, wait_for, wait_for_log
 from tests.support import loopback_only
 from tests.support.clouds import AWS_ENTRY, aws, cloud, run_instance
 
@@ -33,8 +33,7 @@ def test_servers_form_a_cluster_without_revealing_cloud_credentials(aws, tmp_pat
             run_instance(ec2, agent.address, "server")
             agent.start()
         wait_for("both vote", lambda: first.voters() == {first.name, second.name})
-        wait_for("the command fails", lambda: "discover-exec: sh: exit status 1" in first.log())
-        assert "Cannot discover address" in first.log() and "unknown provider os" in first.log()
+        wait_for_log(first, "discover-exec: sh: exit status 1", "Cannot discover address", "unknown provider os")
 
         archive = tmp_path / "debug"
         words = ("-capture=agent", "-capture=host", "-duration=10s", "-interval=5s", f"-output={archive}")
@@ -56,7 +55,7 @@ def test_bootstrap_finds_the_cluster_and_wan_has_its_own_port(tmp_path: Path) ->
         emptied.start(wait=False)
         remote.start()
         wait_for("the second server has the data", lambda: emptied.kv_get("a", "stale") == b"1")
-        assert "Existing Raft peers reported by server" in emptied.log()
+        wait_for_log(emptied, "Existing Raft peers reported by server")
         wait_for("dc2 is known", lambda: first.request("GET", "/v1/catalog/datacenters").json() == ["dc1", "dc2"])
 
         for entry in (f"exec=touch%20{tmp_path}/ran", "provider=aws"):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.config.deprecated import MOVED
-from tests.kit.processes import Cluster, create_certificates, wait_for
+from tests.kit.processes import Cluster, create_certificates, wait_for, wait_for_log
 
 FOLDER = Path(__file__).parent / "data" / "consul.d"
 VERIFY = ("incoming", "incoming_https", "incoming_rpc", "outgoing", "server_hostname")
@@ -89,5 +89,5 @@ def test_deprecated_configuration_keys_take_effect(tmp_path: Path) -> None:
         agent = cluster.agents[0]
         assert agent.request("GET", "/consul/").status == 200
         for name in flat:
-            assert f"The '{name}' field is deprecated." in agent.log()
+            wait_for_log(agent, f"The '{name}' field is deprecated.")
     cluster.assert_no_tracebacks()

@@ -10,7 +10,7 @@ import pytest
 
 from pyconsul.net.frames import RPC_PROTOCOL, frame
 from pyconsul.server.rpc_methods import STATUS_PEERS
-from tests.kit.processes import HTTP_PORT, Cluster, wait_for
+from tests.kit.processes import HTTP_PORT, Cluster, wait_for_log
 
 RPC_PORT = 8300
 SOFT, HARD = 230, 300
@@ -27,7 +27,7 @@ def test_idle_http_clients_leave_room_for_other_servers(tmp_path: Path) -> None:
         cluster.start()
         idle = [socket.create_connection((agent.address, HTTP_PORT), 30.0) for _ in range(HARD)]
         try:
-            wait_for("HTTP clients are refused", lambda: "too many open files" in agent.log())
+            wait_for_log(agent, "too many open files")
             with socket.create_connection((agent.address, RPC_PORT), 30.0) as peer:
                 peer.sendall(bytes([RPC_PROTOCOL]) + frame(msgspec.msgpack.encode([1, STATUS_PEERS.name, b""])))
                 assert peer.recv(4096)
@@ -54,7 +54,7 @@ def test_idle_connections_leave_file_descriptors_for_the_log(tmp_path: Path) -> 
             for connection in [kept, *idle]:
                 connection.close()
         assert agent.running
-        assert "too many open files" in agent.log()
-        assert agent.log().count("too many open files") < 20, "it is not told for each connection"
+        log = wait_for_log(agent, "too many open files")
+        assert log.count("too many open files") < 20, "it is not told for each connection"
         agent.kv_put("afterwards", b"1")
         cluster.assert_no_tracebacks()

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, raft_stats, wait_for
+from tests.kit.processes import AgentProcess, Cluster, raft_stats, wait_for, wait_for_log
 
 FAULTY = (sys.executable, str(Path(__file__).with_name("faulty_agent.py")))
 SMALL_MIB = 24
@@ -98,12 +98,12 @@ class TestFullDisk:
         for consistency in ("", "consistent", "stale"):
             assert agent.kv_get("before", consistency) == b"1"
             assert agent.kv_get("refused", consistency) is None
-        assert "no space left on device" in agent.log()
+        wait_for_log(agent, "no space left on device")
         assert agent.request("GET", "/v1/status/ready").body == b"This server's disk is full."
         ballast.unlink()
         wait_for("it is ready without a write", lambda: agent.request("GET", "/v1/status/ready").status == 200)
         wait_for("writes are accepted again", lambda: agent.request("PUT", "/v1/kv/after", b"1").status == 200)
-        assert "there is space on the device again" in agent.log()
+        wait_for_log(agent, "there is space on the device again")
         agent.kill9()
         agent.start()
         agent.wait_for_leader()
@@ -136,7 +136,7 @@ class TestFullDisk:
                 # The log has room ahead, so the disk is not felt to be full at once.
                 wait_for("another server leads", lambda: written(other) and cluster.leader() is not full, 60.0)
                 wait_for("writing works again", lambda: written(other), 60.0)
-                assert "a server with free disk space" in full.log()
+                wait_for_log(full, "a server with free disk space")
                 for number in range(20):
                     other.kv_put(f"after/{number}", b"1")
                 assert full.kv_get("after/19", "consistent") == b"1"

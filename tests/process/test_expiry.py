@@ -36,6 +36,7 @@ from tests.kit.processes import (
     closing_agents,
     new_token,
     wait_for,
+    wait_for_log,
 )
 from tests.support.identity_provider import Issuer, Provider
 from tests.support.shifted_clock import ShiftedClock
@@ -395,7 +396,8 @@ def log_files(site: ShiftedAgents, name: str):
         before = files()[-1]
         yield DAY
         call_api(site.server, "PUT", "/v1/agent/service/register", {"Name": service})
-        wait_for("a new file has the line", lambda: files()[-1] != before and service in files()[-1].read_text())
+        wait_for("there is a new file", lambda: files()[-1] != before)
+        wait_for_log(lambda: files()[-1].read_text(), service)
 
     first = files()
     for day in range(3):

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul.system.failures import UNEXPECTED
-from tests.kit.processes import AgentProcess, Cluster, wait_for
+from tests.kit.processes import AgentProcess, Cluster, wait_for_log
 from tests.support import failing_agent
 from tests.support.failing_agent import CAUSE
 
@@ -45,9 +45,9 @@ def test_a_failure_ends_the_process_without_a_leave_whatever_the_shutdown_does(s
     agent = start(fault)
     agent.signal(signal.SIGUSR2)
     assert agent.wait_exit() == 1
-    assert CAUSE in agent.log()
-    assert "starting leave" not in agent.log()
-    assert ("takes too long" in agent.log()) == (fault in ("stop-hangs", "stop-blocks"))
+    log = wait_for_log(agent, CAUSE)
+    assert "starting leave" not in log
+    assert ("takes too long" in log) == (fault in ("stop-hangs", "stop-blocks"))
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")
@@ -55,14 +55,14 @@ def test_an_uncaught_exception_without_memory_ends_the_process(start: Start) -> 
     agent = start("no-memory")
     agent.signal(signal.SIGUSR2)
     assert agent.wait_exit() == 1
-    assert "the agent cannot go on, and stops: error=MemoryError" in agent.log()
+    wait_for_log(agent, "the agent cannot go on, and stops: error=MemoryError")
 
 
 @slow
 def test_an_uncaught_exception_of_a_callback_is_only_logged(start: Start) -> None:
     agent = start("callback")
     agent.signal(signal.SIGUSR2)
-    wait_for("it is logged", lambda: UNEXPECTED in agent.log() and CAUSE in agent.log())
+    wait_for_log(agent, UNEXPECTED, CAUSE)
     agent.kv_put("a", b"1")
     assert agent.kv_get("a") == b"1"
 
@@ -71,8 +71,7 @@ def test_an_uncaught_exception_of_a_callback_is_only_logged(start: Start) -> Non
 def test_a_failure_interrupts_the_start(start: Start, fault: str) -> None:
     agent = start(fault)
     assert agent.wait_exit() == 1
-    assert CAUSE in agent.log()
-    assert "Exit code: code=1" in agent.log()
+    wait_for_log(agent, CAUSE, "Exit code: code=1")
 
 
 @pytest.mark.parametrize("by", ["signal", pytest.param("http", marks=slow)])
@@ -83,5 +82,4 @@ def test_a_failure_interrupts_a_leave(start: Start, by: str) -> None:
     else:
         assert agent.request("PUT", "/v1/agent/leave").status == 500
     assert agent.wait_exit() == 1
-    assert CAUSE in agent.log()
-    assert "Exit code: code=1" in agent.log()
+    wait_for_log(agent, CAUSE, "Exit code: code=1")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, Response, request, run_command, wait_for
+from tests.kit.processes import AgentProcess, Cluster, Response, request, run_command, wait_for, wait_for_log
 
 UNKNOWN_SESSION = "11111111-2222-3333-4444-555555555555"
 LIMIT = 524288
@@ -210,7 +210,8 @@ class TestDisk:
         agent.start()
         agent.wait_for_leader()
         assert all(agent.kv_get(f"k{number}") == b"v" * 100 for number in range(20))
-        assert agent.log().count("removed an incomplete write") == 1
+        removed = "removed an incomplete write"
+        assert wait_for_log(agent, removed).count(removed) == 1
 
     def test_damage_in_the_middle_refuses_the_start(self, one_server: Cluster) -> None:
         agent = agent_of(one_server)
@@ -282,7 +283,7 @@ class TestStartRefused:
         second.arguments.append("-dns-port=-1")  # which the first one has, too
         second.start(wait=False)
         assert second.wait_exit() == 1
-        assert f"listen tcp {first.address}:8500: bind: address already in use" in second.log()
+        wait_for_log(second, f"listen tcp {first.address}:8500: bind: address already in use")
 
     def test_bind_address_of_another_host(self, shared_server: Cluster) -> None:
         agent = shared_server.add(shared_server.new_agent(4))
@@ -325,18 +326,17 @@ class TestStartRefused:
         nobody = shared_server.block.address(99)
         agent = shared_server.add(shared_server.new_agent(6, ["-join", nobody]))
         agent.start()
-        wait_for("the failure is told", lambda: f"Failed to join {nobody}" in agent.log())
-        assert "Join cluster failed, will retry" in agent.log()
+        wait_for_log(agent, f"Failed to join {nobody}", "Join cluster failed, will retry")
 
 
 class TestLife:
     def test_signals_end_a_server_with_exit_code_one(self, one_server: Cluster) -> None:
         agent = agent_of(one_server)
         assert agent.interrupt() == 1
-        assert "Caught: signal=interrupt" in agent.log()
+        wait_for_log(agent, "Caught: signal=interrupt")
         agent.start()
         assert agent.terminate() == 1
-        assert "Caught: signal=terminated" in agent.log()
+        wait_for_log(agent, "Caught: signal=terminated")
         agent.start()
         agent.wait_for_leader()
         agent.kv_put("after-signals", b"1")
@@ -402,8 +402,7 @@ class TestReplication:
             wait_for(f"{away.name} has everything", lambda: away.kv_get("many/329", "stale") == b"x" * 200)
             keys = away.request("GET", "/v1/kv/many/?keys&stale").json()
             assert keys == [f"many/{number:03}" for number in range(330)]
-            received = [line for line in away.log().splitlines() if "snapshot" in line.lower()]
-            assert received, "nothing in the log says that a snapshot came"
+            wait_for_log(away, "Installed remote snapshot")
             wait_for(f"{away.name} writes", lambda: away.request("PUT", "/v1/kv/back", b"1").body.strip() == b"true")
             cluster.assert_no_tracebacks()
 

@@ -12,7 +12,7 @@ import pytest
 import pyconsul
 from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.formats import FORMAT_5
-from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, wait_for_log
 from tests.releases.released import RELEASES, Release
 
 pytestmark = pytest.mark.slow
@@ -78,7 +78,8 @@ def test_commands_and_the_log_show_the_way_back_at_each_step_of_an_upgrade(tmp_p
             server.arguments += NO_DELAY
             server.restart()
         wait_for("format 5", lambda: shown("closed to versions before 0.4.0", first))
-        wait_for("both logs", lambda: closed in first.log() and closed in second.log())
+        wait_for_log(first, closed)
+        wait_for_log(second, closed)
     cluster.assert_no_tracebacks()
 
 

@@ -8,7 +8,16 @@ from typing import Any
 import pytest
 
 from pyconsul.formats import FORMAT_2, FORMAT_3
-from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, json_or_none, run_command, wait_for, whole_cluster
+from tests.kit.processes import (
+    PYCONSUL,
+    AgentProcess,
+    Cluster,
+    json_or_none,
+    run_command,
+    wait_for,
+    wait_for_log,
+    whole_cluster,
+)
 from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
@@ -45,7 +54,7 @@ def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tm
         third.wait_until_serving()
         assert third.request("PUT", f"/v1/agent/join/{first.address}").status == 200
         wait_for("a server that has joined has it", lambda: history_of(third) == known)
-        wait_for("it came with a snapshot", lambda: "Installed remote snapshot" in third.log())
+        wait_for_log(third, "Installed remote snapshot")
         assert "Keys brought back: 300" in run_command("kv", "undo", "-yes", "app/", address=third.address).stdout
         assert folder(first) == before
 

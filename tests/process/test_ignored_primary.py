@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.kit.processes import PYCONSUL, AddressBlock, agent_at, run_command, wait_for
+from tests.kit.processes import PYCONSUL, AddressBlock, agent_at, run_command, wait_for, wait_for_log
 from tests.releases.released import RELEASES
 
 pytestmark = pytest.mark.slow
@@ -71,7 +71,7 @@ def entries(agent):
 
 
 def assert_own_primary(agent, primary, names):
-    wait_for("the log warns", lambda: NOT_IN_FORCE in agent.log())
+    wait_for_log(agent, NOT_IN_FORCE)
     write_entry(agent, agent.name)
     assert entries(agent) == names | {agent.name}
     assert entries(primary) == {"theirs"}

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from pyconsul.agent.inherited_settings import ONLY_SERVERS_TRANSLATE
-from tests.kit.processes import Cluster, run_command
+from tests.kit.processes import Cluster, run_command, wait_for_log
 
 pytestmark = pytest.mark.slow
 
@@ -45,5 +45,7 @@ def test_a_client_agent_keeps_its_own_limit_even_if_that_is_the_default(agents):
 
 
 def test_the_log_and_doctor_name_a_client_agent_that_does_not_translate_addresses(agents):
-    assert [agent.log().count(ONLY_SERVERS_TRANSLATE) for agent in agents] == [0, 1, 0]
+    server, plain, explicit = agents
+    assert wait_for_log(plain, ONLY_SERVERS_TRANSLATE).count(ONLY_SERVERS_TRANSLATE) == 1
+    assert ONLY_SERVERS_TRANSLATE not in server.log() + explicit.log()
     assert "have translate_wan_addrs, but not plain:" in run_command("doctor", address=agents[0].address).stdout

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.kit.processes import Cluster, run_command, wait_for, wan_members, whole_cluster
+from tests.kit.processes import Cluster, run_command, wait_for, wait_for_log, wan_members, whole_cluster
 
 OLD = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 NEW = "J4nQZ3cAe5a4tOk3JfqFhbzyEyN0W9Qq0s1aVxJ1gHI="
@@ -93,8 +93,8 @@ def test_an_agent_with_another_key_is_refused(cluster: Cluster) -> None:
     stranger.start()
     refused = stranger.request("PUT", f"/v1/agent/join/{cluster.agents[0].address}")
     assert refused.status == 500
-    wait_for("the server says why", lambda: "No installed keys could decrypt the message" in cluster.agents[0].log())
-    wait_for("the stranger says why", lambda: "Join cluster failed, will retry" in stranger.log())
+    wait_for_log(cluster.agents[0], "No installed keys could decrypt the message")
+    wait_for_log(stranger, "Join cluster failed, will retry")
     plain = cluster.new_client(32)
     del plain.arguments[plain.arguments.index("-encrypt") :]
     plain.start()
@@ -105,7 +105,7 @@ def test_an_agent_with_another_key_is_refused(cluster: Cluster) -> None:
     current = listed(cluster)["dc1 (LAN):"][0].split()[0]
     stranger.arguments[stranger.arguments.index("-encrypt") + 1] = current
     stranger.restart()
-    wait_for("it says which key it uses", lambda: "keyring doesn't include key provided" in stranger.log())
+    wait_for_log(stranger, "keyring doesn't include key provided")
     assert "docker1" not in stranger.members()
     stranger.kill9()
     (stranger.data_dir / "serf" / "local.keyring").unlink()

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from functools import partial
 from pathlib import Path
 
 import pytest
 
 from pyconsul.server.replication.withheld_votes import MESSAGE
-from tests.kit.processes import AgentProcess, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, wait_for, wait_for_log, whole_cluster
 
 KEYS = 20
 
@@ -22,10 +21,6 @@ def count(agent: AgentProcess) -> int:
 def unhealthy(agent: AgentProcess) -> set[str]:
     servers = agent.request("GET", "/v1/operator/autopilot/health").json()["Servers"]
     return {server["Name"] for server in servers if not server["Healthy"]}
-
-
-def tells_why(agent: AgentProcess) -> bool:
-    return MESSAGE in agent.log()
 
 
 def lose_log(agent: AgentProcess) -> None:
@@ -60,7 +55,7 @@ def test_without_the_data_of_a_majority_nobody_leads_until_an_operator_decides(t
         for agent in cluster.agents:
             agent.start(wait=False)
         for agent in lost:
-            wait_for("it says why it does not vote", partial(tells_why, agent))
+            wait_for_log(agent, MESSAGE)
         assert leader.request("GET", "/v1/status/leader").json() == ""
         leader.terminate()
         server = {"id": (leader.data_dir / "node-id").read_text().strip(), "address": f"{leader.address}:8300"}

@@ -15,7 +15,16 @@ from pathlib import Path
 import pytest
 
 from pyconsul.gossip.member import FAILED
-from tests.kit.processes import AgentProcess, Cluster, command_output, run_command, sees, wait_for, whole_cluster
+from tests.kit.processes import (
+    AgentProcess,
+    Cluster,
+    command_output,
+    run_command,
+    sees,
+    wait_for,
+    wait_for_log,
+    whole_cluster,
+)
 
 
 @pytest.fixture(scope="module")
@@ -142,7 +151,7 @@ def test_a_join_with_another_datacenter_or_a_duplicate_id_or_name_is_refused(
     refused = twin.request("PUT", f"/v1/agent/join/{server.address}")
     assert refused.status == 500
     assert f"Member 'docker1' has conflicting node ID '{own_id}' with this agent's ID".encode() in refused.body
-    wait_for("the name is in use", lambda: "Conflicting address for client9" in server.log())
+    wait_for_log(server, "Conflicting address for client9")
     joined = run_command("join", server.address, address=namesake.address)
     assert (joined.returncode, joined.stdout) == (0, "Successfully joined cluster by contacting 1 nodes.\n")
     warnings = namesake.request("PUT", f"/v1/agent/join/{server.address}").headers["x-pyconsul-warnings"]
@@ -169,10 +178,10 @@ def test_a_member_paused_for_three_seconds_is_not_marked_failed(cluster: Cluster
             wait_for("it is taken for alive", lambda agent=agent: agent.members()["client8"] == 1)  # type: ignore[misc]
         return seconds
 
-    before = server.log().count("EventMemberFailed: client8")
+    before = len(server.log())
     while stands_still() > 3.5:
-        before = server.log().count("EventMemberFailed: client8")
-    assert server.log().count("EventMemberFailed: client8") == before
+        before = len(server.log())
+    assert "EventMemberFailed: client8" not in server.log()[before:]
     assert "client8" in server.catalog()
 
 
@@ -259,8 +268,8 @@ def test_a_first_server_with_a_new_disk_comes_back_to_its_cluster(tmp_path: Path
         assert first.kv_get("precious") == b"1"
 
 
-def is_told(servers: Sequence[AgentProcess]) -> bool:
-    return any("A server of another cluster has joined" in server.log() for server in servers)
+def combined_log(servers: Sequence[AgentProcess]) -> str:
+    return "".join(server.log() for server in servers)
 
 
 @pytest.mark.slow
@@ -275,7 +284,7 @@ def test_two_clusters_that_are_joined_by_mistake_keep_their_data(tmp_path: Path)
             first.kv_put("whose", first.name.encode())
         assert pairs[1][0].request("PUT", f"/v1/agent/join/{pairs[0][0].address}").status == 200
         for pair in pairs:
-            wait_for("it is told", partial(is_told, pair))
+            wait_for_log(partial(combined_log, pair), "A server of another cluster has joined")
             for agent in pair:
                 assert agent.kv_get("whose", "consistent") == pair[0].name.encode()
                 assert agent.voters() == {one.name for one in pair}

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, Response, call_api, run_command, wait_for
+from tests.kit.processes import AgentProcess, Cluster, Response, call_api, run_command, wait_for, wait_for_log
 
 CONFIGURATION = "/v1/operator/autopilot/configuration"
 HEALTH = "/v1/operator/autopilot/health"
@@ -173,7 +173,7 @@ class TestLeadership:
             left = cluster.followers()
             assert run_command("leave", address=leader.address).returncode == 0
             assert leader.wait_exit() == 0
-            assert "transferring leadership" in leader.log()
+            wait_for_log(leader, "transferring leadership")
             for agent in left:
                 wait_for(f"{agent.name} knows another leader", lambda agent=agent: agent.leader_address())  # type: ignore[misc]
             wait_for(f"{leader.name} is out of Raft", lambda: set(servers(left[0])) == {each.name for each in left})
@@ -201,7 +201,7 @@ class TestLostMajority:
             assert left.kv_get("kept") == b"1"
             left.kv_put("after", b"1")
             assert left.voters() == {left.name}
-            assert "found peers.json file, recovering Raft configuration" in left.log()
+            wait_for_log(left, "found peers.json file, recovering Raft configuration")
             assert not (raft / "peers.json").exists()
             left.restart()
             left.wait_for_leader()

@@ -5,7 +5,7 @@ import json
 import pytest
 
 import pyconsul
-from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, running, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, running, wait_for, wait_for_log
 from tests.process.installation import Installation
 from tests.support import netns
 
@@ -67,7 +67,8 @@ def test_agents_serve_features_that_they_have_not_used_before(tmp_path, installa
         for agent in agents:
             agent.command = [*installation.program, "agent"]
             agent.start()
-        wait_for("the preload", lambda: all(PRELOADED in agent.log() for agent in agents))
+        for agent in agents:
+            wait_for_log(agent, PRELOADED)
         assert installation.unloaded(server.pid) - UNUSED_BY_RUNNING_AGENTS == set()
         assert installation.unloaded(client.pid) - UNUSED_BY_RUNNING_AGENTS - ONLY_FOR_SERVERS == set()
         installation.replace()
@@ -89,7 +90,7 @@ def test_auto_join_goes_on_with_its_lookups(tmp_path, installation, one_server):
     client.command = [*installation.program, "agent"]
     client.arguments[client.arguments.index("-retry-join") + 1] = f"exec=cat {addresses}"
     client.start()
-    wait_for("a failed lookup", lambda: "Cannot discover address" in client.log() and PRELOADED in client.log())
+    wait_for_log(client, "Cannot discover address", PRELOADED)
     installation.replace()
     addresses.write_text(one_server.agents[0].address)
     client.wait_for_leader()
@@ -102,11 +103,11 @@ def test_a_standby_snapshot_agent_takes_over(tmp_path, installation, one_server)
         lock = client.lock("consul-snapshot/lock")
         lock.acquire()
         with running(command, log) as process:
-            wait_for("the standby", lambda: "Waiting for the lock" in log.read_text())
+            wait_for_log(log, "Waiting for the lock")
             assert installation.unloaded(process.pid) - UNUSED_BY_DAEMONS - LOADED_AT_THE_START_FOR_S3 == set()
             installation.replace()
             lock.release()
-            wait_for("a snapshot", lambda: "Saved snapshot" in log.read_text() or process.poll())
+            wait_for_log(log, "Saved snapshot")
             process.terminate()
             assert (process.wait(), installation.late_imports(process.pid)) == (0, set())
 
@@ -118,11 +119,11 @@ def test_the_docker_plugin_becomes_ready_when_its_agent_comes_later(tmp_path, in
     host = 'mount -t tmpfs none /run && mkdir /run/netns && ip link set lo up && exec "$0" "$@"'
     plugin = [*installation.program, "docker-network", f"-data-dir={tmp_path}/plugin", "-http-addr=127.0.0.1:8500"]
     with running(["unshare", "--net", "--mount", "sh", "-c", host, *plugin], log) as process:
-        wait_for("the plugin", lambda: "Waiting for the engine's calls" in log.read_text())
+        wait_for_log(log, "Waiting for the engine's calls")
         assert installation.unloaded(process.pid) - UNUSED_BY_DAEMONS == set()
         installation.replace()
         agent = ["nsenter", f"--target={process.pid}", "--net", "env", f"TMPDIR={tmp_path}", *PYCONSUL, "agent", "-dev"]
         with running(agent, tmp_path / "agent.log"):
-            wait_for("the plugin is ready", lambda: "Ready" in log.read_text() or process.poll())
+            wait_for_log(log, "Ready")
             process.terminate()
             assert (process.wait(), installation.late_imports(process.pid)) == (0, set())

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, create_certificates, wait_for
+from tests.kit.processes import AgentProcess, Cluster, create_certificates, wait_for, wait_for_log
 from tests.support.rpc_tls import SETTINGS, flags_with_certificates_from_servers
 
 HTTPS_PORT = 8501
@@ -51,7 +51,7 @@ def test_servers_and_clients_over_tls(tmp_path: Path, folder: Path) -> None:
         for agent in (*cluster.agents, client):
             wait_for(f"{agent.name} reads", lambda agent=agent: reads(agent))  # type: ignore[misc]
         assert plain.request("GET", "/v1/kv/a").status == 500
-        assert "verify_incoming is set" in "".join(agent.log() for agent in cluster.agents)
+        wait_for_log(lambda: "".join(agent.log() for agent in cluster.agents), "verify_incoming is set")
     cluster.assert_no_tracebacks()
 
 
@@ -79,15 +79,13 @@ def test_client_agents_get_their_certificates_from_the_servers(tmp_path: Path, f
                 certificate: Any = connection.getpeercert()
             return [name for kind, name in certificate["subjectAltName"] if kind == "DNS"]
 
-        def certificates() -> int:
-            return client.log().count("this agent has a new certificate")
-
+        issued = "this agent has a new certificate"
         wait_for("the client works", lambda: client.request("PUT", "/v1/kv/a", b"1").body == b"true")
-        assert certificates() == 1
+        assert wait_for_log(client, issued).count(issued) == 1
         assert presented() == ["localhost", "a.example"]
         settings = {"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}}
         assert server.request("PUT", "/v1/connect/ca/configuration", json.dumps(settings).encode()).status == 200
-        wait_for("it is signed with the new key", lambda: certificates() == 2)
+        assert wait_for_log(client, issued, count=2).count(issued) == 2
         assert client.request("PUT", "/v1/agent/reload").status == 200
         assert presented() == ["localhost", "a.example"]
         server.restart()

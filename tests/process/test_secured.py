@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, closing_agents, wait_for
+from tests.kit.processes import AgentProcess, closing_agents, wait_for, wait_for_log
 from tests.support import netns
 from tests.support.paths import ROOT
 from tests.support.tutorial import NODES, console_script
@@ -222,7 +222,7 @@ def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) ->
         return subprocess.run(asked, capture_output=True, text=True, timeout=60, check=False)
 
     try:
-        wait_for("the cluster is up", lambda: "Ctrl-C stops all agents" in log.read_text())
+        wait_for_log(log, "Ctrl-C stops all agents")
         made = run(f"secure {folder} -client web1=127.0.0.9")
         assert made.returncode == 0, made
         client = AgentProcess("web1", "127.0.0.9", tmp_path, [], network)  # started anywhere, as without systemd
@@ -241,4 +241,4 @@ def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) ->
     finally:
         cluster.send_signal(signal.SIGINT)
         cluster.wait(60)
-    assert "This token may do everything." in log.read_text()
+    wait_for_log(log, "This token may do everything.")

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyconsul_cli.signals import HARMLESS
-from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, wait_for
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
@@ -34,9 +34,9 @@ def bombard(pid: int) -> None:
         os.kill(pid, number)
 
 
-def has_dumped(agent: AgentProcess) -> bool:
+def log_after_sigusr1(agent: AgentProcess) -> str:
     agent.signal(signal.SIGUSR1)
-    return " UTC][G] 'consul.runtime." in agent.log()
+    return agent.log()
 
 
 def test_agents_and_commands_survive_harmless_signals_that_children_do_not_ignore(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_agents_and_commands_survive_harmless_signals_that_children_do_not_ignor
         for pid in (*(agent.pid for agent in agents), *(command.pid for command in commands)):
             bombard(pid)
         for agent in agents:
-            wait_for(f"{agent.name} has written its metrics", partial(has_dumped, agent))
+            wait_for_log(partial(log_after_sigusr1, agent), " UTC][G] 'consul.runtime.")
         assert [command.poll() for command in commands] == [None] * 3
         assert agents[1].request("GET", "/v1/kv/a/.lock").json()[0]["Session"]
     cluster.assert_no_tracebacks()

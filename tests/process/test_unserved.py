@@ -6,12 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, wait_for, wait_for_log, whole_cluster
 
 
 def test_keys_without_effect_are_named_at_the_start(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, ["-hcl", 'telemetry { circonus_api_app = "a" }', "-grpc-port=8503"]) as cluster:
-        log = cluster.agents[0].log()
+        log = wait_for_log(cluster.agents[0], "Consul agent running!")
         shown = cluster.agents[0].request("GET", "/v1/agent/self").json()["DebugConfig"]
     assert shown["GRPCPort"] == shown["GRPCTLSPort"] == -1
     keys = "ports.grpc, telemetry.circonus_api_app"
@@ -39,7 +39,7 @@ def test_a_reload_refuses_protection_that_is_not_there_and_names_keys_without_ef
         assert agent.request("GET", "/v1/agent/services").json() == {}
         file.write_text('raft_logstore { backend = "wal" } service { name = "web" }')
         assert agent.request("PUT", "/v1/agent/reload").status == 200
-        assert "without effect in this version: keys=raft_logstore.backend" in agent.log()
+        wait_for_log(agent, "without effect in this version: keys=raft_logstore.backend")
         assert "web" in agent.request("GET", "/v1/agent/services").json()
 
 
@@ -57,7 +57,7 @@ def test_a_second_agent_leaves_the_pid_file_of_the_first(tmp_path: Path) -> None
 
 
 def test_a_default_agent_logs_no_keys_without_effect(one_server: Cluster) -> None:
-    assert "without effect" not in one_server.agents[0].log()
+    assert "without effect" not in wait_for_log(one_server.agents[0], "Consul agent running!")
 
 
 def test_an_agent_does_not_start_without_the_protection_that_is_asked_for(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, acl_flags, run_command, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, acl_flags, run_command, wait_for, wait_for_log
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +28,7 @@ def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path
         before = wait_for("web passes", lambda: server.request("GET", "/v1/health/service/web?passing").json())
         clone = cluster.new_client(3, ["-node", "app", "-node-id", (live.data_dir / "node-id").read_text()])
         clone.start()
-        wait_for("the clone gives up", lambda: "belongs to the agent at" in clone.log())
+        wait_for_log(clone, "belongs to the agent at")
         wait_for("doctor names both", lambda: f"{live.address} and {clone.address} have the same" in doctor(live))
         assert clone.terminate() == 0
         wait_for("the conflict is over", lambda: "have the same" not in doctor(server))

@@ -27,6 +27,7 @@ from tests.kit.processes import (
     call_api,
     run_command,
     wait_for,
+    wait_for_log,
 )
 from tests.releases.released import RELEASES
 from tests.support import event_stream
@@ -88,7 +89,8 @@ def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_
             return all(setting in agent.log() for agent in agents)
 
         wait_for("every server has stopped at the entry", all_have_stopped_at_it, 120)
-        assert "KVSet" in leader.log() and not any("a password" in agent.log() for agent in agents)
+        wait_for_log(leader, "KVSet")
+        assert not any("a password" in agent.log() for agent in agents)
 
         for agent in agents:
             agent.close()
@@ -143,15 +145,15 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
         for number in range(100):
             leader.kv_put(f"lost/{number}", b"acknowledged")
         catch_up(cluster, follower)
-        wait_for("a snapshot has the wrong state", lambda: follower.log().count("snapshot complete") >= 2)
+        wait_for_log(follower, "snapshot complete", count=2)  # a snapshot has the wrong state
         assert follower.request("GET", "/v1/kv/lost/0?consistent", token=token["SecretID"]).status == 404
 
         for agent in cluster.agents:
             agent.command = [*PYCONSUL, "agent"]
             agent.restart()
             cluster.wait_until_whole()
-        wait_for("it is repaired by itself", lambda: "state was replaced by the majority's" in follower.log(), 120)
-        assert re.search(r"tables=\S*acl-tokens\S*keys", follower.log())
+        tables = re.compile(r"tables=\S*acl-tokens\S*keys")
+        wait_for_log(follower, "state was replaced by the majority's", tables, deadline_s=120)
         assert len(call_api(follower, "GET", "/v1/kv/lost/?keys&consistent")) == 100
         assert follower.request("GET", "/v1/kv/lost/0", token=token["SecretID"]).status == 403
         assert verify(follower)[0] == 0

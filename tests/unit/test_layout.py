@@ -1,4 +1,4 @@
-"""Rules for the files in ``tests`` and ``compat``: what they import, and that unit tests do not use real time."""
+"""Rules for the files in ``tests`` and ``compat``: what they import, how they read logs, and their use of real time."""
 
 import ast
 import re
@@ -14,6 +14,7 @@ IMPORT = re.compile(r"^ *((?:from|import) (?:tests|compat)\b[\w., ]*(?:\([^)]*\)
 """Parsing whole files would take seconds."""
 REAL_TIME = re.compile(r"\b(time\.(sleep|(time|monotonic|perf_counter)(_ns)?)|datetime\.(utc)?now|date\.today)\b")
 MARK = "pytest.mark.virtual_time"
+LOG_READ = re.compile(r"\.log\(\)|\blog(_path)?\.read_text\(")
 
 
 @cache
@@ -54,6 +55,34 @@ def uses_of_real_time(text: str) -> Iterator[int]:
                         yield node.lineno
 
 
+def expects_log_line(condition: ast.AST) -> bool:
+    """Whether a condition reads a log, and searches it for something that has to be there."""
+    match condition:
+        case ast.UnaryOp(ast.Not()) | ast.Call(ast.Name("wait_for_log")):
+            return False
+        case (
+            ast.Compare(_, [ast.In()], [searched])
+            | ast.Call(ast.Attribute(searched, "count"))
+            | ast.Call(ast.Attribute(_, "search" | "findall"), [_, searched, *_] | [searched])
+            | ast.Call(ast.Name("any"), [ast.GeneratorExp(_, [ast.comprehension(_, searched)])])
+        ) if LOG_READ.search(code := ast.unparse(searched)) and not code.startswith("wait_for_log("):
+            return True
+    return any(map(expects_log_line, ast.iter_child_nodes(condition)))
+
+
+def direct_log_searches(text: str) -> Iterator[int]:
+    """The lines that assert or poll for a log line without ``wait_for_log``, or keep a whole log to do so later."""
+    if not LOG_READ.search(text):
+        return
+    for node in ast.walk(ast.parse(text)):
+        match node:
+            case ast.Assert(condition) | (ast.Call(ast.Name("wait_for" | "eventually")) as condition):
+                if expects_log_line(condition):
+                    yield node.lineno
+            case ast.Assign(_, ast.Call(ast.Attribute(_, "log"), [])):
+                yield node.lineno
+
+
 @pytest.mark.parametrize("package", ["tests", "compat", "tests.support"])
 def test_a_package_imports_only_itself_and_the_support_code(package: str) -> None:
     """The benchmarks also use the simulator and the floods."""
@@ -90,6 +119,35 @@ def test_no_unit_test_sleeps_or_reads_a_real_clock() -> None:
 )
 def test_real_time_is_told_apart_from_virtual_time(text: str, lines: list[int]) -> None:
     assert list(uses_of_real_time(text)) == lines
+
+
+@pytest.mark.parametrize("package", ["tests", "compat"])
+def test_expected_log_lines_are_waited_for(package: str) -> None:
+    """A thread writes an agent's log, so a line may be missing right after the action that causes it."""
+    found = [f"{path}:{line}" for path, text in sources(package).items() for line in direct_log_searches(text)]
+    found = [each for each in found if not re.search("/test_(image|cli_agent).py", each)]  # not yet converted
+    assert not found, f"use wait_for_log of tests/kit/processes.py: {found}"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_refused"),
+    [
+        ("assert 'a' in agent.log()", True),
+        ("assert ready and 'a' in log.read_text()", True),
+        ("assert all('a' in each.log() for each in agents)", True),
+        ("assert any('a' in line for line in agent.log().splitlines())", True),
+        ("assert agent.log().count('a') == 1", True),
+        ("assert re.search('a', agent.log())", True),
+        ("wait_for('a line', lambda: 'a' in agent.log())", True),
+        ("log = agent.log()", True),
+        ("assert 'a' not in agent.log()", False),
+        ("assert not any('a' in each.log() for each in agents)", False),
+        ("assert agent.running, agent.log()", False),
+        ("assert wait_for_log(lambda: agent.log()[before:], 'a').count('a') == 1", False),
+    ],
+)
+def test_expected_log_lines_are_told_apart_from_forbidden_ones(text: str, is_refused: bool) -> None:
+    assert any(direct_log_searches(text)) is is_refused
 
 
 def test_every_folder_with_modules_is_a_package() -> None:
