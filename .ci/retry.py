@@ -2,14 +2,14 @@
 
 The file that RETRIED_TESTS names lists those of all stages of a CI run. Without that variable, nothing is retried.
 
-After an error in a teardown, the whole file is retried, because its tests share fixtures. A collection error, a crashed
-worker or an internal error of pytest fails the run.
+A test with a marker of ``NEVER_RETRIED`` gets no second try. After an error in a teardown, the whole file is retried,
+because its tests share fixtures; so none of them may have such a marker. A test that skips its second try has failed.
+A collection error, a crashed worker or an internal error of pytest fails the run.
 """
 
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Generator, Sequence
@@ -20,42 +20,8 @@ import pytest
 RETRIES_MAX = 5
 """For a whole CI run."""
 
-NEVER_RETRIED = {
-    "consensus": """
-        tests/check/ tests/sim/ tests/trace/ tests/unit/raft/ tests/unit/server/ tests/process/test_cli_lock.py
-        tests/process/test_faults.py tests/process/test_killable_cluster.py tests/process/test_operator.py
-        tests/process/test_registrations.py compat/test_recordings_operator.py
-        consensus election linearizable nemesis partition quorum raft
-    """,
-    "storage": """
-        tests/releases/ tests/unit/state/ tests/unit/test_formats.py tests/process/test_history.py
-        tests/process/test_upgrade.py tests/process/test_released_settings.py compat/real_consul/test_takeover.py
-        tests/process/test_million_keys_in_store.py tests/process/test_data_dir_lock.py
-        backup backups disk fsm migrate restore snapshot snapshots storage
-    """,
-    "access control": """
-        tests/unit/api/test_endpoint.py tests/unit/api/test_logins.py tests/process/test_expiry.py
-        tests/unit/rpc/consul/test_auto_config.py tests/unit/rpc/consul/test_signing.py tests/unit/api/test_caller.py
-        compat/real_consul/test_two_datacenters.py tests/process/test_secondary_datacenter.py
-        access acl permissions policies policy rights secure secured token tokens
-    """,
-}
-"""A failure of these is a fault, however rare. Paths are beginnings of a test's ID, and words may be anywhere in it."""
-
-
-def is_never_retried(test: str) -> bool:
-    words = re.split("[^a-z0-9]+", test.lower())
-    entries = " ".join(NEVER_RETRIED.values()).split()
-    return any(test.startswith(entry) if "/" in entry else entry in words for entry in entries)
-
-
-def reason_against(failed: Sequence[str], retried: Sequence[str]) -> str | None:
-    """Why these failures stand, after those that were ``retried`` earlier in the run."""
-    if never := [test for test in failed if is_never_retried(test)]:
-        return "tests of consensus, storage or access control have failed:\n" + "\n".join(never)
-    if len(retried) + len(failed) > RETRIES_MAX:
-        return f"{len(failed)} failed after {len(retried)} retries, and a run has at most {RETRIES_MAX}"
-    return None
+NEVER_RETRIED = frozenset({"consensus", "storage", "access_control"})
+"""Markers of tests whose failure is a fault, however rare. A folder's ``conftest.py`` may add one to all its tests."""
 
 
 class _Outcomes:
@@ -63,14 +29,36 @@ class _Outcomes:
         self.failed: dict[str, str] = {}
         """What has to pass in the place of each."""
         self.incomplete = False
+        self.passed: set[str] = set()
+        self._never_retried: set[str] = set()
+
+    def to_retry(self) -> list[str]:
+        """The failed tests, and the passed ones in files that are retried as a whole."""
+        files = set(self.failed.values())
+        return sorted({*self.failed, *(test for test in self.passed if test.partition("::")[0] in files)})
+
+    def reason_against_retry(self, retried: Sequence[str]) -> str | None:
+        """Why the failures stand, after those that were ``retried`` earlier in the run."""
+        if self.incomplete or not self.failed:
+            return "not all tests have run to their end"
+        if never := [test for test in self.to_retry() if test in self._never_retried]:
+            return "tests of consensus, storage or access control, or their fixtures, have failed:\n" + "\n".join(never)
+        if len(retried) + len(self.failed) > RETRIES_MAX:
+            return f"{len(self.failed)} failed after {len(retried)} retries, and a run has at most {RETRIES_MAX}"
+        return None
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         self.incomplete |= report.failed
 
+    @pytest.hookimpl(optionalhook=True)  # of xdist
     def pytest_testnodedown(self, error: object) -> None:
         self.incomplete |= error is not None
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if getattr(report, "never_retried", True):  # xdist's report of a crashed worker lacks the attribute
+            self._never_retried.add(report.nodeid)
+        if report.passed and report.when == "call":
+            self.passed.add(report.nodeid)
         if report.failed:
             # A fixture that tests share reports at its end what any of them has caused.
             self.failed[report.nodeid] = report.fspath if report.when == "teardown" else report.nodeid
@@ -79,25 +67,39 @@ class _Outcomes:
         self.incomplete |= bool(session.shouldfail or session.shouldstop)
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--must-pass", action="append", default=[], metavar="ID", help="fail if this test is skipped or does not run"
+    )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Under xdist, only workers have the markers. ``report.keywords`` mixes them with names of tests and folders."""
+    report = yield
+    vars(report)["never_retried"] = any(mark.name in NEVER_RETRIED for mark in item.iter_markers())
+    return report
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     listed = os.environ.pop("RETRIED_TESTS", None)  # it is not for workers, nor for tests that run pytest
-    if listed is None:
+    if listed is None and not config.option.must_pass:
         return (yield)
     outcomes = _Outcomes()
     config.pluginmanager.register(outcomes)
     status = yield
-    if status != pytest.ExitCode.TESTS_FAILED:
+    if missing := [test for test in config.option.must_pass if test not in outcomes.passed]:
+        print("Not passed on the second try:", *missing, sep="\n")
+        return status or pytest.ExitCode.TESTS_FAILED
+    if listed is None or status != pytest.ExitCode.TESTS_FAILED:
         return status
-    if outcomes.incomplete or not outcomes.failed:
-        reason = "not all tests have run to their end"
-    else:
-        reason = reason_against(list(outcomes.failed), Path(listed).read_text().splitlines())
-    if reason:
+    if reason := outcomes.reason_against_retry(Path(listed).read_text().splitlines()):
         print(f"No retry: {reason}")
         return status
     with Path(listed).open("a") as file:
         file.writelines(f"{test}\n" for test in outcomes.failed)
     print("Retrying:", *outcomes.failed, sep="\n", flush=True)
-    command = [sys.executable, "-m", "pytest", "-q", "-ra", "-m", config.option.markexpr, *outcomes.failed.values()]
+    command = [sys.executable, "-m", "pytest", "-q", "-ra", "-p", __name__, "-m", config.option.markexpr]
+    command += [*(f"--must-pass={test}" for test in outcomes.to_retry()), *outcomes.failed.values()]
     return subprocess.run(command, cwd=config.rootpath, check=False).returncode

@@ -18,6 +18,7 @@ from pyconsul.rpc.wire.argument import Argument
 from tests.kit.processes import CLOCK, POLL_EVERY_S, PYCONSUL
 from tests.support.consul_client import ConsulClient
 from tests.support.consul_port import served_port
+from tests.support.markers import marked
 
 HERE = Path(__file__).parent
 
@@ -55,7 +56,7 @@ async def test_an_agent_of_consul_reads_what_it_would_read_from_consul() -> None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", captured.SETTINGS)
+@pytest.mark.parametrize("name", marked(captured.SETTINGS, access_control=["access-control"]))
 async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Path) -> None:
     found, deadline = [], 0.0
     with captured.servers(name, tmp_path, PYCONSUL) as servers:

@@ -23,7 +23,7 @@ def play_all(name: str, agent: AgentProcess, server: AgentProcess) -> None:
     assert not differing, "\n".join(f"{entry}: {why}" for entry, why in differing.items())
 
 
-@pytest.mark.parametrize("name", ["acl", "options", "recursor"])
+@pytest.mark.parametrize("name", [pytest.param("acl", marks=pytest.mark.access_control), "options", "recursor"])
 def test_dns_recordings_match_on_specially_configured_servers(name: str, tmp_path: Path) -> None:
     config = {key: value for key, value in AGENTS[name].items() if key != "node_name"}
     with outside_server() if name == "recursor" else nullcontext() as recursor:

@@ -189,6 +189,7 @@ def test_checks_that_the_agent_runs() -> None:
     judge(play_here([CHECK_KINDS], agent_config(ui_config={"enabled": True}), set()), CHECK_KINDS)
 
 
+@pytest.mark.consensus
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("file", sorted(SLOW))
@@ -202,6 +203,7 @@ def test_recordings_of_delayed_coordinate_updates_match() -> None:
     judge(play_here(["coordinate-slow"], agent_config(ui_config={"enabled": True}), set()), "coordinate-slow")
 
 
+@pytest.mark.consensus
 @pytest.mark.slow
 def test_recordings_match_without_a_leader() -> None:
     judge(play_here(["no-leader"], agent_config(), {"no-leader"}, leader=False), "no-leader")

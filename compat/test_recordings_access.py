@@ -14,6 +14,8 @@ import pytest
 from compat.replaying import HERE, Results, judge, play, summary
 from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, wait_for
 
+pytestmark = pytest.mark.access_control
+
 RECORDINGS = HERE / "recordings" / "acl"
 AT_ONCE = 8
 A_MINUTE = "expiry: an expired token is as if it did not exist"

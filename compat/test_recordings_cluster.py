@@ -14,6 +14,8 @@ from compat.replaying import AGENT, AGENT_FILES, KV, OWN_SERVICES, files, judge,
 from pyconsul.system.clock import SystemClock
 from tests.kit.processes import AgentProcess, Cluster, wait_for
 
+pytestmark = pytest.mark.consensus
+
 SPECIAL = {"dev-mode", "http-config", "lost-quorum", "no-leader"}
 WHOLE = [name for name in files(KV) if name not in SPECIAL]
 FAST = [

@@ -13,6 +13,8 @@ from compat.replaying import HERE, Results, judge, play, summary
 from pyconsul.testing.local_thread import running_in_thread
 from tests.kit.processes import AgentProcess, Cluster, wait_for
 
+pytestmark = pytest.mark.consensus
+
 RECORDINGS = HERE / "recordings" / "operator"
 HEALTH = "/v1/operator/autopilot/health"
 

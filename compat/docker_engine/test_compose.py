@@ -34,6 +34,7 @@ def peers(engine: Engine) -> list[dict[str, str]]:
     return list(json.loads(ask(engine, "server1", "/v1/operator/raft/configuration"))["Servers"])
 
 
+@pytest.mark.consensus
 def test_three_servers_outlive_their_leader_and_their_containers(engine: Engine) -> None:
     compose(engine, "up", "--wait")
     compose(engine, "exec", "server1", "consul", "kv", "put", "before", "1")

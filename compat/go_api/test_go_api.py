@@ -21,7 +21,9 @@ def client() -> Iterator[Suite]:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1500)
-@pytest.mark.parametrize("with_acl", [True, False], ids=["access control", "others"])
+@pytest.mark.parametrize(
+    "with_acl", [pytest.param(True, marks=pytest.mark.access_control), False], ids=["access control", "others"]
+)
 def test_the_official_clients_own_tests(client: Suite, with_acl: bool) -> None:
     """In two parts, since CI never retries the first."""
     assert NOT_PASSING.keys() <= {test.name for test in client.tests}

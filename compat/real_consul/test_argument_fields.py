@@ -254,6 +254,7 @@ async def test_each_field_of_each_method_is_read_or_listed(consul_source: Path, 
     assert [pattern for pattern in IGNORED if not any(re.fullmatch(pattern, each) for each in unread)] == []
 
 
+@pytest.mark.storage
 async def test_each_field_of_a_snapshot_request_is_read(
     consul_source: Path, endpoints: NotingEndpoints, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,6 +14,7 @@ from tests.kit.processes import PYCONSUL, AgentProcess
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 
+@pytest.mark.consensus
 @pytest.mark.parametrize("real", [True, False], ids=["at Consul", "at ours"])
 def test_locks_exclude_each_other(start: Callable[..., AgentProcess], consul: str, real: bool) -> None:
     server = start(real=real)

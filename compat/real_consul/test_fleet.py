@@ -25,7 +25,7 @@ from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, cre
 from tests.support.rpc_tls import SETTINGS
 from tests.support.shifted_clock import ShiftedClock
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]  # Consul may have to be built
 
 LEAF_S, LEFT_S = 3600, 25
 HTTPS = 8501

@@ -20,7 +20,7 @@ from tests.support.load import last_reads, under_load
 from tests.support.netns import reason_against
 from tests.support.wan import LocalNetwork
 
-pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
+pytestmark = [pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
 
 REASON = reason_against()
 ALIVE = 1

@@ -12,7 +12,7 @@ from tests.kit.processes import AgentProcess, call_api
 from tests.support.identity_provider import Issuer
 from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]  # Consul may have to be built
 
 
 def test_consul_decodes_auth_methods_weakly(start: Callable[..., AgentProcess]) -> None:

@@ -17,7 +17,7 @@ from pyconsul.client.blocking import Client
 from tests.kit.processes import PYCONSUL, AgentProcess, run_command, wait_for
 from tests.support.key_writer import Writer
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
 
 KEYS = 5_000
 WRITERS = 3

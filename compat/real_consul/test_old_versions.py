@@ -101,6 +101,7 @@ def secondary(start: Start, primary: AgentProcess, *more: str, real: bool | Old 
     return start(MESH, TOKENS, "-datacenter=dc2", f"-retry-join-wan={primary.address}", *more, real=real)
 
 
+@pytest.mark.storage
 def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, tmp_path: Path) -> None:
     old, new = start(MESH, real=old_consul), start(MESH)
     version = tuple(map(int, old_consul.version.split(".")))
@@ -137,6 +138,7 @@ def test_snapshots_round_trip_with_an_old_consul(start: Start, old_consul: Old, 
     signs(old, "fourth")
 
 
+@pytest.mark.access_control
 def test_intentions_and_legacy_tokens_come_from_an_old_primary(start: Start, old_consul: Old) -> None:
     old = start(MESH, real=old_consul)
     fill(old)
@@ -157,6 +159,7 @@ def test_intentions_and_legacy_tokens_come_from_an_old_primary(start: Start, old
     becomes("the changed permissions", lambda: denials(new), denials(old))
 
 
+@pytest.mark.access_control
 def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: Old, tmp_path: Path) -> None:
     new = start(MESH, TOKENS, DENY)
     for kind, fields in (("service-defaults", {"Protocol": "http"}), ("terminating-gateway", {})):
@@ -195,6 +198,7 @@ def test_old_agents_and_secondaries_work_with_tokens(start: Start, old_consul: O
     becomes("the changed intentions", lambda: decisions(old), expected)
 
 
+@pytest.mark.access_control
 def test_tokens_and_warnings_come_from_other_datacenters(start: Start, old_consul: Old) -> None:
     old = start(MESH, real=old_consul)
     fill(old)

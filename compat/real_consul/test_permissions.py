@@ -24,7 +24,7 @@ from compat.real_consul.federation import ASKING, PRIMARY, Federation
 from compat.real_consul.revocation import EXPIRY, REVOCATIONS, revoked_after
 from tests.kit.processes import CLOCK, AgentProcess
 
-pytestmark = pytest.mark.timeout(3600)  # Consul may have to be built
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.access_control]  # Consul may have to be built
 
 SIZES = [pytest.param(False, marks=pytest.mark.slow, id="some"), pytest.param(True, marks=pytest.mark.soak, id="all")]
 

@@ -18,6 +18,7 @@ def test_the_recipes_work_with_a_server_of_consul(start):
         use_all_recipes(client)
 
 
+@pytest.mark.consensus
 @pytest.mark.soak
 def test_the_example_service_survives_the_nemesis_with_agents_of_consul(consul, tmp_path):
     with three_copies(tmp_path, (consul,)) as nemesis:

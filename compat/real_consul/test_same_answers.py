@@ -14,6 +14,7 @@ import pytest
 from compat.real_consul.beside import call, compare
 from compat.real_consul.variations import THEMES
 from tests.kit.processes import AgentProcess
+from tests.support.markers import marked
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
@@ -45,7 +46,7 @@ def register_own_node_again(agent: AgentProcess) -> None:
 
 
 @pytest.mark.parametrize("seeds", SEEDS)
-@pytest.mark.parametrize("theme", sorted(THEMES))
+@pytest.mark.parametrize("theme", marked(sorted(THEMES), access_control=["access", "limited"]))
 def test_generated_requests_get_the_same_responses_as_from_consul(
     pair: tuple[AgentProcess, AgentProcess], theme: str, seeds: range
 ) -> None:

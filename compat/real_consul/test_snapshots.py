@@ -12,7 +12,7 @@ from compat.real_consul.variations import NO_NULL, Maker
 from tests.kit.processes import AgentProcess, wait_for
 from tests.support.paths import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
 
 KEPT = ROOT / "tests/unit/state/archive/data/entries116.json"
 SERVICE = {"ID": "web1", "Service": "web", "Port": 80, "Tags": ["a"], "Weights": {"Passing": 3, "Warning": 1}}

@@ -12,7 +12,7 @@ import pytest
 
 from tests.kit.processes import PYCONSUL, AddressBlock, AgentProcess, wait_for, wait_for_log
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
 
 REGISTERED: tuple[tuple[str, Any], ...] = (
     (

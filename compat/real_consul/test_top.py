@@ -11,6 +11,7 @@ from tests.kit.processes import MANAGEMENT, call_api, run_command, wait_for
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 
+@pytest.mark.access_control
 def test_calls_and_subscriptions_of_a_consul_agent_show_with_its_node_and_their_token(start, consul, tmp_path):
     server = start()
     accessor = call_api(server, "GET", "/v1/acl/token/self")["AccessorID"]

@@ -21,6 +21,7 @@ OF_ENTRY, OF_SERVICE = (
 )
 
 
+@pytest.mark.storage
 def test_migrate_check_reports_config_entries_and_services(start: Start) -> None:
     old, new = start(real=True), start()
     call_api(old, "PUT", "/v1/config", ENTRY)

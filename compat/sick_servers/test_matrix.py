@@ -13,7 +13,9 @@ BOUND_S = 8.0
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("row", ["cut-off/follower", "hung-disk/follower", "catching-up/follower"])
+@pytest.mark.parametrize(
+    "row", ["cut-off/follower", pytest.param("hung-disk/follower", marks=pytest.mark.storage), "catching-up/follower"]
+)
 def test_clients_of_an_agent_are_served_again_soon_after_its_server_gets_sick(row, tmp_path):
     if reason := reason_against():
         pytest.skip(reason)

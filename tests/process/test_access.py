@@ -22,6 +22,8 @@ from tests.kit.processes import (
 )
 from tests.support.permissions_table import IDS, SITE, TABLE, TOKENS, complaint, with_ids
 
+pytestmark = pytest.mark.access_control
+
 FLAGS = ("-log-level=trace", *acl_flags())
 
 RIGHTS = {

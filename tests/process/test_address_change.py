@@ -9,7 +9,7 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, wait_for, wait_for_log, whole_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
 
 def start_copy(cluster: Cluster, original: AgentProcess, number: int) -> AgentProcess:

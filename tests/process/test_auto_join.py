@@ -45,6 +45,7 @@ def test_servers_form_a_cluster_without_revealing_cloud_credentials(aws, tmp_pat
         assert not any(SECRET in text for text in (*told, first.log(), second.log()))
 
 
+@pytest.mark.consensus
 def test_bootstrap_finds_the_cluster_and_wan_has_its_own_port(tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
         cluster.start()

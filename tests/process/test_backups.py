@@ -12,6 +12,8 @@ import pytest
 from pyconsul.testing.memory_server import server
 from tests.kit.processes import PYCONSUL, AgentProcess, run_command, wait_for, whole_cluster
 
+pytestmark = pytest.mark.storage
+
 
 def start(address: str, folder: Path) -> subprocess.Popen[bytes]:
     command = [*PYCONSUL, "snapshot", "agent", f"-http-addr={address}", f"-local-path={folder}"]

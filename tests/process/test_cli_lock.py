@@ -19,6 +19,8 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, wait_for
 
+pytestmark = pytest.mark.consensus
+
 OVERLAP_CODE = 99
 OTHER_ENDS_S = 300.0
 

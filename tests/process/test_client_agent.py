@@ -118,6 +118,7 @@ def test_a_session_belongs_to_the_node_of_the_client(client: AgentProcess) -> No
     assert watch.result().status == 404
 
 
+@pytest.mark.consensus
 def test_a_lock_can_be_acquired_through_a_client_agent(client: AgentProcess) -> None:
     done = run_command("lock", "-verbose", "client/lock", "echo locked", address=client.address)
     assert (done.returncode, "locked" in done.stdout) == (0, True), done

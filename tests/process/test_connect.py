@@ -40,6 +40,7 @@ def test_a_client_agent_gets_certificates_and_new_ones_after_a_rotation(
         assert server.request("GET", LEAF).json()["CertPEM"].count("BEGIN CERTIFICATE") == 2
 
 
+@pytest.mark.storage
 def test_a_restored_snapshot_without_a_root_leads_to_new_certificates(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
         [server] = cluster.agents

@@ -11,6 +11,8 @@ import pytest
 from pyconsul.errors import LockedError
 from pyconsul.storage.raft_storage import RaftStorage
 
+pytestmark = pytest.mark.storage
+
 HOLDER = """
 import sys
 from pyconsul.storage.raft_storage import RaftStorage

@@ -164,6 +164,7 @@ def test_events_and_exec_reach_a_remote_datacenter(near: AgentProcess, far: Agen
     assert "docker2: hello" in shown
 
 
+@pytest.mark.storage
 def test_a_snapshot_of_a_remote_datacenter_is_saved_and_restored(
     near: AgentProcess, far: AgentProcess, tmp_path: Path
 ) -> None:

@@ -12,6 +12,8 @@ from pyconsul.net.frames import RPC_PROTOCOL, frame
 from pyconsul.server.rpc_methods import STATUS_PEERS
 from tests.kit.processes import HTTP_PORT, Cluster, wait_for_log
 
+pytestmark = pytest.mark.storage
+
 RPC_PORT = 8300
 SOFT, HARD = 230, 300
 VALUE = b"x" * 500_000

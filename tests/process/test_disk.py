@@ -14,6 +14,8 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, raft_stats, wait_for, wait_for_log
 
+pytestmark = pytest.mark.storage
+
 FAULTY = (sys.executable, str(Path(__file__).with_name("faulty_agent.py")))
 SMALL_MIB = 24
 SLOW_SECONDS = 6.0

@@ -26,6 +26,8 @@ from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.testing.local_backend import LocalConsensus
 from tests.kit.processes import AddressBlock, wait_for
 
+pytestmark = pytest.mark.consensus
+
 
 @pytest.fixture
 def block() -> Iterator[AddressBlock]:

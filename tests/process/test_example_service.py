@@ -33,6 +33,7 @@ def test_mypy_accepts_the_example_and_rejects_wrong_arguments(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.consensus
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_three_copies_survive_agent_restarts_and_a_lost_quorum(tmp_path):
@@ -40,6 +41,7 @@ def test_three_copies_survive_agent_restarts_and_a_lost_quorum(tmp_path):
         nemesis.run(nemesis.restart_agents, nemesis.lose_quorum)
 
 
+@pytest.mark.consensus
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
 def test_three_copies_survive_all_faults_of_the_nemesis(tmp_path):

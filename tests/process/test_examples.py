@@ -23,6 +23,7 @@ def test_every_exported_name_can_be_imported(package: str) -> None:
     assert not hasattr(module, "no_such_name")
 
 
+@pytest.mark.consensus
 def test_the_counter_survives_the_crash_of_its_leader() -> None:
     output = subprocess.check_output([sys.executable, EXAMPLES / "replicated_counter.py"], text=True)
     first, second = output.splitlines()

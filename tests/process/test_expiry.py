@@ -41,6 +41,8 @@ from tests.kit.processes import (
 from tests.support.identity_provider import Issuer, Provider
 from tests.support.shifted_clock import ShiftedClock
 
+pytestmark = pytest.mark.access_control
+
 MINUTE, HOUR, DAY = 60, 3600, 86400
 SETTINGS = f"""
 primary_datacenter = "dc1"

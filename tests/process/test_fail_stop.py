@@ -14,6 +14,8 @@ from tests.kit.processes import AgentProcess, Cluster, wait_for_log
 from tests.support import failing_agent
 from tests.support.failing_agent import CAUSE
 
+pytestmark = pytest.mark.consensus
+
 Start = Callable[[str], AgentProcess]
 slow = pytest.mark.slow
 

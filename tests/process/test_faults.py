@@ -12,6 +12,8 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, Response, request, run_command, wait_for, wait_for_log
 
+pytestmark = pytest.mark.consensus
+
 UNKNOWN_SESSION = "11111111-2222-3333-4444-555555555555"
 LIMIT = 524288
 

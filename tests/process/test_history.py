@@ -20,7 +20,7 @@ from tests.kit.processes import (
 )
 from tests.releases.released import RELEASES
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.storage]
 
 KEYS = 300
 """More than are noted one by one when a folder is deleted."""

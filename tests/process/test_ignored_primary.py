@@ -9,7 +9,7 @@ import pytest
 from tests.kit.processes import PYCONSUL, AddressBlock, agent_at, run_command, wait_for, wait_for_log
 from tests.releases.released import RELEASES
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.storage]
 
 IGNORES, OBEYS = (each for each in RELEASES if each.name in ("cd6912d", "f6094e4"))
 PRIMARYS, OWN = "11111111-2222-3333-4444-555555555555", "66666666-2222-3333-4444-555555555555"

@@ -9,6 +9,8 @@ import pytest
 
 from tests.kit.processes import Cluster, run_command, wait_for, wait_for_log, wan_members, whole_cluster
 
+pytestmark = pytest.mark.access_control
+
 OLD = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
 NEW = "J4nQZ3cAe5a4tOk3JfqFhbzyEyN0W9Qq0s1aVxJ1gHI="
 FOREIGN = "MTIzNDU2Nzg5MDEyMzQ1Ng=="

@@ -13,6 +13,8 @@ from pyconsul.client.http.errors import StatusError
 from pyconsul.testing import TestCluster
 from tests.kit.processes import wait_for
 
+pytestmark = pytest.mark.consensus
+
 TESTS_THAT_STAND_STILL = """
 import pathlib, sys, time, pyconsul.testing
 with pyconsul.testing.cluster(1, pathlib.Path(sys.argv[1])) as consul:

@@ -10,6 +10,8 @@ import pytest
 from pyconsul.server.replication.withheld_votes import MESSAGE
 from tests.kit.processes import AgentProcess, wait_for, wait_for_log, whole_cluster
 
+pytestmark = pytest.mark.storage
+
 KEYS = 20
 
 

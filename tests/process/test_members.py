@@ -223,6 +223,7 @@ def test_agents_send_their_coordinates_to_the_servers(cluster: Cluster, server: 
     assert (unknown.returncode, 'Could not find a coordinate for node "nosuch"' in unknown.stderr) == (1, True)
 
 
+@pytest.mark.consensus
 def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None:
     """A newcomer waits for the stabilization time, here an hour. But two servers alone cannot lose one."""
     settings = ["-hcl", 'autopilot { server_stabilization_time = "1h" }']
@@ -244,6 +245,7 @@ def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None
                 wait_for(f"{agent.name} takes a write", lambda agent=agent: writes(agent))  # type: ignore[misc]
 
 
+@pytest.mark.storage
 @pytest.mark.slow
 def test_a_first_server_with_a_new_disk_comes_back_to_its_cluster(tmp_path: Path) -> None:
     """It was told to start a cluster, and still is."""
@@ -272,6 +274,7 @@ def combined_log(servers: Sequence[AgentProcess]) -> str:
     return "".join(server.log() for server in servers)
 
 
+@pytest.mark.consensus
 @pytest.mark.slow
 def test_two_clusters_that_are_joined_by_mistake_keep_their_data(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=4, expect=2) as cluster:

@@ -28,6 +28,8 @@ from tests.kit.processes import (
 )
 from tests.support.key_writer import Writer
 
+pytestmark = pytest.mark.storage
+
 FLAGS = ("-log-level=trace", *acl_flags())
 
 KEYS = 20_000

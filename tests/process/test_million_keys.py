@@ -17,6 +17,8 @@ from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.archive.kinds import KEY
 from tests.kit.processes import CLOCK, HTTP_PORT, AgentProcess, memory_bytes, run_command, wait_for, whole_cluster
 
+pytestmark = pytest.mark.storage
+
 KEYS = 1_000_000
 BEYOND_MB_MAX = 100
 PROBE_EVERY_S = 0.002

@@ -18,6 +18,8 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.digests import StateDigests
 from pyconsul.state.store import Store
 
+pytestmark = pytest.mark.storage
+
 KEYS = 1_000_000
 PAUSE_WRITES_MAX = 10_000
 """A pause may take as long as so many writes, about 50 ms: both take longer on a slow or busy machine."""

@@ -35,6 +35,7 @@ from tests.kit.processes import (
 )
 from tests.process import monitored_agent
 from tests.process.hanging_disk_agent import HANG
+from tests.support.markers import marked
 from tests.support.paths import ROOT
 from tests.support.prometheus import ask, prometheus
 
@@ -311,7 +312,15 @@ def test_each_query_of_the_dashboard_returns_numbers(site: Monitored) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize(
+    "fault",
+    marked(
+        FAULTS,
+        consensus=[lost_quorum, repaired_write, lost_write],
+        storage=[hung_disk, old_backup],
+        access_control=[deleted_token],
+    ),
+)
 def test_a_fault_fires_its_alerts(site: Monitored, fault: Callable[[Monitored], Fault]) -> None:
     expected = FAULTS[fault]
     site.until_healthy()

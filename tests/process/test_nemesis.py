@@ -52,6 +52,7 @@ REASON = reason_against()
 pytestmark = [
     pytest.mark.timeout(SECONDS * 2 + 240),
     pytest.mark.skipif(REASON is not None, reason=str(REASON)),
+    pytest.mark.consensus,
 ]
 
 

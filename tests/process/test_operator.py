@@ -12,6 +12,8 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, Response, call_api, run_command, wait_for, wait_for_log
 
+pytestmark = pytest.mark.consensus
+
 CONFIGURATION = "/v1/operator/autopilot/configuration"
 HEALTH = "/v1/operator/autopilot/health"
 STATE = "/v1/operator/autopilot/state"

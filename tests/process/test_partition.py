@@ -13,6 +13,8 @@ import pytest
 from tests.kit.processes import PYCONSUL, AgentProcess, closing_agents, run_command, wait_for
 from tests.support import netns
 
+pytestmark = pytest.mark.consensus
+
 NAMES = ("docker1", "docker2", "docker3")
 
 

@@ -81,6 +81,7 @@ def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) 
         wait_for("the server reports that it leaves", lambda: reason(second) == LEAVING)
 
 
+@pytest.mark.access_control
 def test_a_secondary_datacenter_needs_its_primary_only_until_it_has_tokens(tmp_path: Path) -> None:
     replicating = f'acl {{ enable_token_replication = true tokens {{ replication = "{SECRET}" }} }}'
     with Cluster(tmp_path, 1, ["-hcl", ACLS, "-hcl", 'primary_datacenter = "dc1"'], token=SECRET) as cluster:

@@ -11,7 +11,7 @@ import pytest
 
 from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
 FLAGS = 3304740253564472344
 SESSION = b'{"Behavior":"delete","LockDelay":"1ms","TTL":"30s"}\n'

@@ -35,7 +35,7 @@ from tests.kit.processes import (
 )
 from tests.releases.released import RELEASES, Release, each_release
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.storage]
 
 RULES = 'key_prefix "app/" { policy = "read" }'
 

@@ -96,6 +96,7 @@ def test_auto_join_goes_on_with_its_lookups(tmp_path, installation, one_server):
     client.wait_for_leader()
 
 
+@pytest.mark.storage
 def test_a_standby_snapshot_agent_takes_over(tmp_path, installation, one_server):
     log, url = tmp_path / "snapshots.log", one_server.agents[0].http_url
     command = [*installation.program, "snapshot", "agent", f"-http-addr={url}", f"-local-path={tmp_path}"]

@@ -53,6 +53,7 @@ def test_a_client_agent_finds_the_server_below_its_limit_and_ignores_limits_of_i
     assert [each["Name"] for each in call_api(client, "GET", "/v1/session/list")].count("moved") == 1
 
 
+@pytest.mark.consensus
 def test_the_leader_limits_forwarded_writes_and_applies_a_retried_one_once(cluster: Cluster) -> None:
     leader, follower = cluster.leader(), cluster.followers()[0]
     session = call_api(follower, "PUT", "/v1/session/create", {"TTL": "1h"})["ID"]

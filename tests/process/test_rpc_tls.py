@@ -15,6 +15,8 @@ import pytest
 from tests.kit.processes import AgentProcess, Cluster, create_certificates, wait_for, wait_for_log
 from tests.support.rpc_tls import SETTINGS, flags_with_certificates_from_servers
 
+pytestmark = pytest.mark.access_control
+
 HTTPS_PORT = 8501
 """Each agent has an address of its own."""
 

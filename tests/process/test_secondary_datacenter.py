@@ -9,6 +9,8 @@ import pytest
 
 from tests.kit.processes import MANAGEMENT, AddressBlock, AgentProcess, agent_at, closing_agents, wait_for
 
+pytestmark = pytest.mark.access_control
+
 SETTINGS = """
 primary_datacenter = "dc1"
 acl {{

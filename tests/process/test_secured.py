@@ -19,6 +19,8 @@ from tests.support import netns
 from tests.support.paths import ROOT
 from tests.support.tutorial import NODES, console_script
 
+pytestmark = pytest.mark.access_control
+
 README = ROOT / "README.md"
 MARKER = "a-value-that-nobody-may-see"
 CONTROL = "a-text-that-was-sent-in-clear"

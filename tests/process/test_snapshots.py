@@ -13,6 +13,8 @@ import pytest
 from pyconsul.system.clock import seeded_random
 from tests.kit.processes import AgentProcess, wait_for, whole_cluster
 
+pytestmark = pytest.mark.storage
+
 KEYS = 40
 RESTORES = 20
 

@@ -138,6 +138,7 @@ def test_a_measurement_ends_at_all_servers_when_its_client_leaves(fleet, route):
     wait_for("they measure again, long before 30 s are over", lambda: not any(refusals()), 15)
 
 
+@pytest.mark.consensus
 def test_without_a_quorum_the_last_server_is_measured_and_the_others_are_named(three_servers):
     dead, (last, frozen) = three_servers.leader(), three_servers.followers()
     frozen.pause()

@@ -37,6 +37,7 @@ def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path
     cluster.assert_no_tracebacks()
 
 
+@pytest.mark.access_control
 def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()

@@ -20,7 +20,7 @@ from tests.releases.released import Release, each_release
 from tests.support import history
 from tests.support.load import IMMORTAL, last_reads, under_load
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.storage]
 
 CLIENTS = 2
 CHANGES = 10

@@ -11,7 +11,7 @@ import pytest
 from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, run_command, wait_for
 from tests.process import key_dropping_agent
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
 PATH = "/v1/operator/raft/verify"
 METRICS = "/v1/agent/metrics"

@@ -186,6 +186,7 @@ async def test_a_handler_gets_port_0_for_a_service_without_one(runner: WatchRunn
     assert runner.runs("got")[0][1][0]["Service"]["Port"] == 0
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("own", "variable", "file", "allowed"),
     [
@@ -208,6 +209,7 @@ async def test_the_token_of_a_watch_overrides_the_file_and_that_the_variable(
     assert bool(guarded.runs("got")[0][1]) == allowed
 
 
+@pytest.mark.access_control
 async def test_a_reload_reads_the_token_file_again(
     guarded: WatchRunner, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

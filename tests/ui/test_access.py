@@ -78,6 +78,7 @@ def test_the_header_fits_a_phone(site: BrowserTab) -> None:
     assert violations(page) == []
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("secret", ["", READER, DOCKER, MANAGEMENT])
 def test_the_page_sends_no_request_that_acls_refuse(site: BrowserTab, secret: str) -> None:
     use(site, secret)
@@ -88,6 +89,7 @@ def test_the_page_sends_no_request_that_acls_refuse(site: BrowserTab, secret: st
     assert site.failed == []
 
 
+@pytest.mark.access_control
 def test_a_refused_page_stays_and_appears_after_logging_in(site: BrowserTab) -> None:
     page = site.open("dc1/kv/app/motd/edit")
     expect(page.get_by_text("You may not see this key")).to_be_visible()
@@ -110,6 +112,7 @@ def test_a_refused_page_stays_and_appears_after_logging_in(site: BrowserTab) -> 
     assert READER not in page.evaluate(STORED)
 
 
+@pytest.mark.access_control
 def test_a_token_that_was_revoked_is_said_to_be_unknown(site: BrowserTab) -> None:
     use(site, UNKNOWN)
     page = site.open("dc1/overview")
@@ -118,6 +121,7 @@ def test_a_token_that_was_revoked_is_said_to_be_unknown(site: BrowserTab) -> Non
     expect(page.locator("#verdict")).to_be_visible()
 
 
+@pytest.mark.access_control
 def test_an_open_page_says_that_its_token_is_gone(site: BrowserTab, guarded: AgentProcess) -> None:
     policies = [{"Name": "readers"}]
     token = ask(guarded, "PUT", "/v1/acl/token", {"Description": "short", "Policies": policies})
@@ -128,6 +132,7 @@ def test_an_open_page_says_that_its_token_is_gone(site: BrowserTab, guarded: Age
     expect(page.get_by_text("The agent does not know the token that")).to_be_visible()
 
 
+@pytest.mark.access_control
 def test_logging_out_holds_for_all_tabs(site: BrowserTab) -> None:
     page = site.open("dc1/overview")
     page.evaluate("token => localStorage.setItem('pyconsul:token', token)", MANAGEMENT)
@@ -140,6 +145,7 @@ def test_logging_out_holds_for_all_tabs(site: BrowserTab) -> None:
     other.close()
 
 
+@pytest.mark.access_control
 def test_concurrent_edits_of_a_policy_ask_before_overwriting(site: BrowserTab, guarded: AgentProcess) -> None:
     policy = ask(guarded, "PUT", "/v1/acl/policy", {"Name": "shared", "Rules": 'key "a" { policy = "read" }'})
     path = f"/v1/acl/policy/{policy['ID']}"
@@ -155,6 +161,7 @@ def test_concurrent_edits_of_a_policy_ask_before_overwriting(site: BrowserTab, g
     assert "mine" in ask(guarded, "GET", path)["Rules"]
 
 
+@pytest.mark.access_control
 def test_what_one_may_not_do_is_not_offered(site: BrowserTab) -> None:
     use(site, DOCKER)
     page = site.open("dc1/kv/docker/nodes/")
@@ -168,6 +175,7 @@ def test_what_one_may_not_do_is_not_offered(site: BrowserTab) -> None:
         expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)
 
 
+@pytest.mark.access_control
 def test_a_limited_token_is_offered_what_it_may_do(site: BrowserTab, guarded: AgentProcess) -> None:
     rules = 'key_prefix "own/" { policy = "write" } event "deploy" { policy = "write" }'
     rules += ' session_prefix "" { policy = "read" }'
@@ -191,6 +199,7 @@ def test_a_limited_token_is_offered_what_it_may_do(site: BrowserTab, guarded: Ag
     expect(page.get_by_role("table")).to_contain_text("deploy")
 
 
+@pytest.mark.access_control
 def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: BrowserTab, guarded: AgentProcess) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/policies")
@@ -238,6 +247,7 @@ def test_a_policy_is_written_with_help_given_to_a_token_and_taken_back(site: Bro
     expect(page.get_by_role("link", name="the web servers")).to_have_count(0)
 
 
+@pytest.mark.access_control
 def test_a_role_gives_its_policies(site: BrowserTab, guarded: AgentProcess) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/roles/create")
@@ -259,6 +269,7 @@ def test_changes_that_are_not_saved_are_not_lost_without_a_question(site: Browse
     expect(page.get_by_label("Name", exact=True)).to_have_value("half-made")
 
 
+@pytest.mark.access_control
 def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: BrowserTab, guarded: AgentProcess) -> None:
     token = {"Description": "shrinks", "Policies": [{"Name": "readers"}, {"Name": "docker"}]}
     path = f"/v1/acl/token/{ask(guarded, 'PUT', '/v1/acl/token', token)['AccessorID']}"
@@ -280,6 +291,7 @@ def test_what_was_taken_from_a_token_stays_away_on_a_paused_page(site: BrowserTa
     assert stored["ServiceIdentities"] == [{"ServiceName": "shop"}]
 
 
+@pytest.mark.access_control
 def test_two_windows_with_a_token_do_not_delay_each_other(site: BrowserTab, guarded: AgentProcess) -> None:
     use(site, MANAGEMENT)
     token = ask(guarded, "PUT", "/v1/acl/token", {"Description": "in two windows"})
@@ -294,6 +306,7 @@ def test_two_windows_with_a_token_do_not_delay_each_other(site: BrowserTab, guar
     expect(second.get_by_text("Saved", exact=True)).to_be_visible()
 
 
+@pytest.mark.access_control
 def test_a_double_click_makes_one_token(site: BrowserTab, guarded: AgentProcess) -> None:
     use(site, MANAGEMENT)
     page = site.open("dc1/acls/tokens/create")

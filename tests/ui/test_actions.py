@@ -169,6 +169,7 @@ def test_a_dead_instance_is_deregistered_at_its_own_agent(site: BrowserTab, clus
     assert "dead/1" not in call_api(server, "GET", "/v1/agent/services")  # or anti-entropy would bring it back
 
 
+@pytest.mark.access_control
 def test_what_is_offered_depends_on_the_token_and_the_health(site: BrowserTab, cluster: Cluster) -> None:
     server = cluster.agents[0]
     wait_until_lost(cluster)

@@ -15,7 +15,7 @@ from tests.ui.site_under_test import BrowserTab
 from tests.ui.with_acls import cluster_with_acls, open_as, token_with, write
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.access_control]
 
 SECRET = "the-jwt-of-the-service-account"
 

@@ -14,7 +14,7 @@ from tests.ui.seeding import put
 from tests.ui.site_under_test import BrowserTab
 
 expect: Any = pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)").expect
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.access_control]
 
 OLDER_BROWSER = ["--disable-features=LocalNetworkAccessChecks"]
 """Chromium 142 and later ask the user before a page reaches local addresses; others do not."""

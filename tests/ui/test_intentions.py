@@ -170,6 +170,7 @@ def test_an_intention_is_created_changed_and_deleted_in_the_tab_of_a_service(
     assert (site.path, list(stored(agent, "db"))) == ("dc1/services/db/intentions", ["api", "*"])
 
 
+@pytest.mark.access_control
 def test_saving_keeps_permissions_jwt_and_metadata(site: BrowserTab, agent: AgentProcess) -> None:
     expected = call_api(agent, "GET", f"{ENTRIES}/api")
     page = open_as(site, MANAGEMENT, address("web", "api"))
@@ -268,6 +269,7 @@ def test_the_intention_of_a_peer_is_shown_but_decides_nothing_here(site: Browser
     expect(button(page, "Delete")).to_have_count(0)
 
 
+@pytest.mark.access_control
 def test_a_token_that_may_only_read_gets_no_buttons(site: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, READS_ALL)
     for path, loaded in (
@@ -307,6 +309,7 @@ def test_the_permission_is_that_on_the_destination(site: BrowserTab, agent: Agen
     assert site.failed == []
 
 
+@pytest.mark.access_control
 def test_a_token_that_may_not_read_is_told_so(site: BrowserTab, agent: AgentProcess) -> None:
     secret = token_with(agent, 'service_prefix "" { policy = "read" intentions = "deny" }')
     for path in ("dc1/intentions", "dc1/services/db/intentions", address("api", "db")):
@@ -314,6 +317,7 @@ def test_a_token_that_may_not_read_is_told_so(site: BrowserTab, agent: AgentProc
     assert site.failed == []
 
 
+@pytest.mark.access_control
 def test_intentions_are_the_first_page_of_a_token_that_may_read_nothing_else(
     site: BrowserTab, agent: AgentProcess
 ) -> None:

@@ -128,6 +128,7 @@ def test_maintenance_is_no_alarm_and_hides_no_failure(site: BrowserTab, agent: A
     expect(page.locator(".planned li")).to_have_count(1)
 
 
+@pytest.mark.access_control
 def test_a_token_that_sees_a_part_is_not_told_that_all_is_well(site: BrowserTab, agent: AgentProcess) -> None:
     register(agent, "a", {"Service": "secret"}, check("secret", "critical"))
     rules = 'service "secret" { policy = "deny" }\nnode "docker1" { policy = "deny" }'
@@ -298,6 +299,7 @@ def test_the_heads_of_all_columns_of_the_nodes_fit_one_line(site: BrowserTab, ag
     assert page.evaluate(CUT_OFF) == []
 
 
+@pytest.mark.access_control
 def test_an_expired_token_is_not_shown_as_a_deleted_key(site: BrowserTab, agent: AgentProcess) -> None:
     put(agent, "app/dsn", b"old")
     token = call_api(agent, "PUT", f"/v1/acl/token?token={MANAGEMENT}", b"{}")

@@ -59,6 +59,7 @@ def test_a_difference_is_an_alarm_until_it_is_repaired(browser: Any, tmp_path: P
     cluster.assert_no_tracebacks()
 
 
+@pytest.mark.access_control
 def test_a_token_that_may_only_read_sees_the_result_as_text_and_no_button(site: BrowserTab) -> None:
     server = {"ID": "", "Node": MARKUP, "Status": "differs", "Tables": [MARKUP], "Detail": MARKUP, "Copies": []}
     result = {"Status": "differs", "Time": "2020-01-01T00:00:00Z", "Servers": [server]}

@@ -6,6 +6,8 @@ from pyconsul.formats import FORMAT, RELEASES, format_of
 from pyconsul.server.tags import client_tags, parse_server, server_tags
 from pyconsul.version import VERSION
 
+pytestmark = pytest.mark.storage
+
 
 def test_every_agent_states_its_format_and_version() -> None:
     server = server_tags("id", "dc1", 8300, False, 3, None)

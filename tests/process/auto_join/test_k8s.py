@@ -20,6 +20,7 @@ def test_the_port_annotation_becomes_part_of_the_pod_address(port, address):
     assert pod_address(pod, on_host=False) == address
 
 
+@pytest.mark.access_control
 def test_the_default_file_and_no_token_without_tls(cloud, tmp_path):
     (tmp_path / ".kube").mkdir()
     (tmp_path / ".kube/config").write_text(kubeconfig({"server": cloud.url}, {"token": "s3cr3t"}))

@@ -163,6 +163,7 @@ def urls(monkeypatch):
     return found
 
 
+@pytest.mark.access_control
 def test_a_secured_cluster_stays_secured(run, urls, tmp_path):
     run("cluster", "up", "-n=1", "-secure", f"-dir={tmp_path}")
     code, stdout, _ = run("cluster", "up", "-n=2", f"-dir={tmp_path}")
@@ -172,6 +173,7 @@ def test_a_secured_cluster_stays_secured(run, urls, tmp_path):
     assert code == 1 and "holds a secured cluster" in stderr
 
 
+@pytest.mark.access_control
 def test_secured_data_without_their_secrets_are_not_served_in_the_open(run, urls, tmp_path):
     (tmp_path / "node2/serf").mkdir(parents=True)
     (tmp_path / "node2/serf/local.keyring").write_text("[]")
@@ -179,6 +181,7 @@ def test_secured_data_without_their_secrets_are_not_served_in_the_open(run, urls
     assert (code, urls) == (1, []) and f"Put {tmp_path}/secured back" in stderr
 
 
+@pytest.mark.access_control
 def test_an_open_cluster_can_be_secured(run, urls, tmp_path):
     (tmp_path / "node1").mkdir()
     assert "is secured from now on" in run("cluster", "up", "-n=1", "-secure", f"-dir={tmp_path}")[1]

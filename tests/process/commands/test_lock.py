@@ -15,6 +15,8 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.settings import Settings
 from pyconsul.testing.local_thread import running_local_server
 
+pytestmark = pytest.mark.consensus
+
 
 @pytest.fixture(scope="module")
 def address() -> Iterator[str]:

@@ -38,6 +38,7 @@ def test_a_file_is_complete_or_there_is_an_error(agent: CannedAgent, tmp_path: P
     assert shell(agent, export) == (1, b"", b"Error: file too large\n")
 
 
+@pytest.mark.storage
 def test_no_part_of_a_snapshot_is_left_on_a_full_disk(agent: CannedAgent, tmp_path: Path) -> None:
     agent.says("GET /v1/snapshot", bytes(1_000_000))
     code, _, error = shell(agent, f"cd {tmp_path}; ulimit -f 64; $PYCONSUL snapshot save a.snap")

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import os
-import runpy
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.paths import ROOT
 
-POLICY = runpy.run_path(str(ROOT / ".ci/retry.py"))
+MARKERS = ("consensus", "storage", "access_control")
 HEAD = """
 import os
 from pathlib import Path
@@ -36,9 +37,10 @@ class Project:
         self._folder = folder
         self._retried = folder / "retried"
         self._retried.touch()
-        (folder / "pytest.ini").touch()
+        (folder / "pytest.ini").write_text("\n ".join(["[pytest]\nmarkers =", *MARKERS]))
 
     def write(self, name: str, text: str) -> None:
+        (self._folder / name).parent.mkdir(parents=True, exist_ok=True)
         (self._folder / name).write_text(HEAD + text)
 
     def run(self, *arguments: str) -> tuple[int, str]:
@@ -79,11 +81,57 @@ def test_a_test_that_fails_twice_fails_the_run(project: Project) -> None:
 
 
 @pytest.mark.slow
-def test_a_failed_consensus_test_is_not_retried(project: Project) -> None:
-    project.write("test_raft.py", FLAKY.format(1))
-    code, output = project.run()
-    assert code == 1 and "have failed:\ntest_raft.py::test_flaky[0]" in output
+@pytest.mark.parametrize("workers", ["-n0", "-n1"])
+def test_a_marker_of_a_test_a_file_or_a_folder_prevents_the_retry(project: Project, workers: str) -> None:
+    project.write("test_a.py", "@pytest.mark.access_control" + FLAKY.format(1))
+    project.write("test_b.py", "pytestmark = pytest.mark.storage" + FLAKY.format(1))
+    project.write("marked/conftest.py", (ROOT / "tests/trace/conftest.py").read_text())
+    project.write("marked/below/test_c.py", FLAKY.format(1))
+    project.write("test_unmarked.py", FLAKY.format(1))
+    code, output = project.run(workers)
+    named = [line.partition("::")[0] for line in output.partition("have failed:\n")[2].splitlines()]
+    assert (code, named) == (1, ["marked/below/test_c.py", "test_a.py", "test_b.py"])
     assert project.retried == []
+
+
+@pytest.mark.slow
+def test_names_of_folders_and_cases_are_not_markers(project: Project) -> None:
+    flaky = "@pytest.mark.parametrize('name', ['consensus'])\ndef test_raft(name): assert not first_time(name)"
+    project.write("storage/test_acl.py", flaky)
+    assert project.run("-n1")[0] == 0
+    assert project.retried == ["storage/test_acl.py::test_raft[consensus]"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", ["skip", "xfail"])
+def test_a_second_try_that_does_not_pass_fails_the_run(project: Project, outcome: str) -> None:
+    project.write("test_a.py", f"def test_a(): assert not first_time('a'); pytest.{outcome}()" + FLAKY.format(1))
+    code, output = project.run()
+    assert code == 1 and output.endswith("Not passed on the second try:\ntest_a.py::test_a\n")
+
+
+@pytest.mark.slow
+def test_the_second_try_inherits_the_environment(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("INHERITED", "1")
+    project.write("test_a.py", "def test_a(): assert not first_time('a') and os.environ['INHERITED']")
+    assert project.run()[0] == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("marker", "code"), [("storage", 1), ("skip", 0)])
+def test_a_file_is_retried_only_if_all_its_tests_may_be(project: Project, marker: str, code: int) -> None:
+    shared = f"""
+@pytest.fixture(scope="module", autouse=True)
+def shared():
+    yield
+    assert not first_time("teardown")
+
+@pytest.mark.{marker}
+def test_first(): pass
+def test_last(): pass
+"""
+    project.write("test_a.py", shared)
+    assert project.run()[0] == code
 
 
 @pytest.mark.slow
@@ -121,21 +169,15 @@ def test_a_broken_run_is_not_retried(project: Project, name: str, text: str, fla
 
 
 @pytest.mark.parametrize(
-    ("test", "never"),
+    ("marker", "folders"),
     [
-        ("tests/process/test_nemesis.py::test_histories_under_faults_have_an_explanation", True),
-        ("tests/process/test_lost_disk.py::test_a", True),
-        ("tests/sim/test_server_sim.py::test_a[1]", True),
-        ("tests/ui/test_access.py::test_a", True),
-        ("compat/test_recordings.py::test_a[ACL/roles]", True),
-        ("compat/test_recordings.py::test_a[oracle]", False),
-        ("tests/ui/test_search.py::test_a", False),
+        ("consensus", ["check", "sim", "trace", "unit/raft", "unit/server"]),
+        ("storage", ["releases", "unit/state", "unit/storage"]),
+        ("access_control", ["unit/acl"]),
     ],
 )
-def test_paths_and_words_decide_which_tests_are_never_retried(test: str, never: bool) -> None:
-    assert POLICY["is_never_retried"](test) is never
-
-
-def test_no_path_of_the_policy_has_moved() -> None:
-    entries = " ".join(POLICY["NEVER_RETRIED"].values()).split()
-    assert [entry for entry in entries if "/" in entry and not (ROOT / entry).exists()] == []
+def test_folders_with_one_subject_mark_all_their_tests(marker: str, folders: list[str]) -> None:
+    for folder in folders:
+        item = Mock()
+        import_module(f"tests.{folder.replace('/', '.')}.conftest").pytest_itemcollected(item)
+        item.add_marker.assert_called_once_with(getattr(pytest.mark, marker))

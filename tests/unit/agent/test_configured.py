@@ -109,6 +109,7 @@ def test_without_a_range_a_sidecar_needs_a_port_of_its_own() -> None:
         configured_services(config(text % ""), {})
 
 
+@pytest.mark.access_control
 def test_services_sidecars_and_checks_get_the_token_of_their_definition() -> None:
     text = """
     services { id = "w1" name = "web" token = "a" check { ttl = "10s" } connect { sidecar_service {} } }

@@ -49,6 +49,7 @@ def test_names_types_and_values_are_those_of_consul() -> None:
     assert {path for path, _ in set(leaves(shown())) ^ set(leaves(recorded))} == DIFFERENT
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     "more",
     [

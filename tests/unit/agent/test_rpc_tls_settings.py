@@ -27,6 +27,8 @@ from pyconsul.server.certificates import certify, new_csr, new_key, new_root
 from pyconsul.system.clock import SystemClock
 from pyconsul_cli import certificates
 
+pytestmark = pytest.mark.access_control
+
 NOTHING, READS, ALL = "nothing", "reads", "all"
 READ, WRITE = (Method[bytes, bytes](name, FORMAT_1) for name in ("read", "write"))
 IN_TURN = ["", "verify_incoming = true", "verify_incoming = true verify_server_hostname = true"]

@@ -164,6 +164,7 @@ def test_a_check_may_belong_to_a_service_that_was_registered(folder: Path, addre
     assert validate(file) == ""
 
 
+@pytest.mark.storage
 @pytest.mark.parametrize("consuls", ["raft.db", "wal/wal-meta.db"])
 def test_a_server_does_not_begin_anew_on_the_data_of_a_consul(folder: Path, address: str, consuls: str) -> None:
     file = write(folder, address, "")

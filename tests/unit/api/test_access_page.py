@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from pyconsul.acl.rules import parse_rules
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.access_control
 
 PAGE = (ROOT / "docs" / "reference" / "access-control.md").read_text()
 HOST = "docker/nodes/192.168.10.80:2375"

@@ -13,6 +13,8 @@ from pyconsul.state.fsm.commands import AclSet
 from pyconsul.testing.local_backend import tokens_of
 from tests.kit.memory import MANAGEMENT, MemoryAgent, headers_of
 
+pytestmark = pytest.mark.access_control
+
 
 async def guarded() -> MemoryAgent:
     return await MemoryAgent().with_acls(token="")

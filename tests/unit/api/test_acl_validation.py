@@ -13,6 +13,8 @@ from pyconsul.acl.builtin import MANAGEMENT_ID
 from pyconsul.acl.resolver import ANONYMOUS_ID
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 
+pytestmark = pytest.mark.access_control
+
 ACCESSOR, SECRET, OTHER = (f"{letter * 8}-2222-3333-4444-555555555555" for letter in "abc")
 TOKEN, MANAGEMENT_POLICY = f"token/{ACCESSOR}", f"policy/{MANAGEMENT_ID}"
 OTHER_RULES = {"Name": "global-management", "Rules": 'acl = "read"'}

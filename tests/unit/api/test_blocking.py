@@ -128,6 +128,7 @@ async def test_a_future_index_waits_and_answers_with_the_lower_one() -> None:
     assert pending.answer_index == agent.store.applied_index
 
 
+@pytest.mark.storage
 async def test_a_restored_snapshot_wakes_everybody() -> None:
     agent = MemoryAgent()
     agent.apply(KVSet(b"a", b"1"))

@@ -9,6 +9,8 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent, index_of, reply_of
 
+pytestmark = pytest.mark.access_control
+
 
 async def test_local_and_forwarded_blocking_queries_share_one_result():
     agent = MemoryAgent()

@@ -7,6 +7,8 @@ import pytest
 from pyconsul.api.cross_site import CrossSiteRules
 from pyconsul.net.http.head import HeaderBlock
 
+pytestmark = pytest.mark.access_control
+
 BROWSER = "Accept-Language: en\r\nUser-Agent: Mozilla/5.0\r\n"
 LOCAL = "Host: localhost:8500\r\n" + BROWSER
 PLAIN_PUT = "Host: 10.0.0.1:8500\r\n" + BROWSER

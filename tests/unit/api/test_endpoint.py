@@ -21,6 +21,8 @@ from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.memory import MemoryAgent, headers_of
 
+pytestmark = pytest.mark.access_control
+
 ENDPOINTS = [(route, method, endpoint) for route in ROUTES for method, endpoint in route.endpoints.items()]
 OF_THE_CLUSTER = [
     pytest.param(route.path, method, endpoint, id=f"{method.decode()} {route.template}")

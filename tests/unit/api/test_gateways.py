@@ -120,6 +120,7 @@ async def test_an_ingress_wildcard_follows_protocols_and_sidecars() -> None:
         assert (before.json(), names((await reply_of(blocked)).json())) == ([], ["edge"])
 
 
+@pytest.mark.access_control
 async def test_a_token_sees_only_the_gateways_and_services_that_it_may_read() -> None:
     agent = await mesh().with_acls()
 
@@ -165,6 +166,7 @@ async def test_a_service_that_a_wildcard_no_longer_publishes_is_logged_once(
     assert len(caplog.messages) == 3 and caplog.messages[2].startswith("Further warnings")
 
 
+@pytest.mark.storage
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))
 async def test_a_snapshot_of_each_format_gives_the_same_links_and_index(number: int) -> None:
     agent, opened = mesh(number), StateMachine(Store())
@@ -215,6 +217,7 @@ async def test_a_call_without_a_name_is_refused_as_by_consul(method: str, missin
     assert (await mesh().call(f"Internal.{method}", ServiceName="")).error == f"Must provide {missing}"
 
 
+@pytest.mark.access_control
 async def test_the_topology_has_the_connections_of_sidecars_that_the_token_may_not_read() -> None:
     agent = await mesh().with_acls()
     proxy = {"DestinationServiceName": "web", "Upstreams": [{"DestinationName": name} for name in ("db", "legacy")]}

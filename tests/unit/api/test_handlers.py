@@ -262,6 +262,7 @@ async def test_a_forwarded_error_has_the_rpc_prefix() -> None:
     assert (answer.status, answer.body) == (500, b"rpc error making call: raft apply failed: invalid session")
 
 
+@pytest.mark.consensus
 @pytest.mark.parametrize(
     ("error", "text"),
     [
@@ -370,6 +371,7 @@ async def test_malformed_user_events_from_gossip_are_dropped() -> None:
     assert len(events) == 0
 
 
+@pytest.mark.access_control
 def test_tokens_are_taken_from_three_places() -> None:
     for query, headers, token in (
         (b"token=q", {b"x-consul-token": b"h", b"authorization": b"Bearer b"}, "q"),
@@ -535,6 +537,7 @@ def test_the_cache_of_query_strings_is_bounded() -> None:
     assert flags.find(b"a=1") is None
 
 
+@pytest.mark.access_control
 def test_the_newest_blocking_queries_are_kept_unless_they_have_a_token() -> None:
     cache = QueryCache()
     queries = [b"index=%d" % number for number in range(2 * QueryCache.ENTRIES_MAX)]

@@ -17,6 +17,8 @@ from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent, headers_of
 from tests.unit.api.guarded_agent import guarded_agent
 
+pytestmark = pytest.mark.storage
+
 
 def value(text: str, flags: int = 0) -> dict[str, Any]:
     return {"Value": b64encode(text.encode()).decode(), "Size": len(text), "Flags": flags}

@@ -116,6 +116,7 @@ async def test_an_intention_can_be_managed_by_its_id(agent: MemoryAgent) -> None
     assert "UUID" in await agent.ask("GET", f"{INTENTIONS}/hello", status=400)
 
 
+@pytest.mark.access_control
 async def test_intentions_decide_whether_a_connection_is_authorized(agent: MemoryAgent) -> None:
     domain = (await agent.ask("GET", "/v1/connect/ca/roots"))["TrustDomain"]
     question = {"Target": "db", "ClientCertURI": f"spiffe://{domain}/ns/default/dc/dc1/svc/web", "ClientCertSerial": ""}

@@ -142,6 +142,7 @@ async def test_other_requests_ignore_the_parameters(agent: MemoryAgent, target: 
     assert (response.status, response.body, response.headers) == (200, plain.body, plain.headers)
 
 
+@pytest.mark.access_control
 async def test_a_token_gets_full_pages_and_no_name_that_it_may_not_read(agent: MemoryAgent) -> None:
     secret = (await agent.create_token('key "p/a" { policy = "read" } key_prefix "p/d/" { policy = "read" }'))[
         "SecretID"

@@ -23,6 +23,8 @@ from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.identity_provider import Issuer, Provider
 from tests.support.login_forms import LOGINS, NOT_DECODED, SELECTOR, USUAL
 
+pytestmark = pytest.mark.access_control
+
 
 @pytest.fixture(scope="module")
 def issuer() -> Issuer:

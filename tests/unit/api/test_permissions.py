@@ -17,6 +17,8 @@ from tests.kit.memory import MemoryAgent, headers_of, index_of
 from tests.support.permissions_table import TABLE, complaint, with_ids
 from tests.unit.api.guarded_agent import SomeTokens, guarded_agent
 
+pytestmark = pytest.mark.access_control
+
 FILTERED = "X-Consul-Results-Filtered-By-Acls"
 ENDPOINTS = {
     f"{method.decode()} {route.template}": endpoint for route in ROUTES for method, endpoint in route.endpoints.items()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from pyconsul.api.call import AccessRules, Call
 from pyconsul.api.catalog.prepared_queries import client_address
 from pyconsul.model.catalog import Health, Node, Service
@@ -66,6 +68,7 @@ async def test_names_may_have_slashes() -> None:
     assert len(await found(agent, "a/execute/execute")) == 3
 
 
+@pytest.mark.access_control
 async def test_a_query_has_its_own_rights() -> None:
     """Whoever executes it sees what its token may see; the token itself is told to administrators only."""
     rules = 'service "db" { policy = "read" } node "n1" { policy = "read" }'
@@ -83,6 +86,7 @@ async def test_a_query_has_its_own_rights() -> None:
     assert await agent.ask("GET", "/v1/query/q/execute", status=403) == "ACL not found"
 
 
+@pytest.mark.access_control
 async def test_acl_write_permits_reading_all_queries() -> None:
     agent, _, _ = await guarded_agent(some='acl = "write" query_prefix "" { policy = "deny" }')
     query_id = await created(agent, "q", ADMIN)
@@ -90,6 +94,7 @@ async def test_acl_write_permits_reading_all_queries() -> None:
         await agent.ask("GET", f"/v1/query/{target}", token="some")
 
 
+@pytest.mark.access_control
 async def test_results_are_cached_per_set_of_permissions() -> None:
     agent, _, _ = await guarded_agent(all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
     await registered(agent, ADMIN)
@@ -99,6 +104,7 @@ async def test_results_are_cached_per_set_of_permissions() -> None:
         assert await found(agent, "q/execute?cached") == []
 
 
+@pytest.mark.access_control
 async def test_a_cached_result_goes_with_the_token_of_its_query() -> None:
     agent, tokens, _ = await guarded_agent(
         all='service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }'
@@ -164,6 +170,7 @@ async def test_a_rolled_back_end_of_a_session_keeps_its_queries() -> None:
     assert await agent.ask("GET", f"/v1/query/{query_id}", status=404) == "Query not found"
 
 
+@pytest.mark.access_control
 async def test_other_datacenters_get_the_effective_token() -> None:
     secrets = []
 

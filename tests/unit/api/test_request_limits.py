@@ -110,6 +110,7 @@ async def test_requests_above_the_limit_are_not_forwarded_to_another_datacenter(
     assert not router.mock_calls and (await reply).error == ELSEWHERE
 
 
+@pytest.mark.access_control
 async def test_connect_services_on_a_server_keep_authorizing_connections() -> None:
     agent = MemoryAgent(limited(read_rate=0, write_rate=0))
     domain = (await agent.ask("GET", "/v1/agent/connect/ca/roots"))["TrustDomain"]

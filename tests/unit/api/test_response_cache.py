@@ -243,6 +243,7 @@ def test_the_cache_evicts_the_oldest_entries_and_skips_large_ones() -> None:
     assert (kept.find(1, 1), kept.find(1, 2), kept.find(2, 1)) == (None, "y", "x")
 
 
+@pytest.mark.storage
 def test_a_snapshot_with_the_same_index_is_another_state() -> None:
     kept, store, other = memory(), Store(), Store()
     store.kv.set(5, b"a", b"1", 0)

@@ -19,6 +19,8 @@ from pyconsul.testing.local_backend import tokens_of
 from tests.kit.memory import MemoryAgent
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.storage
+
 ARCHIVES = ROOT / "tests/unit/state/archive/data"
 
 

@@ -42,6 +42,7 @@ def by_resource(report, measure="Requests"):
     return {tuple(row["Resource"].values()): row[measure] for row in report["By"]["Resource"]}
 
 
+@pytest.mark.access_control
 async def test_a_retry_loop_shows_with_its_token_route_key_and_status(agent):
     token = await agent.ask("PUT", "/v1/acl/token", {"Description": "deployer"})
     async with measured(agent) as report:
@@ -103,6 +104,7 @@ async def test_watches_count_while_they_are_open_even_if_they_are_older_than_the
     assert (await agent.ask("GET", TOP))["By"]["All"] == []
 
 
+@pytest.mark.access_control
 async def test_names_that_the_reader_may_not_read_are_hidden(agent):
     reader = await agent.create_token(OPERATOR + 'key_prefix "app/open/" { policy = "read" }')
     other = await agent.ask("PUT", "/v1/acl/token", {"Description": "classified"})
@@ -116,6 +118,7 @@ async def test_names_that_the_reader_may_not_read_are_hidden(agent):
     assert [(row["Name"], row["Rows"]) for row in report["Prefixes"]] == [("app/open/", 2)]
 
 
+@pytest.mark.access_control
 async def test_no_secret_is_shown_even_to_a_management_token(agent):
     secret = "aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee"
     paths = ("/v1/kv/a?token=", "/v1/session/info/", "/v1/query/", "/v1/acl/token/", "/v1/nothing/", "/ui/", "/%zz")
@@ -127,6 +130,7 @@ async def test_no_secret_is_shown_even_to_a_management_token(agent):
     assert secret not in json.dumps(report) and MANAGEMENT not in json.dumps(report)
 
 
+@pytest.mark.access_control
 async def test_a_token_that_is_deleted_during_the_measurement_gets_no_report(agent):
     token = await agent.create_token(OPERATOR)
     answer = agent.begin("GET", TOP, token=token["SecretID"])

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
 from tests.unit.api.guarded_agent import guarded_agent
@@ -53,6 +55,7 @@ async def test_the_topology_needs_a_connect_ca() -> None:
     assert "no cluster ca config setup" in await agent.ask("GET", f"{TOPOLOGY}/web?kind=", status=500)
 
 
+@pytest.mark.access_control
 async def test_the_topology_reports_acl_filtering() -> None:
     agent, _, _ = await guarded_agent(some='service "db" { policy = "read" } node_prefix "" { policy = "read" }')
     shown = await agent.ask("GET", f"{TOPOLOGY}/db?kind=", token="some")

@@ -9,6 +9,8 @@ import pytest
 from pyconsul.model.verification import AGREES, DIFFERS, ServerVerdict, Verification
 from tests.kit.memory import MemoryAgent
 
+pytestmark = pytest.mark.consensus
+
 PATH = "/v1/operator/raft/verify"
 
 

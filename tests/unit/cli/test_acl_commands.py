@@ -14,6 +14,8 @@ from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
 from tests.unit.cli.canned_agent import Run
 
+pytestmark = pytest.mark.access_control
+
 
 @pytest.fixture
 def acl(run: Run) -> Iterator[Run]:

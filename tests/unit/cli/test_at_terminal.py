@@ -154,6 +154,7 @@ def test_a_refused_request_is_shown_with_a_hint(
     assert one_line(rest) == one_line(hint)
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("line", "path", "body"),
     [

@@ -27,6 +27,8 @@ from tests.support.clouds import Mock, cloud
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
 
+pytestmark = pytest.mark.storage
+
 __all__ = ["cloud"]
 
 ARCHIVES = ROOT / "tests/unit/state/archive/data"

@@ -68,6 +68,7 @@ def test_members_shows_details_filters_by_status_and_handles_no_match(run: Run, 
     assert [found["Name"] for found in json.loads(stdout)] == ["s", "c"]
 
 
+@pytest.mark.consensus
 def test_list_peers_prints_the_raft_configuration(run: Run, agent: CannedAgent) -> None:
     servers = [
         {"ID": "b", "Node": "two", "Address": "127.0.0.2:8300", "Leader": True, "Voter": True, "ProtocolVersion": "3"},
@@ -227,6 +228,7 @@ def test_a_response_from_another_program_is_reported_as_such(run: Run, agent: Ca
     assert stderr.startswith("Error retrieving members: the answer is not")
 
 
+@pytest.mark.access_control
 def test_tokens_and_credentials_are_sent_once_and_lines_cannot_be_smuggled(
     run: Run, agent: CannedAgent, tmp_path: Path
 ) -> None:

@@ -105,6 +105,7 @@ def test_script_checks_are_a_finding_only_if_anybody_can_register_them() -> None
     assert not list(find([agent(scripts=True)], [], [], NOW))
 
 
+@pytest.mark.access_control
 def test_gossip_keys_and_the_anonymous_token_are_checked_without_showing_secrets() -> None:
     pools = [{"WAN": True, "Keys": {"SECRET": 3, "OLD": 2}, "NumNodes": 3}]
     found = list(find([agent()], pools, ["reader"], NOW))

@@ -126,6 +126,7 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
     assert not [request for each in two for request in each.requests if not request.startswith("GET")]
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("layout", [0, -1], ids=["today", "before 1.11"])
 @pytest.mark.parametrize(
     ("key", "value", "blocks"),
@@ -201,6 +202,7 @@ def test_obstacles_to_a_hand_over_are_reported(two: tuple[CannedCluster, CannedC
     assert "is a client agent: name a server" in refusal()
 
 
+@pytest.mark.storage
 @pytest.mark.parametrize("way", ["-agents", "-snapshot"])
 def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, way: str) -> None:
     ours, old = CannedCluster("new", BUILD_TAG, {"web1": BUILD_TAG, "web2": CONSUL}), CannedCluster("old", "1.8.7:", {})
@@ -219,6 +221,7 @@ def test_the_way_back_is_refused_with_what_an_old_version_cannot_take(run: Run, 
     assert all(request.startswith("GET") for request in old.requests)
 
 
+@pytest.mark.storage
 def test_the_warnings_of_the_restore_come_before_it(
     two: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -335,6 +338,7 @@ def test_the_way_back_names_a_leader_that_is_still_leaving(
     assert code == 130 and "sessions and locks may end), in this order: old1. " in err
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(("index", "code"), [(0, 1), (12, 0)])
 def test_a_secondary_datacenter_needs_the_global_tokens(
     movable: tuple[CannedCluster, CannedCluster], run: Run, index: int, code: int
@@ -349,6 +353,7 @@ def test_a_secondary_datacenter_needs_the_global_tokens(
     assert ("PUT /v1/agent/leave" in old.requests) != bool(code)
 
 
+@pytest.mark.access_control
 def test_a_default_token_that_gets_its_rights_by_the_copy_is_refused(
     movable: tuple[CannedCluster, CannedCluster], run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -385,6 +390,7 @@ def test_an_address_of_another_program_is_named(two: tuple[CannedCluster, Canned
     assert code == 1 and f"http://{old.address} does not answer as an agent does" in err
 
 
+@pytest.mark.storage
 @pytest.mark.parametrize(("allowed", "code"), [(False, 1), (True, 2)])
 def test_a_snapshot_is_not_possible_without_the_right_to_it(
     two: tuple[CannedCluster, CannedCluster], run: Run, allowed: bool, code: int

@@ -87,6 +87,7 @@ def test_a_service_fails_with_its_node(run: Run, agent: CannedAgent) -> None:
     assert run("health", "-service=web", "-node=N2", environ=agent.environ) == (0, "No check fails.\n", "")
 
 
+@pytest.mark.access_control
 def test_checks_that_the_token_hides_do_not_count_as_healthy(
     run: Run, at_terminal: AtTerminal, agent: CannedAgent
 ) -> None:

@@ -58,6 +58,7 @@ def test_an_undo_that_can_bring_nothing_back_fails(run: Run, environ: dict[str, 
     )
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("command", "status", "body"),
     [("history", 200, b'{"Changes":[],"Next":""}'), ("undo", 404, b"there is no change in the history")],

@@ -61,6 +61,7 @@ def test_the_history_note_is_not_a_finding_of_doctor(run: Run, agent: CannedAgen
     assert code == 0 and "stay readable" in stdout and stdout.endswith("Nothing is open.\n")
 
 
+@pytest.mark.storage
 def test_migrate_prints_the_history_note_once_before_any_change(run: Run) -> None:
     with server() as old, server() as new:
         new.client.kv["own"] = "1"

@@ -40,6 +40,8 @@ from pyconsul_cli.progress import ProgressLine
 from tests.support.paths import ROOT
 from tests.unit.cli.canned_agent import Run
 
+pytestmark = pytest.mark.storage
+
 KEYS = some.sampled_from(["a", "a/b", "b", "c/", "ü"])
 VALUES = some.sampled_from([b"", b"1", b"2", b"x" * BATCH_BYTES_MAX, b"y" * (BATCH_BYTES_MAX // 3)])
 TREES = some.dictionaries(KEYS, some.tuples(VALUES, some.integers(0, 1)))

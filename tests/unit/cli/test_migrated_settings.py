@@ -25,6 +25,8 @@ from pyconsul_cli.migration.settings import DEFAULTS, ONLY_IN_PYCONSUL, read_set
 from pyconsul_cli.migration.verdict import Verdict
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
+pytestmark = pytest.mark.storage
+
 OF_CONSUL = Path(__file__).parents[1] / "agent" / "data" / "debug_config.json"
 ONLY_NAMED = {
     *(f"acl.tokens.{name}" for name in ("agent_recovery", "config_file_service_registration", "replication")),

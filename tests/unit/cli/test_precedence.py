@@ -24,6 +24,7 @@ def given(sources):
     return flags, {source: source for source in sources if not source.startswith("-")}
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("first", range(len(SOURCES)))
 @pytest.mark.parametrize("command", [("kv", "get", "-keys"), ("watch", "-type=nodes")])
 def test_the_token_source_with_the_highest_precedence_is_used(run, agent, tokens, command, first):
@@ -34,6 +35,7 @@ def test_the_token_source_with_the_highest_precedence_is_used(run, agent, tokens
     assert {headers["x-consul-token"] for headers in agent.headers} == {SOURCES[first]}
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("first", range(len(SOURCES)))
 def test_a_person_is_told_which_token_was_refused(at_terminal, agent, tokens, first):
     agent.says("GET /v1/kv/a", b"ACL not found", 403)
@@ -43,6 +45,7 @@ def test_a_person_is_told_which_token_was_refused(at_terminal, agent, tokens, fi
     assert ("CONSUL_HTTP_TOKEN is not used" in shown) is (SOURCES[first] == "CONSUL_HTTP_TOKEN_FILE")
 
 
+@pytest.mark.access_control
 def test_a_token_file_that_loses_is_not_opened(monkeypatch):
     monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", "/nosuch/x")
     assert settings_of("", "mine").token == "mine"

@@ -80,6 +80,7 @@ def test_every_command_names_the_known_datacenters(at_terminal: AtTerminal, agen
     assert at_terminal("kv", "get", "-datacenter=x", "a", environ=agent.environ) == (1, plain)
 
 
+@pytest.mark.access_control
 def test_every_acl_command_says_how_to_enable_acls(at_terminal: AtTerminal, agent: CannedAgent) -> None:
     agent.otherwise = 401, b"ACL support disabled"
     names = [name for name in COMMANDS if name.startswith(("acl", "log"))]

@@ -14,6 +14,8 @@ from pyconsul_cli.commands.secure import lost_hosts
 from pyconsul_cli.secured import SecuredDatacenter, SecuredFolder
 from tests.unit.cli.canned_agent import Run
 
+pytestmark = pytest.mark.access_control
+
 THREE = ("-host", "docker1=192.0.2.1", "-host", "docker2=192.0.2.2", "-host", "docker3=192.0.2.3")
 PUBLIC = {"ca.pem", "pyconsul.sh", "secured.conf"}
 

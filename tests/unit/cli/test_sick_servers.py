@@ -39,6 +39,7 @@ def test_doctor_fails_with_the_server_the_cause_its_beginning_and_the_remedy(
     assert stdout.startswith(f"1. The server b is sick since {SINCE}: it is {kind}.\n   {REMEDIES.get(kind, SEE)}\n")
 
 
+@pytest.mark.storage
 def test_doctor_does_not_repeat_that_a_server_with_a_sick_disk_is_behind(run: Run, agent: CannedAgent) -> None:
     stdout = doctor(run, agent, server(DISK_STALLED, BEHIND))[1]
     assert DISK_STALLED in stdout and "2. " not in stdout

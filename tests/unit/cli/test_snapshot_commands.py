@@ -13,6 +13,8 @@ from pyconsul.testing.local_thread import running_in_thread
 from pyconsul_cli.main import main
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.storage
+
 FULL = ROOT / "tests/unit/state/archive/data" / "full.snap"
 
 SHOWN = """\

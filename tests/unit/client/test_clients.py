@@ -276,6 +276,7 @@ def test_nodes_are_listed_and_events_are_received(client: pyconsul.Client) -> No
     assert client.nodes() == {"local": "127.0.0.1"}
 
 
+@pytest.mark.access_control
 def test_tokens_are_created_listed_and_enforced() -> None:
     with (
         running_local_server(
@@ -380,6 +381,7 @@ def test_errors_can_be_pickled() -> None:
         assert (type(again), str(again), vars(again)) == (type(error), str(error), vars(error))
 
 
+@pytest.mark.access_control
 def test_a_given_token_goes_before_the_file_of_the_environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "token").write_text("of the operator")
     monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", str(tmp_path / "token"))

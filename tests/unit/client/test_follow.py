@@ -181,6 +181,7 @@ def test_a_reader_that_was_connected_waits_while_only_older_servers_are_left(fol
     assert agent.last_ids == [None, "1", "1"]
 
 
+@pytest.mark.access_control
 def test_the_token_does_not_go_to_another_agent_unencrypted() -> None:
     settings = settings_of("https://a:8501/behind", "secret")
     other = settings.at("b:8501")

@@ -147,6 +147,7 @@ async def test_a_cancelled_leader_hands_over_when_its_work_has_stopped(link, oth
             assert 0 <= two.began[0] - one.ended[0] < 1
 
 
+@pytest.mark.consensus
 async def test_fencing_tokens_grow_across_a_lost_response_an_outage_and_a_deletion(link, other):
     one = Candidate(link.client)
     link.loses = "acquire"
@@ -290,6 +291,7 @@ async def within(recipe):
         await recipe.wait()
 
 
+@pytest.mark.access_control
 @both_ways
 @pytest.mark.parametrize(
     "use",

@@ -14,6 +14,8 @@ import pyconsul
 from pyconsul.client.remedies import NAME_IT, with_notes
 from pyconsul_cli.certificates import create_ca, create_certificate
 
+pytestmark = pytest.mark.access_control
+
 
 @pytest.fixture
 async def address(tmp_path: Path) -> AsyncIterator[str]:

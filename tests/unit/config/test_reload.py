@@ -47,6 +47,7 @@ def test_numbers_of_log_entries_mean_what_they_mean_to_consul(given: int, thresh
     assert raft.snapshot_interval_seconds == 30.0
 
 
+@pytest.mark.access_control
 def test_a_reload_brings_new_tokens() -> None:
     new = ["-hcl", 'acl { enabled = true tokens { agent = "a" } }']
     found = changes(agent("-server"), agent("-server", *new))

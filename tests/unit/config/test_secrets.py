@@ -17,6 +17,8 @@ from pyconsul.config.checks import TAKE_OVER_IN_CONTAINER
 from pyconsul.errors import ConfigError
 from pyconsul.logs.log_lines import json_line, text_line
 
+pytestmark = pytest.mark.access_control
+
 SECRET = "s3cr3t"
 GOSSIP_KEY = f"{SECRET}{'A' * 37}="
 PEM = f"-----BEGIN EC PRIVATE KEY-----\\nAAAA\\n{SECRET}\\n-----END EC PRIVATE KEY-----"

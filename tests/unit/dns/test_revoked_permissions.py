@@ -7,6 +7,7 @@ import logging
 
 import dns.message
 import dns.rcode
+import pytest
 
 from pyconsul.acl.rules import parse_rules
 from pyconsul.api.acl_filter import acl_filtered
@@ -21,6 +22,8 @@ from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.clocks import SetClock
 from pyconsul.testing.local_backend import LocalBackend
+
+pytestmark = pytest.mark.access_control
 
 READS = parse_rules('node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }')
 

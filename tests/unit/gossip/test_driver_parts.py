@@ -123,6 +123,7 @@ class FullDisk(Files):
         return super().write(handle, data, offset)
 
 
+@pytest.mark.storage
 async def test_a_full_disk_is_told_and_later_lines_are_written_again(tmp_path: Path) -> None:
     path = tmp_path / "snapshot"
     disk = FullDisk()

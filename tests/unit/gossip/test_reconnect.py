@@ -84,6 +84,7 @@ def test_the_own_former_address_is_not_retried() -> None:
     assert tried(restarted("alive: me 10.0.0.9:8301")) == set()
 
 
+@pytest.mark.storage
 def test_the_snapshot_keeps_failed_members_but_not_those_that_left() -> None:
     bench = restarted()
     bench.meet(1, 2)
@@ -97,6 +98,7 @@ def test_the_snapshot_keeps_failed_members_but_not_those_that_left() -> None:
     assert bench.records[3:] == ["not-alive: p1"], "an operator said that it will not come back"
 
 
+@pytest.mark.storage
 def test_the_snapshot_does_not_keep_reaped_members() -> None:
     bench = restarted(reconnect_timeout=50.0)
     bench.meet(1)

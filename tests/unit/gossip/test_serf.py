@@ -552,6 +552,7 @@ def test_a_restart_continues_clocks_and_knows_whom_to_ask() -> None:
     bench.hear_serf(query(ltime=7))
 
 
+@pytest.mark.storage
 def test_members_clocks_and_the_leave_are_recorded_for_the_snapshot() -> None:
     bench = Bench(snapshot_lines=[])
     bench.meet(1)

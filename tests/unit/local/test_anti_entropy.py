@@ -94,6 +94,7 @@ async def test_a_change_without_a_leader_is_synced_later() -> None:
     assert set(replicated.services()) == {"web"}
 
 
+@pytest.mark.access_control
 async def test_a_change_that_its_token_may_not_make_blocks_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     replicated = Replicated()
     here = local(replicated)

@@ -12,6 +12,8 @@ import pytest
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.model.catalog import CRITICAL, PASSING, Service
 
+pytestmark = pytest.mark.storage
+
 PROXY = {"DestinationServiceName": "shop", "DestinationServiceID": "s1", "Mode": "", "MeshGateway": {}, "Expose": {}}
 
 

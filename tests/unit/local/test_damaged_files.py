@@ -28,6 +28,8 @@ from pyconsul.storage.files import Files
 from pyconsul.storage.text_file import TextFile
 from tests.unit.local.harness import Replicated, WallClock, local, service, ttl
 
+pytestmark = pytest.mark.storage
+
 Damage = Callable[[Path], object]
 DAMAGES: dict[str, Callable[[bytes], bytes]] = {
     "empty": lambda data: b"",

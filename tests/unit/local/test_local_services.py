@@ -107,6 +107,7 @@ async def test_stored_services_move_to_the_new_name_of_their_node(tmp_path: Path
     assert await again.sync.sync_full() and replicated.written == [], "nothing has changed"
 
 
+@pytest.mark.storage
 @pytest.mark.parametrize("refused", ["service", "check"])
 async def test_a_registration_that_the_disk_refuses_is_not_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, refused: str
@@ -249,6 +250,7 @@ async def test_a_client_that_hangs_up_leaves_no_change_half_done(tmp_path: Path)
         assert files.load() == ([], [])
 
 
+@pytest.mark.storage
 async def test_a_broken_disk_keeps_no_service_in_the_catalog(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     clock, replicated = WallClock(), Replicated()
     here = local(replicated, LocalFiles(tmp_path), clock)
@@ -268,6 +270,7 @@ async def test_a_broken_disk_keeps_no_service_in_the_catalog(tmp_path: Path, cap
 # Configuration files
 
 
+@pytest.mark.storage
 async def test_what_files_give_is_replaced_whole_and_not_kept_on_the_disk(tmp_path: Path) -> None:
     replicated, files = Replicated(), LocalFiles(tmp_path)
     here = local(replicated, files)

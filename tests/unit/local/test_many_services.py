@@ -104,6 +104,7 @@ async def test_the_cost_of_finding_a_change_does_not_grow_with_earlier_ones():
     }
 
 
+@pytest.mark.storage
 @pytest.mark.parametrize(
     ("status", "output", "waits"),
     [(PASSING, "good", False), (PASSING, "fine", True), (CRITICAL, "good", True), (PASSING, "", True)],

@@ -14,6 +14,8 @@ from pyconsul.errors import StorageError
 from pyconsul.local.agent_tokens import FILE, AgentTokenStore
 from tests.kit.memory import MemoryAgent
 
+pytestmark = pytest.mark.access_control
+
 
 async def test_a_persisted_token_is_readable_by_its_owner_only(tmp_path: Path) -> None:
     configured = AgentTokens(default="from the file", agent="agent")

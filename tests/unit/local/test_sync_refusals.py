@@ -63,6 +63,7 @@ async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], riv
     assert NODE.address in here.sync.problem() and (rivals or [holder["address"]])[0] in here.sync.problem()
 
 
+@pytest.mark.access_control
 async def test_gossip_decides_where_the_token_sees_no_node() -> None:
     replicated = Replicated()
     replicated.apply(Deregister("here"))
@@ -118,6 +119,7 @@ async def test_an_agent_that_has_lost_its_name_stops_at_once() -> None:
     assert replicated.written == []
 
 
+@pytest.mark.access_control
 async def test_an_expired_token_is_a_problem_until_the_change_is_written(monkeypatch: pytest.MonkeyPatch) -> None:
     replicated, told = Replicated(), list[bool]()
     here = local(replicated)
@@ -140,6 +142,7 @@ async def test_an_expired_token_is_a_problem_until_the_change_is_written(monkeyp
     assert await here.sync.sync_full() and not here.sync.status.is_failing
 
 
+@pytest.mark.access_control
 async def test_services_sync_with_their_tokens_after_the_agents_has_expired(monkeypatch: pytest.MonkeyPatch) -> None:
     async def read(mode: ReadMode) -> ReadMeta:
         raise EXPIRED

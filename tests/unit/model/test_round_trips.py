@@ -36,6 +36,8 @@ from tests.support.consul_port import served_port
 from tests.support.identity_provider import Issuer
 from tests.unit.model.filled_records import filled_records, variants
 
+pytestmark = pytest.mark.storage
+
 SECRET = "11111111-2222-3333-4444-555555555555"
 INDEX = 100_000
 ISSUER = Issuer()

@@ -75,6 +75,7 @@ async def port() -> AsyncIterator[Port]:
         await port.listener.stop()
 
 
+@pytest.mark.consensus
 async def test_many_readable_sockets_are_handled_in_slices_and_raft_does_not_wait(port: Port) -> None:
     agents, [server] = await port.connect(100), await port.connect(1, RAFT_PROTOCOL)
     for agent in agents:

@@ -5,9 +5,13 @@ from __future__ import annotations
 import asyncio
 import socket
 
+import pytest
+
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.net.listener import Listener
 from tests.unit.net.transports import LOGGER, transport
+
+pytestmark = pytest.mark.consensus
 
 
 async def test_messages_arrive_and_a_lost_connection_is_reported() -> None:

@@ -63,6 +63,7 @@ def test_nothing_is_in_flight_on_a_closed_socket_or_if_the_kernel_tells_too_litt
     assert in_flight(Mock(getsockopt=lambda *_: bytes(104))) is None
 
 
+@pytest.mark.consensus
 async def test_raft_messages_arrive_again_when_the_packets_of_their_connection_are_dropped(monkeypatch):
     monkeypatch.setattr("pyconsul.net.raft_transport.CHECK_SECONDS", 0.005)
     monkeypatch.setattr("pyconsul.net.raft_transport.STALL_SECONDS", 0.01)

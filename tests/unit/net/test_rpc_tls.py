@@ -32,6 +32,8 @@ from pyconsul_cli.certificates import KeyPair, create_ca, create_certificate
 from tests.kit.virtual_time import until
 from tests.support.cycles import freed_without_collector
 
+pytestmark = pytest.mark.access_control
+
 SERVER_NAME = "server.dc1.consul"
 PLAIN = "plain"
 READ, WRITE_LOG = (Method[bytes, bytes](name, FORMAT_1) for name in ("read", "write-log"))

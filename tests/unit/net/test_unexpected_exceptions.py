@@ -98,6 +98,7 @@ async def test_a_connection_that_has_lost_bytes_is_closed() -> None:
     assert await asyncio.wait_for(closed, 30) == INTERNAL
 
 
+@pytest.mark.consensus
 async def test_a_raft_peer_is_dialed_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.net.raft_transport.REDIAL", RetryPolicy(0.0))
     delivered = asyncio.Event()
@@ -118,6 +119,7 @@ async def test_all_calls_to_another_datacenter_fail_with_their_dial_even_if_a_ca
     assert isinstance(await asyncio.wait_for(failed, 30), RpcError)
 
 
+@pytest.mark.access_control
 async def test_a_token_is_fetched_again() -> None:
     ask = AsyncMock(side_effect=MemoryError)
     resolver = RemoteResolver(ask, SystemClock(), 30, "deny", default=False, metrics=Metrics())

@@ -119,6 +119,7 @@ async def test_no_json_is_parsed_for_rpc(server: MemoryAgent, read: Read, monkey
     assert await asyncio.wait_for(waiting, 30) == Seen(["a"])
 
 
+@pytest.mark.access_control
 @routes
 @reads
 async def test_a_change_is_evaluated_once_per_set_of_permissions(
@@ -139,6 +140,7 @@ async def test_a_change_is_evaluated_once_per_set_of_permissions(
     assert server.api.evaluated.total == 2
 
 
+@pytest.mark.access_control
 @routes
 @reads
 async def test_a_deleted_token_gets_no_shared_result(with_acls: MemoryAgent, route: Route, read: Read) -> None:
@@ -149,6 +151,7 @@ async def test_a_deleted_token_gets_no_shared_result(with_acls: MemoryAgent, rou
     assert await asyncio.gather(*waiting) == [Seen(["a"]), Seen(None), Seen(["a"])]
 
 
+@pytest.mark.access_control
 @routes
 async def test_permissions_lost_while_waiting_count(with_acls: MemoryAgent, route: Route) -> None:
     await create_tokens(with_acls, "some", WITHOUT_B, 0)
@@ -211,6 +214,7 @@ async def test_client_agents_do_not_share_cache_hits(server: MemoryAgent) -> Non
     assert [reply.headers["X-Cache"] for reply in replies] == ["MISS", "MISS", "HIT"]
 
 
+@pytest.mark.storage
 async def test_a_restore_invalidates_a_shared_result(server: MemoryAgent) -> None:
     """The same applied index may stand for another state then."""
     add(server, "a")

@@ -26,3 +26,7 @@ def pytest_asyncio_loop_factories(
 async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
     async with Cluster(tmp_path, raft=SMALL) as cluster:
         yield cluster
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker(pytest.mark.consensus)

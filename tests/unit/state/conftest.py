@@ -107,3 +107,7 @@ def driver() -> Driver:
 def new_driver() -> type[Driver]:
     """For tests that need several, and for property tests."""
     return Driver
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker(pytest.mark.storage)

@@ -204,6 +204,7 @@ async def test_readers_of_a_prefix_share_one_encoding(server, follow: Follow) ->
     assert len(server.publisher._queue) == 1
 
 
+@pytest.mark.access_control
 async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follow: Follow) -> None:
     server = guarded('key_prefix "a/" { policy = "read" } key "a/secret" { policy = "deny" }')
     server.apply(KVSet(b"a/secret", b""))
@@ -222,6 +223,7 @@ async def test_the_token_sees_what_it_may_read_and_its_stream_ends_with_it(follo
     assert (reader.names[-2:], reader.names.count("change")) == (["end-of-snapshot", "end"], 1)
 
 
+@pytest.mark.access_control
 async def test_a_stream_that_ends_with_its_token_is_freed_without_the_collector(follow: Follow) -> None:
     def subscriptions() -> int:
         return sum(type(each) is subscription.LogSubscription for each in gc.get_objects())
@@ -239,6 +241,7 @@ async def test_a_stream_that_ends_with_its_token_is_freed_without_the_collector(
         gc.enable()
 
 
+@pytest.mark.access_control
 async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
     server = guarded('key_prefix "" { policy = "read" }')
     server.apply(AclSet(Token("accessor", "t", policies=["p"], expires_ns=int(server.clock.wall() + 60) * 10**9)))
@@ -247,6 +250,7 @@ async def test_the_stream_of_an_expired_token_ends(follow: Follow) -> None:
     assert (await reader.got("end")).data["Status"] == 403
 
 
+@pytest.mark.access_control
 async def test_a_token_of_the_primary_datacenter_resumes_and_is_revoked(follow: Follow) -> None:
     primary = guarded('key_prefix "" { policy = "read" }')
     server = FeedServer(lambda own, _: through_primary(own, primary.publisher.api.resolver))
@@ -258,6 +262,7 @@ async def test_a_token_of_the_primary_datacenter_resumes_and_is_revoked(follow: 
     assert (await reader.got("end")).data["Status"] == 403
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("query", "token", "status", "text"),
     [

@@ -18,6 +18,8 @@ from tests.support.feed_subscribers import FeedServer
 from tests.unit.api.stream.reader import Reader, until
 from tests.unit.rpc.forwarding.client_and_server import connected
 
+pytestmark = pytest.mark.storage
+
 
 def cluster(timeline: str, inherits_up_to: int = 0) -> FeedServer:
     """It has written a key at each index from 10 to 20."""

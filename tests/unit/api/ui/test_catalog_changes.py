@@ -100,6 +100,7 @@ async def test_equal_tags_are_sent_once() -> None:
     assert [reader.copy["services", node, "i"]["Tags"] for node in "abcd"] == [["x"], ["y"], ["y"], ["x"]]
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("rules", ["", ALL_NODES + WEB, 'node "n1" { policy = "read" }\n' + WEB, WEB])
 @pytest.mark.parametrize("batch", [2, 256])
 async def test_a_copy_equals_the_catalog(rules: str, batch: int, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -123,6 +124,7 @@ async def test_a_copy_equals_the_catalog(rules: str, batch: int, monkeypatch: py
             assert not rules or ALL_NODES in rules or "n2" not in str(changes).lower()
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     "steps",
     [
@@ -147,6 +149,7 @@ async def test_permissions_follow_the_case_of_a_name(
         assert [table for table, _, _ in sorted(reader.copy)] == ["nodes"] * len(nodes) + ["services"] * len(instances)
 
 
+@pytest.mark.access_control
 async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     reader = Reader(local := MemoryAgent())
     register(local, "a")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from pyconsul.formats import FORMAT_4
 from pyconsul.model.catalog import CRITICAL, NODE_MAINTENANCE, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.state.fsm.commands import Deregister, Register
@@ -63,6 +65,7 @@ async def test_an_outage_dates_from_the_deregistration_of_the_last_passing_insta
     assert (await agent.effects())[0] == ("api", 0, 2, at(9))
 
 
+@pytest.mark.access_control
 async def test_a_token_learns_nothing_of_the_nodes_and_services_that_it_may_not_read() -> None:
     agent = await with_dead_node().with_acls()
     token = (await agent.create_token('node "b" { policy = "read" } service "postgres" { policy = "read" }'))[
@@ -89,6 +92,7 @@ async def test_a_passing_check_flaps_while_four_changes_are_recent() -> None:
     await agent.ask("GET", HISTORY, status=400)
 
 
+@pytest.mark.storage
 async def test_a_restored_backup_has_no_times() -> None:
     agent = with_dead_node()
     backup = await agent.fetch("GET", "/v1/snapshot")

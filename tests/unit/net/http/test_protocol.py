@@ -299,6 +299,7 @@ async def test_the_limit_of_values_holds_for_chunked_bodies() -> None:
         assert (await peer.ask(b"GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\n\r\n"))[2] == b"x" * 10
 
 
+@pytest.mark.access_control
 async def test_requests_are_logged_without_tokens(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG", logger="agent.http")
     async with http_port() as here:

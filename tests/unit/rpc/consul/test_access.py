@@ -21,6 +21,8 @@ from pyconsul.testing.local_backend import LocalBackend
 from tests.kit.memory import MANAGEMENT, MemoryAgent, call_rpc
 from tests.support.consul_client import request_for
 
+pytestmark = pytest.mark.access_control
+
 
 @pytest.fixture
 async def endpoints() -> AsyncIterator[RpcEndpoints]:

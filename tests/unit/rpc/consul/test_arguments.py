@@ -118,6 +118,7 @@ async def test_config_entries_are_filtered(client: ConsulClient) -> None:
     assert [entry["Name"] for entry in unpack_all(found)[2]["Entries"]] == ["db"]
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("method", ["ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve"])
 async def test_agents_are_told_that_access_control_is_off(client: ConsulClient, method: str) -> None:
     """By these words they turn off their own checks."""

@@ -25,6 +25,8 @@ from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent
 from tests.support.consul_client import request_for
 
+pytestmark = pytest.mark.access_control
+
 KEY = ec.generate_private_key(ec.SECP256R1())
 PUBLIC = KEY.public_key().public_bytes(
     serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo

@@ -189,6 +189,7 @@ async def snapshot(port: Any, operation: int, archive: bytes = b"") -> tuple[dic
     return unpacker.unpack(), answer[unpacker.tell() :]
 
 
+@pytest.mark.storage
 async def test_a_snapshot_is_taken_and_restored(port: Any, client: ConsulClient) -> None:
     await client.call("KVS.Apply", entry("a", b"1"))
     told, archive = await snapshot(port, 0)
@@ -199,6 +200,7 @@ async def test_a_snapshot_is_taken_and_restored(port: Any, client: ConsulClient)
     assert (await client.call("KVS.Get", {"Key": "a"}))["Entries"][0]["Value"] == "1"
 
 
+@pytest.mark.storage
 async def test_the_nodes_of_a_snapshot_are_restored_by_a_few_writes(port: Any, client: ConsulClient) -> None:
     """An archive has each node with its services and checks. While a cluster moves, nobody can write meanwhile."""
     for number in range(30):
@@ -212,6 +214,7 @@ async def test_the_nodes_of_a_snapshot_are_restored_by_a_few_writes(port: Any, c
     assert (await client.call("Health.ServiceNodes", {"ServiceName": "web"}))["Nodes"] == found
 
 
+@pytest.mark.storage
 async def test_what_is_no_snapshot_is_refused(port: Any) -> None:
     told, _ = await snapshot(port, 1, b"no archive")
     assert told["Error"]

@@ -14,6 +14,8 @@ from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.support.consul_client import CallError, ConsulClient, request_for
 from tests.support.consul_port import port_of
 
+pytestmark = pytest.mark.access_control
+
 WEB = "ns/default/dc/dc1/svc/web"
 
 

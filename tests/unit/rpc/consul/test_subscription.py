@@ -59,6 +59,7 @@ async def test_all_instances_come_first_and_then_each_change(client: ConsulClien
     assert event[1] > end[1]
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("change", ["policy", "no token"])
 async def test_an_agent_begins_anew_when_the_rights_of_its_token_change(change: str) -> None:
     """It answers from what it was told, however long the service stays the same."""
@@ -139,6 +140,7 @@ async def test_reads_of_peerings_block(port: Any, follow: Follow, method: str) -
     assert await (await follow(b"", path, min_query_index="1", max_query_time="1ms")).event() is not None
 
 
+@pytest.mark.access_control
 async def test_the_token_of_a_call_is_in_its_headers() -> None:
     backend = LocalBackend()
     async with port_of(await MemoryAgent(backend=backend).with_acls()) as port:

@@ -44,6 +44,7 @@ async def following(server: FeedServer, secret: str = "t") -> Agent:
     return agent
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("own_rule", "scopes"), [('node "n%d" { policy = "write" }', 1), ('service "s%d" { policy = "read" }', 30)]
 )
@@ -126,6 +127,7 @@ async def test_changes_during_a_pause_share_a_write(monkeypatch: pytest.MonkeyPa
     assert len(agent.view) == 1, "the first change is sent at once"
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("since", ["changes", "another token", "its policy", "hidden instances", "a restore", "lag"])
 async def test_a_subscriber_resumes_at_another_server_only_if_that_is_exact(since: str) -> None:
     servers = first, second = FeedServer(), FeedServer()
@@ -151,6 +153,7 @@ async def test_a_subscriber_resumes_at_another_server_only_if_that_is_exact(sinc
     assert agent.view == await second.plain_read(agent)
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("lenient", ["allow", "disabled"])
 async def test_a_view_is_not_resumed_under_another_acl_configuration(lenient: str) -> None:
     def allowing(server: FeedServer, _: Resolver) -> Resolver:
@@ -185,6 +188,7 @@ async def test_no_change_follows_a_revocation_and_the_view_is_not_kept() -> None
     assert (other.status, len(other.view)) == (None, 3)
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("then", ["a change", "nothing"])
 @pytest.mark.parametrize("how", ["expiry", "in the primary datacenter"])
 async def test_permissions_end_without_a_log_entry(how: str, then: str) -> None:

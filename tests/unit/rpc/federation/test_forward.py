@@ -88,6 +88,7 @@ async def test_less_common_request_bodies_give_the_same_response_when_forwarded(
         assert other == itself
 
 
+@pytest.mark.storage
 async def test_a_snapshot_is_taken_and_restored_there(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
     await near.fetch("PUT", "/v1/kv/a", b"old")
@@ -147,6 +148,7 @@ async def test_long_lists_are_shown_in_steps(servers: tuple[FederatedAgent, Fede
         assert found == expected
 
 
+@pytest.mark.access_control
 async def test_long_lists_of_access_control_are_shown_in_steps(servers: tuple[FederatedAgent, FederatedAgent]) -> None:
     _, near = servers
     call = Call(near.app.api, near.app.caller, ENDPOINTS["GET /v1/acl/tokens"])

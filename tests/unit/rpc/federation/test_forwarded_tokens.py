@@ -46,6 +46,8 @@ from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
 from tests.unit.rpc.consul.grpc_follower import PATH, Follower, asked, changes
 
+pytestmark = pytest.mark.access_control
+
 LOCAL, GLOBAL = "local-secret", "global-secret"
 READS = 'node_prefix "" { policy = "read" } service "%s" { policy = "read" }'
 

@@ -50,6 +50,7 @@ class OldPrimary:
         return {"Index": 5, **replies[method]}
 
 
+@pytest.mark.access_control
 async def test_the_policy_of_a_replicated_legacy_token_lives_as_long_as_its_rules() -> None:
     old, consensus = OldPrimary(LEGACY), LocalConsensus(SystemClock(), "n", "", "")
     acl = consensus.store.acl
@@ -67,6 +68,7 @@ async def test_the_policy_of_a_replicated_legacy_token_lives_as_long_as_its_rule
     assert (token.policies, len(acl.policies)) == ([MANAGEMENT_ID], 0)
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(
     ("fields", "names"),
     [
@@ -81,6 +83,7 @@ async def test_a_token_is_looked_up_in_a_primary_that_expands_none(fields: dict[
     assert [policy.name.partition("-")[0] for policy in found[1]] == names
 
 
+@pytest.mark.access_control
 async def test_an_agent_in_legacy_mode_gets_no_more_than_the_token_has(ours: PrimaryInMemory) -> None:
     rules = """
         key_prefix "a/" { policy = "write" }  key "a/b" { policy = "read" }  key "c" { policy = "write" }

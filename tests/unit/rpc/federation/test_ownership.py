@@ -77,6 +77,7 @@ async def test_writes_of_global_data_go_to_the_primary(datacenters: Datacenters)
     assert token["SecretID"] not in there.acl.tokens and len(there.config_entries.table) == 0
 
 
+@pytest.mark.access_control
 async def test_local_tokens_stay_where_they_are_made(datacenters: Datacenters) -> None:
     _, token = await datacenters.ask("PUT", "/v1/acl/token", {"Local": True})
     place = f"/v1/acl/token/{token['AccessorID']}"
@@ -89,6 +90,7 @@ async def test_local_tokens_stay_where_they_are_made(datacenters: Datacenters) -
     assert (await datacenters.ask("DELETE", place))[0] == 404
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("datacenters", [False], indirect=True)
 async def test_without_their_replication_all_tokens_are_the_primarys(datacenters: Datacenters) -> None:
     ask = datacenters.ask
@@ -103,6 +105,7 @@ async def test_without_their_replication_all_tokens_are_the_primarys(datacenters
     assert "Token replication is required" in (await ask("GET", "/v1/acl/auth-methods"))[1]
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("datacenters", [False], indirect=True)
 async def test_token_reads_of_consuls_agents_go_to_the_primary(
     datacenters: Datacenters, monkeypatch: pytest.MonkeyPatch

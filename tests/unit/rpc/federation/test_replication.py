@@ -66,6 +66,7 @@ def said(records: list[Any]) -> list[Any]:
     return [type(record)(*(getattr(record, name) for name in record.__struct_fields__[:-2])) for record in records]
 
 
+@pytest.mark.access_control
 async def test_policies_roles_and_global_tokens_are_replicated(there: PrimaryInMemory) -> None:
     here, acl = Secondary(there), there.backend.consensus.store.acl
     policy = await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'key "ä" { policy = "read" }'})
@@ -103,6 +104,7 @@ async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
     ]
 
 
+@pytest.mark.storage
 async def test_a_restore_in_the_primary_is_replicated(there: PrimaryInMemory) -> None:
     here, store = Secondary(there), there.backend.consensus.store
     entries = ConfigEntryRound(here.primary, here.consensus, LOGGER)
@@ -181,6 +183,7 @@ async def test_roles_that_swap_their_names_are_replicated(there: PrimaryInMemory
     assert {role.name: role.id for role in here.acl.roles.values()} == {"c": ids["a"], "a": ids["b"], "b": ids["c"]}
 
 
+@pytest.mark.access_control
 async def test_a_token_that_may_not_see_secrets_replicates_none(there: PrimaryInMemory) -> None:
     await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": 'acl = "read"'})
     reader = await there.do("ACL.TokenSet", ACLToken={"Policies": [{"Name": "p"}]}, Create=True)
@@ -243,6 +246,7 @@ async def test_a_server_of_the_primary_that_is_behind_deletes_nothing(
     assert len(here.consensus.store.config_entries.table) == 1
 
 
+@pytest.mark.access_control
 async def test_entries_that_the_token_may_not_see_are_not_taken_for_deleted(there: PrimaryInMemory) -> None:
     there.backend.consensus.apply(ConfigEntrySet(ConfigEntry("service-defaults", "web", {"Protocol": "http"})))
     here = Secondary(there)
@@ -305,6 +309,7 @@ async def test_a_datacenter_signs_only_for_its_own_trust_domain_and_with_the_rig
         await there.do("ConnectCA.SignIntermediate", CSR=stranger, Token="")
 
 
+@pytest.mark.access_control
 async def test_unreplicated_tokens_are_resolved_by_the_primary(there: PrimaryInMemory) -> None:
     rules = 'key "a" { policy = "read" }'
     await there.do("ACL.PolicySet", Policy={"Name": "p", "Rules": rules})
@@ -331,6 +336,7 @@ async def test_unreplicated_tokens_are_resolved_by_the_primary(there: PrimaryInM
     await asked.stop()
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("answer", [{"Token": None}, {"Token": 5}, {}, [], {"Token": {}, "ExpandedPolicies": [7]}])
 async def test_nobody_waits_for_ever_when_the_primary_says_nothing_of_a_token(answer: Any) -> None:
     class Odd:
@@ -349,6 +355,7 @@ async def test_nobody_waits_for_ever_when_the_primary_says_nothing_of_a_token(an
             assert answer == {"Token": None}
 
 
+@pytest.mark.access_control
 async def test_the_rights_of_the_reference_page_are_enough(there: PrimaryInMemory) -> None:
     page = (ROOT / "docs/reference/access-control.md").read_text(encoding="utf-8")
     (rules,) = re.findall(r"\$ cat replication.hcl\n(.*?)\$ pyconsul", page, re.DOTALL)

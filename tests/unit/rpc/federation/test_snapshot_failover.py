@@ -15,6 +15,8 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.system.clock import seeded_random
 from tests.unit.rpc.wire.wan_members import server
 
+pytestmark = pytest.mark.storage
+
 
 @pytest.mark.parametrize(
     ("reply", "moves_on"),

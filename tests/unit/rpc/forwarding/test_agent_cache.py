@@ -231,6 +231,7 @@ async def test_errors_are_not_cached(pair: Pair, target: str, status: int) -> No
     assert not len(pair.app.cache)
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize("target", [*REFRESHED, QUERY])
 async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -> None:
     async with connected({"acl": {"enabled": True}}, acls=True) as pair:

@@ -16,6 +16,8 @@ from pyconsul.server.tokens import TokenResolver
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
 
+pytestmark = pytest.mark.access_control
+
 
 async def sign(node: str, request: str) -> Certificate:
     return Certificate("01", request, f"agent/{node}", "root", 0, 1)

@@ -139,6 +139,7 @@ async def test_the_cached_decisions_are_those_of_single_checks(pair: Pair) -> No
             assert found.get(name, found["*"]) == decide(api, name, target)
 
 
+@pytest.mark.access_control
 async def test_a_token_needs_to_write_the_target_but_not_to_read_its_intentions(pair: Pair) -> None:
     reads = await new_token(pair, "reads", 'service "db" { policy = "read" }')
     blind = await new_token(pair, "blind", 'service "db" { policy = "write" intentions = "deny" }')
@@ -148,6 +149,7 @@ async def test_a_token_needs_to_write_the_target_but_not_to_read_its_intentions(
     assert len(pair.app.cache) == 0
 
 
+@pytest.mark.access_control
 @pytest.mark.parametrize(("down_policy", "status"), [("extend-cache", 200), ("async-cache", 200), ("deny", 403)])
 async def test_the_down_policy_applies(pair: Pair, down_policy: str, status: int) -> None:
     handlers = token_handlers(pair)
@@ -173,6 +175,7 @@ def token_handlers(pair: Pair) -> TokenHandlers:
     return TokenHandlers(RpcServer(), pair.backend.consensus, pair.server.api.resolver)
 
 
+@pytest.mark.access_control
 async def test_without_a_quorum_a_server_resolves_the_tokens_that_it_knows(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -183,6 +186,7 @@ async def test_without_a_quorum_a_server_resolves_the_tokens_that_it_knows(
         await token_handlers(pair)._rules("unknown")
 
 
+@pytest.mark.consensus
 @pytest.mark.parametrize("at_server", [False, True])
 @pytest.mark.parametrize("leader", ["", "10.0.0.1:8300"])
 async def test_the_first_request_needs_no_quorum(

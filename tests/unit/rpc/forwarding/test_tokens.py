@@ -14,6 +14,8 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
 
+pytestmark = pytest.mark.access_control
+
 READS = TokenRules("some", [Rule("key", "a", False, "read")])
 
 

@@ -206,6 +206,7 @@ async def test_a_replaced_state_ends_the_wait(pair):
 # Permissions
 
 
+@pytest.mark.access_control
 async def test_a_deleted_token_gets_403_and_other_tokens_go_on(pair):
     token = await pair.server.create_token(EVERYTHING)
     revoked, other = await blocked(pair, token=token["SecretID"]), await blocked(pair)
@@ -215,6 +216,7 @@ async def test_a_deleted_token_gets_403_and_other_tokens_go_on(pair):
     assert (await other).headers[BACKEND] == "streaming"
 
 
+@pytest.mark.access_control
 async def test_an_instance_that_the_token_may_not_read_is_reported_as_filtered(pair):
     secret = (await pair.server.create_token(EVERYTHING + ' node "n2" { policy = "deny" }'))["SecretID"]
     query = await blocked(pair, token=secret)

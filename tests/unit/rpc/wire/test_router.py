@@ -143,6 +143,7 @@ async def test_the_next_server_is_asked_when_one_is_gone(
     assert (await wan_router.call("dc1", "Status.Leader", {})).endswith(":8300")
 
 
+@pytest.mark.storage
 async def test_after_a_refused_dial_for_a_snapshot_the_next_server_is_current(
     wan_router: WanRouter, port: Port
 ) -> None:
@@ -240,6 +241,7 @@ async def first_server(wan_router: WanRouter, port: Port, error: str | None) -> 
                 transport.abort()
 
 
+@pytest.mark.consensus
 @pytest.mark.parametrize("error", ["No cluster leader", "rpc error making call: No cluster leader: a full disk"])
 async def test_a_refused_write_goes_to_the_next_server(wan_router: WanRouter, port: Port, error: str) -> None:
     async with first_server(wan_router, port, error):
@@ -345,6 +347,7 @@ async def test_after_an_error_the_next_server_gets_the_calls(wan_router: WanRout
         assert await wan_router.call("dc1", "KVS.Apply", entry("a"), repeatable=False) is True
 
 
+@pytest.mark.access_control
 async def test_a_denied_token_causes_no_failover(wan_router: WanRouter, port: Port) -> None:
     async with first_server(wan_router, port, "Permission denied"):
         for _ in range(2):
