@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from tests.ui.node_modules import node_modules
 from tests.ui.site_under_test import BrowserTab
 
-AXE = (Path(__file__).parent / "data" / "axe-4.14.1.min.js").read_text()
 RULES = {"type": "tag", "values": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]}
 OF_COLOURS = {"type": "rule", "values": ["color-contrast"]}
 """The only one that can differ between colour schemes."""
@@ -15,7 +15,7 @@ OF_COLOURS = {"type": "rule", "values": ["color-contrast"]}
 
 def violations(page: Any, rules: dict[str, Any] = RULES) -> list[str]:
     if not page.evaluate("'axe' in window"):
-        page.evaluate(AXE)
+        page.evaluate((node_modules() / "axe-core/axe.min.js").read_text())
     found = page.evaluate("(rules) => axe.run({ runOnly: rules, resultTypes: ['violations'] })", rules)
     return [
         f"{each['id']}: {node['target']} {node['failureSummary']}"

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.ui.node_modules import SOURCES, node_modules
 
-SOURCES = ROOT / "ui"
 DIST = ROOT / "pyconsul" / "api" / "ui" / "dist"
 COMPRESSED = {".gz", ".br"}
 DEADLINE_S = 110
@@ -24,17 +24,10 @@ def run(*command: str, folder: Path) -> subprocess.CompletedProcess[str]:
 
 @pytest.fixture(scope="module")
 def workshop(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The sources with what they need to be built: node_modules of the checkout, or newly installed."""
-    if shutil.which("node") is None or shutil.which("npm") is None:
-        pytest.skip("Node.js is not installed, so the web page cannot be built again")
+    """The sources with what they need to be built."""
     folder = tmp_path_factory.mktemp("workshop")
     shutil.copytree(SOURCES, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
-    if (SOURCES / "node_modules").is_dir():
-        (folder / "node_modules").symlink_to(SOURCES / "node_modules")
-        return folder
-    installed = run("npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", folder=folder)
-    if installed.returncode != 0:
-        pytest.skip(f"npm ci failed, probably without a way to the registry: {installed.stderr[-300:]}")
+    (folder / "node_modules").symlink_to(node_modules())
     return folder
 
 
@@ -57,7 +50,7 @@ def test_the_built_page_is_up_to_date(workshop: Path, tmp_path: Path) -> None:
 
 
 def test_the_sources_are_well_typed(workshop: Path) -> None:
-    checked = run("npx", "--no-install", "tsc", "--noEmit", folder=workshop)
+    checked = run("node_modules/.bin/tsc", "--noEmit", folder=workshop)
     assert checked.returncode == 0, checked.stdout
 
 
@@ -79,6 +72,7 @@ print("\\n".join(part.split('"')[0] for part in page.split('="/ui/')[1:]))
 
 
 @pytest.mark.slow
+@pytest.mark.installation
 def test_an_installed_wheel_serves_the_page_without_node(tmp_path: Path) -> None:
     source, target = tmp_path / "source", tmp_path / "installed"
     source.mkdir()

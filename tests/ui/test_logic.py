@@ -5,29 +5,25 @@ from __future__ import annotations
 import base64
 import json
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.ui.node_modules import SOURCES, node_modules
 from tests.ui.seeding import DOCKER_KEYS, LOCK_FLAGS, NETWORK
 
 pytest.importorskip("playwright.sync_api", reason="playwright is not installed (extra ui-test)")
 pytestmark = pytest.mark.slow
 
-SOURCES = ROOT / "ui"
 MODULES = ("paths", "bytes", "json", "diff", "filter", "format", "kv", "docker", "api", "rules", "causes")
 
 
 @pytest.fixture(scope="module")
 def logic(browser: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     """Calls a function of a module with JSON values: ``logic("paths.keyPath", "dc1", "a/b")``."""
-    bundler = SOURCES / "node_modules" / ".bin" / "esbuild"
-    if shutil.which("node") is None or not bundler.exists():
-        pytest.skip("the sources' tools are not installed: run `npm ci` in ui/")
+    bundler = node_modules() / ".bin/esbuild"
     folder = tmp_path_factory.mktemp("logic")
     exports = "\n".join(f'export * as {name} from "{SOURCES / "src" / name}";' for name in MODULES)
     (folder / "entry.ts").write_text(exports)
