@@ -5,7 +5,7 @@ set -eu
 suite=$1 program=$2
 shift 2
 
-mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | grep -m 1 '/debian/$') ||
+mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' | grep -m 1 '/debian/$') ||
   { echo 'apt knows no mirror of Debian'; exit 1; }
 echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >sources.list
 mkdir -p lists cache
@@ -14,7 +14,7 @@ apt() {
     -o Dir::State::Lists="$PWD/lists" -o Dir::Cache="$PWD/cache" -o Acquire::Languages=none \
     -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false "$@"
 }
-apt update
+apt --error-on=any update
 apt download "$@"
 for package in *.deb; do
   dpkg-deb -x "$package" .

@@ -1,118 +1,148 @@
-"""Outside clients, fetched from their registries once and kept between runs.
+"""How other people's programs are downloaded, built and kept between runs. ``downloads.py`` says which.
 
-A test that needs one is skipped, with the reason, where the tool is missing or the registry cannot be reached.
-This module needs no pytest, so that CI can begin to fetch before that is installed.
+A missing tool or a failed download raises SkipTest. A build that fails after its downloads is an error.
 """
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
+import json
 import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from unittest import SkipTest
 
-FETCH_S = 300.0
-RUN_S = 240.0
+DOWNLOAD_SECONDS = 600.0
+BUILD_SECONDS = 3600.0
+RUN_SECONDS = 240.0
 FETCH_DEBIAN = Path(__file__).with_name("fetch_debian.sh")
 QUICK_BUILD = ("-gcflags=all=-l -dwarf=false", "-ldflags=-s -w")
 """Go without inlining and debug information: for tests, not for benchmarks. Equal flags share Go's build cache."""
 
 
-def cache_folder(name: str, *pins: Path | str) -> Path:
-    """Where the client is kept; another folder when its versions change, or a file with them."""
+class BuildError(Exception):
+    """A program does not compile. The text has the compiler's output."""
+
+
+def cached(name: str, pins: Iterable[Path | str], fill: Callable[[Path], object]) -> Path:
+    """A folder that ``fill`` has filled, in this run or an earlier one. Other ``pins`` give another folder."""
     base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "pyconsul-compat"
     pinned = b"".join(pin.encode() if isinstance(pin, str) else pin.read_bytes() for pin in pins)
-    return base / f"{name}-{hashlib.sha256(pinned).hexdigest()[:16]}"
-
-
-def fetch(folder: Path, command: Sequence[str], seconds: float = FETCH_S) -> None:
-    """Fills the folder by a command, unless an earlier run has; skips the test when that fails."""
-    folder.parent.mkdir(parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
+    folder = base / f"{name}-{hashlib.sha256(pinned).hexdigest()[:16]}"
+    base.mkdir(parents=True, exist_ok=True)
+    with Path(f"{folder}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another test run may be fetching it
         if not (folder / "fetched").exists():
-            _fetch_again(folder, command, seconds)
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir()
+            fill(folder)
+            (folder / "fetched").touch()
+    return folder
 
 
-def _fetch_again(folder: Path, command: Sequence[str], seconds: float) -> None:
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir()
+def tool(name: str) -> str:
+    """The path of an installed program."""
+    found = shutil.which(name) or shutil.which(name, path="/usr/local/go/bin")
+    if found is None:
+        raise SkipTest(f"{name} is not on this machine")
+    return found
+
+
+def download(folder: Path, *command: str | Path) -> str:
+    """Runs a command that needs a registry, and returns its output."""
     try:
-        result = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=seconds, check=False)
+        done = subprocess.run(
+            command, cwd=folder, capture_output=True, text=True, timeout=DOWNLOAD_SECONDS, check=False
+        )
     except subprocess.TimeoutExpired:
-        raise SkipTest(f"{command[0]} could not fetch it within {seconds:.0f} s") from None
-    if result.returncode != 0:
-        raise SkipTest(f"cannot be fetched here: {(result.stdout + result.stderr)[-500:]}")
-    (folder / "fetched").touch()
+        raise SkipTest(f"{folder.name} cannot be fetched within {DOWNLOAD_SECONDS:.0f} s") from None
+    if done.returncode != 0:
+        raise SkipTest(f"{folder.name} cannot be fetched here: {(done.stdout + done.stderr)[-500:]}")
+    return done.stdout
 
 
-def python_client(name: str, requirements: Path) -> Path:
+def python_packages(name: str, requirements: Path) -> Path:
     """A folder for PYTHONPATH with the pinned packages, and nothing of ours."""
-    folder = cache_folder(f"{name}-{sys.implementation.cache_tag}", requirements)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
-    fetch(folder, [*pip, "--target", str(folder / "packages"), "--requirement", str(requirements)])
-    return folder / "packages"
+    pip += ["--target=packages", f"--requirement={requirements}"]
+    name = f"{name}-{sys.implementation.cache_tag}"
+    return cached(name, [requirements], lambda folder: download(folder, *pip)) / "packages"
 
 
-def npm_client(name: str, package: Path, lock: Path) -> Path:
-    """A folder with ``node_modules`` as the lock file says."""
-    if shutil.which("npm") is None or shutil.which("node") is None:
-        raise SkipTest("npm or node is not on this machine")
-    folder = cache_folder(name, package, lock)
-    copy = f"cp '{package}' '{lock}' . && npm ci --silent --no-audit --no-fund"
-    fetch(folder, ["sh", "-c", copy])
-    return folder
+def npm_packages(project: Path) -> Path:
+    """A folder with ``node_modules`` as the project's lock file says."""
+    npm, pins = tool("npm"), [project / "package.json", project / "package-lock.json"]
+
+    def install(folder: Path) -> None:
+        for pin in pins:
+            shutil.copy(pin, folder)
+        download(folder, npm, "ci", "--no-audit", "--no-fund")
+
+    return cached(project.name, pins, install)
 
 
-def debian_packages(suite: str, program: str, *packages: str) -> Path:
-    """A folder with the files of packages from a release of Debian. ``program``: one of them, which must run here."""
-    folder = cache_folder(f"debian-{suite}", FETCH_DEBIAN, *packages)
-    fetch(folder, ["sh", str(FETCH_DEBIAN), suite, program, *packages])
-    return folder
+def debian_packages(suite: str, program: str, *packages: str, as_of: str = "") -> Path:
+    """A folder with the files of packages from a release of Debian.
+
+    ``program`` is one of them, which must run here. With another ``as_of``, they are downloaded again.
+    """
+    command = ["sh", FETCH_DEBIAN, suite, program, *packages]
+    return cached(f"debian-{suite}", [FETCH_DEBIAN, *packages, as_of], lambda folder: download(folder, *command))
+
+
+def debian_system(suite: str, *packages: str) -> Path:
+    """The root file system of a minimal Debian with these packages."""
+    command = [tool("debootstrap"), "--variant=minbase", f"--include={','.join(packages)}", suite, "root"]
+    return cached(f"debian-{suite}", packages, lambda folder: download(folder, *command)) / "root"
 
 
 def conda_package(package: str) -> Path:
     """A folder with the files of a package from conda-forge, given as NAME=VERSION."""
-    if shutil.which("micromamba") is None:
-        raise SkipTest("micromamba is not on this machine")
-    folder = cache_folder("conda", package)
-    options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge", f"--root-prefix={folder / 'root'}"]
-    fetch(folder, ["micromamba", "create", *options, f"--prefix={folder / 'files'}", package])
-    return folder / "files"
+
+    def install(folder: Path) -> None:
+        options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge", f"--root-prefix={folder}/root"]
+        download(folder, tool("micromamba"), "create", *options, f"--prefix={folder}/files", package)
+
+    return cached("conda", [package], install) / "files"
 
 
-def go() -> str:
-    """The Go tool."""
-    found = shutil.which("go") or shutil.which("go", path="/usr/local/go/bin")
-    if found is None:
-        raise SkipTest("Go is not on this machine")
-    return found
+def go_source(module: str) -> Path:
+    """A folder with the source of a published Go module, given as PATH@VERSION."""
+
+    def copy(folder: Path) -> None:
+        source = json.loads(download(folder, tool("go"), "mod", "download", "-json", module))["Dir"]
+        shutil.copytree(source, folder / "source")
+        subprocess.run(["chmod", "-R", "u+w", folder], check=True)  # Go's own copy is read-only
+
+    return cached("go-source", [module], copy) / "source"
 
 
-def go_test(module: Path, address: str) -> str:
-    """Runs the tests of a small Go module against an agent (host:port); returns what they print."""
-    tool = go()
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
-    downloaded = subprocess.run(
-        [tool, "mod", "download"], cwd=module, env=environment, capture_output=True, text=True, timeout=FETCH_S,
-        check=False,
+def go_build(module: Path, program: Path, verb: str, *arguments: str) -> None:
+    """Downloads what the module needs, and writes ``program`` with ``go build`` or ``go test -c``."""
+    download(module, tool("go"), "mod", "download")
+    done = subprocess.run(
+        [tool("go"), verb, "-o", program, *arguments], cwd=module, env={**os.environ, "GOGC": "400"},
+        capture_output=True, text=True, timeout=BUILD_SECONDS, check=False,
     )  # fmt: skip
-    if downloaded.returncode != 0:
-        raise SkipTest(f"the Go modules cannot be fetched here: {downloaded.stderr[-500:]}")
-    environment["CONSUL_HTTP_ADDR"] = address
-    return run([tool, "test", "-vet=off", *QUICK_BUILD, "-count=1", "-v", "."], module, environment)
+    if done.returncode != 0:
+        raise BuildError(f"{program.name} cannot be built in {module}:\n{(done.stdout + done.stderr)[-4000:]}")
+
+
+def go_program(name: str, module: Path, *arguments: str) -> Path:
+    """The program that ``go_build`` makes. It is built again when a source, a version or an argument changes."""
+    pins = [*sorted(module.rglob("*.go")), *sorted(module.glob("go.*")), *arguments]
+    return cached(name, pins, lambda folder: go_build(module, folder / name, *arguments)) / name
 
 
 def run(command: Sequence[str], folder: Path, environment: dict[str, str]) -> str:
     """Runs a client's own checks; fails with what it printed."""
     result = subprocess.run(
-        command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=RUN_S,
-        check=False,
+        command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+        timeout=RUN_SECONDS, check=False,
     )  # fmt: skip
     output = result.stdout + result.stderr
     print(output)

@@ -107,7 +107,8 @@ def pip_options(machine: str) -> list[str]:
 
 
 def get_packages(machine: str, folder: Path) -> None:
-    """All others. Raises CalledProcessError, after pip has said why."""
+    """All others. Raises SystemExit, after pip has said why."""
     command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "--require-hashes"]
     command += ["--disable-pip-version-check", f"--target={folder}", f"--requirement={WHEELS}", *pip_options(machine)]
-    subprocess.run(command, check=True)
+    if subprocess.run(command, check=False).returncode != 0:
+        raise SystemExit(f"The packages in {WHEELS} cannot be fetched.")

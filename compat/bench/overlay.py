@@ -51,7 +51,7 @@ def run(arguments: argparse.Namespace, results: Results) -> None:
     with tempfile.TemporaryDirectory(prefix="throughput-") as name:
         folder = Path(name)
         package.write_image(folder / "image.tar")
-        path = package.fetched_engine(*package.OLD)
+        path = package.fetched_engine("old")
         with plugin_hosts(folder, path, folder / "image.tar", lambda host: CONFIG | with_cluster_store(host)) as hosts:
             compare(hosts[0], hosts[1], results.table("between two hosts"))
 

@@ -10,13 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from compat import fetching
+from compat import downloads
 from tests.support import netns
 
-OLD = ("bullseye", "docker.io=20.10.5+dfsg1-1+deb11u2")
-"""The last one of Debian with the Consul backend."""
-ORDINARY = ("bookworm", "docker.io")
-NEWEST = ("sid", "docker.io", "docker-cli", "docker-compose")
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PROGRAMS = {
     "containerd": "containerd",
@@ -46,12 +42,12 @@ def busybox() -> Path:
     return Path(str(shutil.which("busybox", path=SYSTEM_PATH)))
 
 
-def fetched_engine(suite: str, *packages: str) -> str:
-    """PATH with the programs of the engine from a release of Debian. Skips the test where it cannot be had."""
+def fetched_engine(age: str) -> str:
+    """PATH with the programs of one of ``downloads.ENGINES``. Skips the test where it cannot be had."""
     reason = reason_against()
     if reason:
         pytest.skip(f"no Docker Engine here: {reason}")
-    folder = fetching.debian_packages(suite, "usr/sbin/dockerd", *packages)
+    folder = downloads.docker_engine(age)
     return os.pathsep.join([str(folder / "usr/sbin"), str(folder / "usr/bin"), SYSTEM_PATH])
 
 

@@ -33,7 +33,7 @@ def hosts(engines: list[Engine], tmp_path: Path) -> Iterator[list[PluginHost]]:
 
 
 def test_the_networks_move_while_containers_run(hosts: list[PluginHost]) -> None:
-    newer = package.fetched_engine(*package.ORDINARY)
+    newer = package.fetched_engine("ordinary")
     for host in hosts:
         host.start_helper()
         host.engine.config = {**host.engine.config, "dns": [NAME_SERVER]}

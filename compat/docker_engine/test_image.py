@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from compat import fetching
+from compat import downloads
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engine_with
 from compat.real_consul import consul_release
@@ -26,11 +26,6 @@ DENY = shlex.quote('CONSUL_LOCAL_CONFIG={"acl": {"enabled": true, "default_polic
 SERVER = "agent -server -bootstrap-expect=1"
 PASSING = "localhost:8500/v1/health/service/web?passing"
 NUMBERS = itertools.count()
-SMALL_DEBIAN = (
-    *("base-passwd", "coreutils", "dash", "passwd", "libacl1", "libattr1", "libaudit1", "libbz2-1.0", "libc6"),
-    *("libcap-ng0", "libpcre2-8-0", "libselinux1", "libsemanage2", "libsepol2", "login"),
-)
-"""Some of the packages of the image ``debian:12-slim``, which only a registry has."""
 
 
 class Container:
@@ -324,7 +319,7 @@ def test_a_step_in_the_entry_point_sets_variables_and_delays_health(engine: Engi
 
 
 def test_the_manuals_dockerfiles_for_debian(engine: Engine, tmp_path: Path) -> None:
-    files = fetching.debian_packages("bookworm", "bin/true", *SMALL_DEBIAN)
+    files = downloads.small_debian()
     with tarfile.open(tmp_path / "base.tar", "w") as base:
         for name in ("bin", "etc", "lib", "lib64", "usr/bin", "usr/lib", "usr/sbin"):
             base.add(files / name, name)
@@ -355,7 +350,7 @@ def test_the_steps_in_the_message_take_over_a_volume_of_consul(engine: Engine) -
     acl = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": token, "agent": token}}}
     ours = f"-v taken:/consul/data -e CONSUL_HTTP_TOKEN={token} -e 'CONSUL_LOCAL_CONFIG={json.dumps(acl)}' pyconsul "
     ours += f"{SERVER} -node=one -hcl 'performance {{ raft_multiplier = 1 }}'"
-    program = consul_release.required(consul_release.program)
+    program = consul_release.program()
 
     def start_consul() -> Container:
         real = Container(engine, f"--no-healthcheck -e CHECKPOINT_DISABLE=1 -v {program}:/usr/local/bin/consul {ours}")
@@ -392,5 +387,5 @@ def test_the_image_is_small_and_reveals_nothing_of_the_build_host(image: Path) -
 
 
 def test_an_old_engine_loads_and_runs_the_image(image: Path, tmp_path: Path) -> None:
-    with engine_with(image, tmp_path, package.fetched_engine(*package.OLD)) as old:
+    with engine_with(image, tmp_path, package.fetched_engine("old")) as old:
         assert started(old, "pyconsul").put_status() == "200"

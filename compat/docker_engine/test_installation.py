@@ -21,7 +21,7 @@ DAEMON = "etc/docker/daemon.json"
 @pytest.fixture
 def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A host whose router has announced itself as a name server, beside an engine that can check its configuration."""
-    monkeypatch.setenv("PATH", package.fetched_engine(*package.NEWEST))
+    monkeypatch.setenv("PATH", package.fetched_engine("current"))
     for name, text in (("etc/resolv.conf", "nameserver fe80::1%eth0\nnameserver 192.0.2.1\n"), (DAEMON, "{}")):
         path = tmp_path / "root" / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def hosts(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[list[PluginHost]]:
     """With the engine that the test names."""
-    path = package.fetched_engine(*request.param)
+    path = package.fetched_engine(request.param)
     package.write_image(tmp_path / "image.tar")
     with plugin_hosts(tmp_path, path, tmp_path / "image.tar") as made:
         yield made
@@ -226,9 +226,9 @@ def lose_the_majority(hosts: list[PluginHost]) -> None:
     wait_for("containers start again", lambda: one.runs_containers("prod_net"))
 
 
-@pytest.mark.parametrize("hosts", [package.ORDINARY], indirect=True, ids=["ordinary"])
+@pytest.mark.parametrize("hosts", ["ordinary"], indirect=True)
 def test_three_hosts_share_networks(hosts: list[PluginHost]) -> None:
-    """With the engine of today's Debian."""
+    """With the engine of Debian 12."""
     share_a_network(hosts)
     use_other_names(hosts)
     make_equal_names(hosts)
@@ -241,9 +241,8 @@ def test_three_hosts_share_networks(hosts: list[PluginHost]) -> None:
     remove_networks(hosts)
 
 
-@pytest.mark.parametrize("hosts", [package.NEWEST], indirect=True, ids=["newest"])
-def test_the_plugin_works_with_the_newest_engine(hosts: list[PluginHost]) -> None:
-    """That Debian has."""
+@pytest.mark.parametrize("hosts", ["current"], indirect=True)
+def test_the_plugin_works_with_a_current_engine(hosts: list[PluginHost]) -> None:
     share_a_network(hosts)
     use_other_names(hosts)
     use_the_name_server_of_the_host(hosts)

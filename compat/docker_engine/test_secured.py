@@ -72,7 +72,7 @@ def engines(tmp_path: Path) -> Iterator[list[Engine]]:
             "dns": [NAME_SERVER],
         }
 
-    path = package.fetched_engine(*package.OLD)
+    path = package.fetched_engine("old")
     with tutorial.hosts_in_namespaces(tmp_path) as hosts, engines_on(hosts, tmp_path, path, config) as made:
         start_secured(hosts, folder)
         for engine in made:

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.soak
 
 def test_servers_of_a_swarm_service_find_each_other_by_its_name(image: Path, tmp_path: Path) -> None:
     """Swarm resolves it to healthy containers only, and no server is ready alone."""
-    with engine_with(image, tmp_path, package.fetched_engine(*package.NEWEST)) as swarm:
+    with engine_with(image, tmp_path, package.fetched_engine("current")) as swarm:
         swarm.docker("swarm", "init", f"--advertise-addr={swarm.host.address}")
         swarm.docker("network", "create", "--driver=overlay", "servers")
         service = "--no-resolve-image --name=consul --network=servers --replicas=2 --endpoint-mode=dnsrr"

@@ -16,12 +16,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import pytest
+from compat import downloads
 
-from compat.fetching import FETCH_S, QUICK_BUILD, go
-
-MODULE = Path(__file__).parent
-CLIENT = "github.com/hashicorp/consul/api"
 AT_ONCE = 3
 """So many tests run together. With more, agents on two slow cores miss the two seconds that they have to start."""
 TEST_S = 120.0
@@ -93,8 +89,9 @@ class Suite:
 
 
 def suite(folder: Path) -> Suite:
-    """Built in an empty folder; skips when the module cannot be had."""
-    tests = _build(folder)
+    """Set up in an empty folder; skips when the module cannot be had."""
+    binaries = downloads.go_client_tests()
+    tests = [GoTest(each, name) for each in binaries for name in _output([each, "-test.list", "."], folder).split()]
     programs, workplace = folder / "bin", folder / "api"
     programs.mkdir()
     workplace.mkdir()
@@ -115,20 +112,6 @@ def _make_certificates(folder: Path) -> None:
     for expected, made in CERTIFICATES.items():
         (folder / expected).parent.mkdir(exist_ok=True)
         shutil.copy(folder / made, folder / expected)
-
-
-def _build(folder: Path) -> list[GoTest]:
-    tool = go()
-    download = [tool, "mod", "download"]
-    fetched = subprocess.run(download, cwd=MODULE, capture_output=True, text=True, timeout=FETCH_S, check=False)
-    if fetched.returncode != 0:
-        pytest.skip(f"the Go modules cannot be fetched here: {fetched.stderr[-500:]}")
-    tests = []
-    for package in (CLIENT, f"{CLIENT}/watch"):
-        binary = folder / f"{Path(package).name}.test"
-        subprocess.run([tool, "test", "-c", "-vet=off", *QUICK_BUILD, "-o", binary, package], cwd=MODULE, check=True)
-        tests += [GoTest(binary, name) for name in _output([binary, "-test.list", "."], folder).split()]
-    return tests
 
 
 def _output(command: list[str | Path], folder: Path) -> str:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import QUICK_BUILD, cache_folder, fetch, go
+from compat import downloads
 
 HERE = Path(__file__).parent
 
@@ -20,9 +20,7 @@ def program() -> str:
     has_tools = shutil.which("ip") and shutil.which("unshare")
     if not has_tools or subprocess.run(["unshare", "--net", "true"], capture_output=True, check=False).returncode:
         pytest.skip("it needs network namespaces")
-    folder = cache_folder("go-sockaddr", HERE / "go.sum", HERE / "main.go")
-    fetch(folder, [go(), "build", "-C", str(HERE), *QUICK_BUILD, "-o", str(folder / "evaluate"), "."])
-    return str(folder / "evaluate")
+    return str(downloads.go_sockaddr())
 
 
 @pytest.mark.parametrize(

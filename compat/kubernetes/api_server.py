@@ -12,12 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from compat.fetching import conda_package
+from compat import downloads
 from pyconsul_cli.certificates import create_ca, create_certificate
 from tests.kit.processes import AddressBlock, Response, running, wait_for
 
-KUBERNETES = "kubernetes-server=1.34.3"
-ETCD = "etcd=3.4.16"
 PORT = 6443
 ADMIN_TOKEN = "token-of-the-administrator"
 START_S = 180.0
@@ -66,7 +64,7 @@ class ApiServer:
 @contextmanager
 def api_server(folder: Path) -> Iterator[ApiServer]:
     """With RBAC. Skips the test if the programs cannot be fetched."""
-    etcd, apiserver = conda_package(ETCD) / "bin/etcd", conda_package(KUBERNETES) / "bin/kube-apiserver"
+    etcd, apiserver = downloads.etcd(), downloads.kube_apiserver()
     with ExitStack() as stack:
         block = stack.enter_context(AddressBlock())
         server = ApiServer(block.address(1), folder)

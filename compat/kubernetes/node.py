@@ -15,12 +15,10 @@ from typing import Any
 
 import pytest
 
-from compat import fetching
+from compat import downloads
 from compat.docker_engine import package
 from compat.docker_engine.machine import Machine
-from compat.kubernetes.api_server import ETCD, KUBERNETES
 
-KUBECTL = KUBERNETES.replace("server", "client")
 COMMAND_S = 300.0
 
 
@@ -50,8 +48,8 @@ def one_node(folder: Path, image: Path) -> Iterator[Node]:
     """With ``image`` loaded. The programs' logs are in ``folder/disk/log``. Skips the test where it cannot run."""
     if reason := package.reason_against():
         pytest.skip(f"no Kubernetes node here: {reason}")
-    programs = [str(fetching.conda_package(each) / "bin") for each in (KUBERNETES, KUBECTL, ETCD)]
-    plugins = fetching.debian_packages("bookworm", "usr/lib/cni/bridge", "containernetworking-plugins") / "usr/lib/cni"
+    programs = [str(each.parent) for each in (downloads.kube_apiserver(), downloads.kubectl(), downloads.etcd())]
+    plugins = downloads.cni_plugins()
     _write_pause_image(folder / "pause.tar")
     cgroup = f"pyconsul-node-{os.getpid()}"
     machine = Machine("node", ("unshare", "--net"), folder / "disk")

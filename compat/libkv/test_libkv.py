@@ -1,15 +1,19 @@
 """Docker's libkv (what dockerd's cluster store is made of), with the test suite that it exports."""
 
+import os
 from pathlib import Path
 
 import pytest
 
-from compat.fetching import go_test
+from compat import downloads
+from compat.fetching import run
 from tests.kit.processes import HTTP_PORT, AgentProcess
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_libkv(real_server: AgentProcess) -> None:
-    output = go_test(Path(__file__).parent, f"{real_server.address}:{HTTP_PORT}")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_")}
+    environment["CONSUL_HTTP_ADDR"] = f"{real_server.address}:{HTTP_PORT}"
+    output = run([str(downloads.libkv_tests()), "-test.v"], Path(__file__).parent, environment)
     assert output.count("--- PASS") == 7

@@ -8,20 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import QUICK_BUILD, cache_folder, fetch, go
+from compat import downloads
 from compat.programs.use_with import example
 from tests.kit.processes import AgentProcess, running, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
-DISCOVERY = Path(__file__).parent / "prometheus_discovery"
-CONSUL_TEMPLATE = "github.com/hashicorp/consul-template@v0.37.4"
-
 
 def test_prometheus_finds_services(agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path) -> None:
     """Debian's Prometheus is built without the catalog, so this asks Prometheus's own package about it."""
-    built = cache_folder("prometheus-discovery", DISCOVERY / "main.go", DISCOVERY / "go.sum")
-    fetch(built, [go(), "build", "-C", str(DISCOVERY), *QUICK_BUILD, "-o", str(built / "discover"), "."])
     config = tmp_path / "prometheus.yml"
     config.write_text(example("prometheus", "yaml", {"127.0.0.1:8500": f"{agent.address}:8500"}))
     first = start_instance("web1")
@@ -32,7 +27,7 @@ def test_prometheus_finds_services(agent: AgentProcess, start_instance: Callable
         targets: list[str] = json.loads(lines[-1]) if lines else []
         return targets
 
-    with running([str(built / "discover"), str(config)], log):
+    with running([str(downloads.prometheus_discovery()), str(config)], log):
         wait_for("the instance", lambda: found() == [first])
         second = start_instance("web2")
         wait_for("the new instance", lambda: found() == sorted([first, second]))
@@ -43,8 +38,6 @@ def test_prometheus_finds_services(agent: AgentProcess, start_instance: Callable
 def test_consul_template_writes_files_again(
     agent: AgentProcess, start_instance: Callable[[str], str], tmp_path: Path
 ) -> None:
-    built = cache_folder(f"consul-template-{CONSUL_TEMPLATE.rpartition('@')[2]}")
-    fetch(built, ["env", f"GOBIN={built}", go(), "install", *QUICK_BUILD, CONSUL_TEMPLATE])
     file, reloaded = tmp_path / "app.conf", tmp_path / "reloaded"
     places = {
         "127.0.0.1:8500": f"{agent.address}:8500", "/etc/app.conf": str(file),
@@ -58,7 +51,7 @@ def test_consul_template_writes_files_again(
     def written() -> list[str]:
         return [line.strip() for line in file.read_text().splitlines() if line.strip()] if file.exists() else []
 
-    with running([str(built / "consul-template"), f"-config={config}"], tmp_path / "consul-template.log"):
+    with running([str(downloads.consul_template()), f"-config={config}"], tmp_path / "consul-template.log"):
         wait_for("the first version", lambda: written() == ["greeting = hello", f"server {first}"])
         agent.kv_put("app/greeting", b"good morning")
         second = start_instance("web2")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,13 +10,12 @@ from typing import Any
 
 import pytest
 
-from compat.fetching import cache_folder, fetch
+from compat import downloads
 from pyconsul_cli.certificates import create_ca, create_certificate
 from tests.kit.processes import AgentProcess, run_command, running, wait_for
 
 pytestmark = pytest.mark.slow
 
-PACKAGE = "seaweedfs=4.18"
 CREDENTIALS = {"accessKey": "snapshots", "secretKey": "secret"}
 PORT = 8334
 
@@ -27,6 +25,7 @@ def store(agent: AgentProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     """Its URL. It has a bucket ``backups``, and the environment the credentials for it."""
     boto3 = pytest.importorskip("boto3")
     errors = pytest.importorskip("botocore.exceptions")
+    seaweedfs = downloads.seaweedfs()
     host = f"{agent.address.rpartition('.')[0]}.101"
     authority = create_ca(10, "consul", "", "", [])
     made = create_certificate(authority.certificate_pem, authority.key_pem, 10, ["s"], [host], True)
@@ -36,7 +35,7 @@ def store(agent: AgentProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     (tmp_path / "users.json").write_text(json.dumps({"identities": users}))
     (tmp_path / "store").mkdir()
     command = [
-        str(weed()), "server", f"-dir={tmp_path}/store", f"-ip={host}", "-master.volumeSizeLimitMB=64", "-s3",
+        str(seaweedfs), "server", f"-dir={tmp_path}/store", f"-ip={host}", "-master.volumeSizeLimitMB=64", "-s3",
         f"-s3.config={tmp_path}/users.json", f"-s3.port.https={PORT}", f"-s3.cert.file={tmp_path}/cert.pem",
         f"-s3.key.file={tmp_path}/key.pem",
     ]  # fmt: skip
@@ -57,17 +56,6 @@ def store(agent: AgentProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         wait_for("the store takes a bucket", has_bucket)
         yield url
         process.kill()  # its orderly end takes half a minute
-
-
-def weed() -> Path:
-    """The store's program."""
-    micromamba = shutil.which("micromamba")
-    if micromamba is None:
-        pytest.skip("needs micromamba, which gets the store from conda-forge")
-    folder = cache_folder("seaweedfs", Path(__file__))
-    options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
-    fetch(folder, [micromamba, "create", *options, f"--root-prefix={folder}/root", f"--prefix={folder}/made", PACKAGE])
-    return folder / "made/bin/weed"
 
 
 def test_a_snapshot_is_saved_to_s3_and_restored(agent: AgentProcess, store: str) -> None:

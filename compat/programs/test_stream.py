@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import debian_packages
+from compat import downloads
 from compat.programs.use_with import needs
 from tests.kit.processes import HTTP_PORT, AgentProcess, request, running, wait_for
 from tests.support.event_stream import Event, events
@@ -79,7 +79,7 @@ def test_each_event_arrives_at_once_and_the_stream_resumes(agent: AgentProcess, 
     follow_and_resume(agent, HTTP_PORT, "curl/")
     follow_and_resume(agent, HTTP_PORT, "curl-gzip/", "--compressed")
 
-    nginx = debian_packages("bookworm", "true", "nginx") / "usr/sbin/nginx"  # it has no --version to try
+    nginx = downloads.nginx()
     config = tmp_path / "nginx.conf"
     config.write_text(NGINX.format(address=agent.address, plain=PLAIN_PORT, gzip=GZIP_PORT, agent=agent.http_url))
     with running([str(nginx), "-p", str(tmp_path), "-c", str(config), "-e", "stderr"], tmp_path / "nginx.log"):

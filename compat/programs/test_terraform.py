@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from compat.fetching import cache_folder, fetch, go
+from compat import downloads
 from compat.programs.use_with import example
 from tests.kit.processes import AgentProcess
 
-MODULE = "github.com/hashicorp/terraform@v1.5.7"
 LOCK_FLAG = 3304740253564472344
 """By which Consul's clients know a lock."""
 RESOURCE = 'resource "terraform_data" "greeting" { input = "hello" }\n'
@@ -21,13 +19,7 @@ RESOURCE = 'resource "terraform_data" "greeting" { input = "hello" }\n'
 
 def terraform(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs it in the folder. It is built the first time, which takes minutes."""
-    built = cache_folder(f"terraform-{MODULE.rpartition('@')[2]}")
-    found = subprocess.run([go(), "mod", "download", "-json", MODULE], capture_output=True, text=True, check=False)
-    if found.returncode != 0:
-        pytest.skip(f"Terraform cannot be fetched here: {found.stderr[-500:]}")
-    source = json.loads(found.stdout)["Dir"]
-    fetch(built, ["env", "GOFLAGS=-mod=mod", go(), "build", "-C", source, "-o", str(built / "terraform"), "."], 1800)
-    command = [str(built / "terraform"), *arguments, "-no-color", "-input=false"]
+    command = [str(downloads.terraform()), *arguments, "-no-color", "-input=false"]
     environment = os.environ | {"CHECKPOINT_DISABLE": "1"}  # else it looks for a newer version
     return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
 

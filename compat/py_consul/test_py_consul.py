@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import python_client, run
+from compat import downloads
+from compat.fetching import run
 from tests.kit.processes import HTTP_PORT, AgentProcess
 
 HERE = Path(__file__).parent
@@ -15,7 +16,7 @@ HERE = Path(__file__).parent
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_py_consul(real_server: AgentProcess, tmp_path: Path) -> None:
-    packages = python_client("py_consul", HERE / "requirements.txt")
+    packages = downloads.py_consul()
     command = [sys.executable, str(HERE.parent / "python_checks.py"), real_server.address, str(HTTP_PORT)]
     output = run(command, tmp_path, {**os.environ, "PYTHONPATH": str(packages)})
     assert output.count(": holds") == 7

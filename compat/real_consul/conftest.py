@@ -15,6 +15,11 @@ from tests.kit.processes import MANAGEMENT, PYCONSUL, AddressBlock, AgentProcess
 SYNCED_S = 180.0
 """Consul's leader may overwrite the first sync, and the next one comes after one to two minutes."""
 
+OLD_VERSIONS = [
+    pytest.param(version, marks=() if version in consul_release.OLD_IN_CI else pytest.mark.explore)
+    for version in consul_release.OLD
+]
+
 Start = Callable[..., AgentProcess]
 """Starts a single server: of Consul 1.16.1 with ``real=True``, of an older version with ``real=old_consul``, else ours.
 Further arguments are the agent's."""
@@ -25,21 +30,21 @@ def consul() -> Iterator[str]:
     """The program. Child processes inherit the setting that keeps it from asking its makers for updates."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CHECKPOINT_DISABLE", "1")
-        yield consul_release.required(consul_release.program)
+        yield consul_release.program()
 
 
-@pytest.fixture(scope="session", params=consul_release.old_versions())
+@pytest.fixture(scope="session", params=OLD_VERSIONS)
 def old_consul(request: pytest.FixtureRequest) -> Iterator[Old]:
     """Each older version in turn."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CHECKPOINT_DISABLE", "1")
-        yield consul_release.required(lambda: consul_release.old(request.param))
+        yield consul_release.old(request.param)
 
 
 @pytest.fixture(scope="session")
 def consul_source() -> Path:
     """The folder of its Go module."""
-    return consul_release.required(consul_release.source)
+    return consul_release.source()
 
 
 def has_metadata(agent: AgentProcess) -> bool:

@@ -14,8 +14,7 @@ from pathlib import Path
 from typing import Any
 from unittest import SkipTest
 
-from compat.fetching import python_client
-from compat.real_consul.consul_release import required
+from compat import downloads
 from tests.kit.processes import AgentProcess, call_api, json_or_none, new_token, running, wait_for
 
 GRPC_PORT = 8502
@@ -28,7 +27,7 @@ _ports = count(19000)
 def envoy_program() -> Path:
     if (platform.system(), platform.machine()) != ("Linux", "x86_64"):
         raise SkipTest("the pinned Envoy runs only on Linux on x86-64")
-    return required(lambda: python_client("envoy", Path(__file__).with_name("envoy.txt"))) / "envoy/_bin/envoy"
+    return downloads.envoy()
 
 
 def new_port() -> int:

@@ -20,25 +20,19 @@ def fake(folder: Path, version: str) -> str:
 
 @pytest.fixture
 def nothing_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """PATH is ``tmp_path``, and every build fails."""
+    """PATH is ``tmp_path``, and every download fails."""
     monkeypatch.delenv("CONSUL", raising=False)
-    monkeypatch.delenv("PYCONSUL_TEST_RELEASES", raising=False)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    monkeypatch.setattr(consul_release, "go", lambda: "/bin/false")
+    (tmp_path / "go").symlink_to("/bin/false")
 
 
 @pytest.mark.usefixtures("nothing_installed")
-@pytest.mark.parametrize(("ci", "outcome"), [("true", RuntimeError), ("", SkipTest)])
-def test_only_the_release_is_taken_from_the_path(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ci: str, outcome: type[Exception]
-) -> None:
-    monkeypatch.setenv("CI", ci)
-    assert fake(tmp_path, "v1.16.1") == consul_release.required(consul_release.program)
+def test_only_the_release_is_taken_from_the_path(tmp_path: Path) -> None:
+    assert fake(tmp_path, "v1.16.1") == consul_release.program()
     fake(tmp_path, "v1.16.10")
-    with pytest.raises((RuntimeError, SkipTest), match="cannot be fetched") as raised:
-        consul_release.required(consul_release.program)
-    assert raised.type is outcome
+    with pytest.raises(SkipTest, match="cannot be fetched"):
+        consul_release.program()
 
 
 def test_pyconsul_is_not_taken_for_consul(monkeypatch: pytest.MonkeyPatch) -> None:

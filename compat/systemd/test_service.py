@@ -12,17 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from compat.fetching import cache_folder, fetch
+from compat import downloads
 from pyconsul_cli.docker_network.installation import SERVICE, UNIT, changes_to_install
 from tests.kit.processes import wait_for
 from tests.support import netns
-from tests.support.packages import build
+from tests.support.packages import built
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the first test fetches a whole system
 
 HERE = Path(__file__).parent
-RELEASE = "bookworm"
-PACKAGES = "systemd,systemd-sysv,dbus"
 COMMAND_S = 60.0
 BOOTED = ("running\n", "degraded\n")
 """With all units, or without some that are not ours."""
@@ -93,14 +91,8 @@ def booted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     reason = reason_against()
     if reason:
         pytest.skip(reason)
-    debian = cache_folder(f"debian-{RELEASE}", PACKAGES)
-    fetch(debian, ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", RELEASE, "root"])
-    run("cp", "--archive", debian / "root", root)
-    before = os.umask(0o077)  # the service's user must be able to read the files all the same
-    try:
-        build("deb.py", root / "packages")
-    finally:
-        os.umask(before)
+    run("cp", "--archive", downloads.debian_with_systemd(), root)
+    shutil.copytree(built("deb"), root / "packages")
     run("chroot", root, "sh", "-c", "dpkg --install /packages/*.deb")
     (root / "etc/pyconsul.d/agent.hcl").write_text(CONFIG)
     (root / "etc/systemd/system/pyconsul.service.d").mkdir()
@@ -209,7 +201,7 @@ def test_an_update_restarts_it_unless_the_policy_forbids_that(machine: Machine) 
 
 def test_a_second_package_takes_the_place_of_consuls(booted: Machine) -> None:
     """With its configuration, its variables and its user."""
-    build("deb.py", booted.root / "optional", "--as-consul")
+    shutil.copytree(built("deb-as-consul"), booted.root / "optional")
     booted.as_root(f"""{CONSULS_PACKAGE}
         echo 'server = true  bootstrap = true  bind_addr = "127.0.0.1"  node_name = "kept"' >>/etc/consul.d/consul.hcl
         echo 'enable_local_script_checks = true' >>/etc/consul.d/consul.hcl

@@ -16,7 +16,7 @@ import pytest
 from tests.kit.processes import AddressBlock, AgentProcess, closing_agents, wait_for
 from tests.process import bare_host
 from tests.process.bare_host import BareHost
-from tests.support.packages import build
+from tests.support.packages import built
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
@@ -48,7 +48,8 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> BareHost:
     if reason:
         pytest.skip(reason)
     host = BareHost(tmp_path_factory.mktemp("host"))
-    build("bundle.py", host.root / FILE[1:])
+    (host.root / FILE[1:]).parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(built("bundle"), host.root / FILE[1:])
     return host
 
 

@@ -12,9 +12,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from compat import downloads
 from compat.bench.fleet.measure import LONG_STEPS, measure
 from compat.bench.fleet.plan import FLEET_PHASES, GOSSIP_PHASES, LEADER_KILLED, OWN_PROTOCOLS, Plan
-from compat.bench.fleet.player import consul_agents
 from compat.bench.fleet.servers import Servers
 from compat.bench.results import Results
 from compat.real_consul.consul_release import VERSION, is_the_release
@@ -93,7 +93,7 @@ def run(arguments: argparse.Namespace, results: Results) -> None:
         raise SystemExit("--secure: gossip is played without encryption and ACLs")
     arguments.programs = programs_of(arguments)
     if not set(arguments.scenarios) <= set(OWN_PROTOCOLS):
-        consul_agents()
+        downloads.fleet_player(quick=False)
     for title, plan, phases in runs(arguments):
         results.table(title).notes.append(f"{arguments.rate} changes per second for {arguments.seconds:g} s.")
         for name in arguments.programs:

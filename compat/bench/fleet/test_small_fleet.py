@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from compat import downloads
 from compat.bench.fleet.plan import GOSSIP_PHASES, Plan, node_name
-from compat.bench.fleet.player import consul_agents, playing
+from compat.bench.fleet.player import playing
 from compat.bench.fleet.servers import COUNT, Servers, ask
-from compat.real_consul.consul_release import required
 from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -24,7 +24,7 @@ SLACK = 2
 
 @pytest.fixture(scope="module")
 def built() -> None:
-    required(lambda: consul_agents(quick=True))
+    downloads.fleet_player()
 
 
 def total(servers: Servers, counter: str) -> float:

@@ -1,0 +1,216 @@
+"""Everything that the tests here download or compile. Each function does that once, and returns where the result is.
+
+``python -m compat.downloads`` gets all that CI needs, so that its tests can run without a network. It fails unless
+all of them are there. With ``--older-consuls``, it also gets the versions of Consul that only ``.ci/explore`` runs.
+"""
+
+from __future__ import annotations
+
+import argparse
+import datetime
+import os
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from unittest import SkipTest
+
+from compat import fetching
+from compat.fetching import QUICK_BUILD, BuildError
+from compat.real_consul import consul_release
+from tests.support import packages
+
+HERE = Path(__file__).parent
+GO_TESTS = ("test", "-c", "-vet=off")
+KUBERNETES = "1.34.3"
+
+ENGINES = {
+    "old": ("bullseye", "docker.io=20.10.5+dfsg1-1+deb11u2"),  # the last one of Debian with the Consul backend
+    "ordinary": ("bookworm", "docker.io"),
+    "current": (os.environ.get("PYCONSUL_TEST_DOCKER_SUITE") or "trixie", "docker.io", "docker-cli", "docker-compose"),
+}
+"""Docker Engines of three ages: Debian's release, and its packages."""
+SMALL_DEBIAN = (
+    *("base-passwd", "coreutils", "dash", "passwd", "libacl1", "libattr1", "libaudit1", "libbz2-1.0", "libc6"),
+    *("libcap-ng0", "libpcre2-8-0", "libselinux1", "libsemanage2", "libsepol2", "login"),
+)
+
+
+def docker_engine(age: str) -> Path:
+    suite, *names = ENGINES[age]
+    # Debian unstable changes daily. A run that passes midnight keeps the day on which it began.
+    day = os.environ.get("PYCONSUL_TEST_DAY") or str(datetime.date.today())
+    return fetching.debian_packages(suite, "usr/sbin/dockerd", *names, as_of=day if suite == "sid" else "")
+
+
+def small_debian() -> Path:
+    """Some of the packages of the image ``debian:12-slim``, which only a registry has."""
+    return fetching.debian_packages("bookworm", "bin/true", *SMALL_DEBIAN)
+
+
+def debian_with_systemd() -> Path:
+    return fetching.debian_system("bookworm", "systemd", "systemd-sysv", "dbus")
+
+
+def nginx() -> Path:
+    return fetching.debian_packages("bookworm", "true", "nginx") / "usr/sbin/nginx"  # it has no --version to try
+
+
+def cni_plugins() -> Path:
+    return fetching.debian_packages("bookworm", "usr/lib/cni/bridge", "containernetworking-plugins") / "usr/lib/cni"
+
+
+def kube_apiserver() -> Path:
+    """The other programs of a Kubernetes node are beside it."""
+    return fetching.conda_package(f"kubernetes-server={KUBERNETES}") / "bin/kube-apiserver"
+
+
+def kubectl() -> Path:
+    return fetching.conda_package(f"kubernetes-client={KUBERNETES}") / "bin/kubectl"
+
+
+def etcd() -> Path:
+    return fetching.conda_package("etcd=3.4.16") / "bin/etcd"
+
+
+def seaweedfs() -> Path:
+    return fetching.conda_package("seaweedfs=4.18") / "bin/weed"
+
+
+def envoy() -> Path:
+    return fetching.python_packages("envoy", HERE / "real_consul/envoy.txt") / "envoy/_bin/envoy"
+
+
+def py_consul() -> Path:
+    return fetching.python_packages("py_consul", HERE / "py_consul/requirements.txt")
+
+
+def python_consul2() -> Path:
+    return fetching.python_packages("python_consul2", HERE / "python_consul2/requirements.txt")
+
+
+def npm_consul() -> Path:
+    return fetching.npm_packages(HERE / "npm_consul")
+
+
+def go_client_tests() -> list[Path]:
+    """The official client's own tests: a program for each of its packages."""
+    return [
+        fetching.go_program(
+            f"{Path(name).name}.test", HERE / "go_api", *GO_TESTS, *QUICK_BUILD, f"{consul_release.MODULE}/{name}"
+        )
+        for name in ("api", "api/watch")
+    ]
+
+
+def libkv_tests() -> Path:
+    return fetching.go_program("libkv.test", HERE / "libkv", *GO_TESTS, *QUICK_BUILD)
+
+
+def testcontainers_tests() -> Path:
+    # Unoptimized code builds faster. The standard library is left as other builds have cached it.
+    unoptimized = [f"-gcflags={host}/...=-N -l" for host in ("github.com", "go.opentelemetry.io", "golang.org")]
+    module = HERE / "docker_engine/testcontainers"
+    return fetching.go_program("testcontainers.test", module, *GO_TESTS, *QUICK_BUILD, *unoptimized)
+
+
+def go_sockaddr() -> Path:
+    return fetching.go_program("go-sockaddr", HERE / "go_sockaddr", "build", *QUICK_BUILD)
+
+
+def prometheus_discovery() -> Path:
+    return fetching.go_program("prometheus-discovery", HERE / "programs/prometheus_discovery", "build", *QUICK_BUILD)
+
+
+def consul_template() -> Path:
+    source = fetching.go_source("github.com/hashicorp/consul-template@v0.37.4")
+    return fetching.go_program("consul-template", source, "build", *QUICK_BUILD)
+
+
+def terraform() -> Path:
+    return fetching.go_program("terraform", fetching.go_source("github.com/hashicorp/terraform@v1.5.7"), "build")
+
+
+def fleet_player(quick: bool = True) -> Path:
+    """The program that plays Consul's client agents, with the module versions of the tests' Consul.
+
+    ``quick``: it also shares that Consul's compiled packages, and is too slow for benchmarks.
+    """
+    sources = [*sorted(HERE.glob("bench/fleet/consul_agents/*.go")), *sorted(HERE.glob("real_consul/go.*"))]
+    flags = QUICK_BUILD if quick else ()
+
+    def build(folder: Path) -> None:
+        for source in sources:
+            shutil.copy(source, folder)
+        subprocess.run([fetching.tool("go"), "mod", "edit", "-go=1.22"], cwd=folder, check=True)
+        fetching.go_build(folder, folder / "player", "build", "-mod=mod", *flags)
+
+    return fetching.cached("fleet", [*sources, *flags], build) / "player"
+
+
+Jobs = Mapping[str, Callable[[], object]]
+
+
+def _by_name(*functions: Callable[[], object]) -> Jobs:
+    return {function.__name__: function for function in functions}
+
+
+GO_BUILDS: Jobs = {
+    **_by_name(go_sockaddr, libkv_tests, go_client_tests, prometheus_discovery, testcontainers_tests, consul_template),
+    "Consul": consul_release.program,
+    **_by_name(fleet_player),
+}
+"""They run one after another: each uses all cores, and the packages that earlier ones have compiled."""
+OTHERS: Jobs = {
+    **{f"the {age} Docker Engine": partial(docker_engine, age) for age in ENGINES},
+    **{f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS},
+    **_by_name(debian_with_systemd, small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
+    **_by_name(py_consul, python_consul2, npm_consul),
+    "Consul's source": consul_release.source,
+}
+ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)
+
+RETRY_DELAYS_SECONDS = (5.0, 20.0)
+
+
+def get(name: str, job: Callable[[], object]) -> bool:
+    """Runs the job, again if a download fails. Prints how it went, and returns whether it has succeeded."""
+    began = time.monotonic()
+    for delay in (0.0, *RETRY_DELAYS_SECONDS):
+        time.sleep(delay)
+        try:
+            job()
+        except SkipTest as reason:
+            print(f"{name}: {reason}", flush=True)
+        except (BuildError, packages.PackagingError) as error:
+            print(f"{name}: {error}", flush=True)
+            return False
+        else:
+            print(f"{time.monotonic() - began:5.0f} s  {name}", flush=True)
+            return True
+    return False
+
+
+def get_all(in_turn: Jobs, at_once: Jobs) -> list[str]:
+    """Runs all jobs, and returns the names of those that have failed."""
+    with ThreadPoolExecutor(1) as one, ThreadPoolExecutor(3) as several:
+        results = {name: one.submit(get, name, job) for name, job in in_turn.items()}
+        results |= {name: several.submit(get, name, job) for name, job in at_once.items()}
+    return [name for name, result in results.items() if not result.result()]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--older-consuls", action="store_true")
+    versions = consul_release.OLD if parser.parse_args().older_consuls else consul_release.OLD_IN_CI
+    consuls = {f"Consul {version}": consul_release.OLD[version] for version in versions}
+    if failed := get_all(GO_BUILDS, {**OTHERS, **consuls}):
+        sys.exit(f"Could not be downloaded or built: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main()
