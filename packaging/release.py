@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import datetime
 import hashlib
-import os
 import re
 import shlex
 import shutil
@@ -35,11 +34,13 @@ HEADING = re.compile(r"^## \[(?P<version>[^]]+)\] - (?P<date>.+)\n", re.MULTILIN
 UNRELEASED = "unreleased"
 
 STEPS = {
-    "check": "dev.py check",
-    "test": "dev.py test -q",
-    "slow": "dev.py test -q -m slow",
+    "fetch": ".ci/run fetch",
+    "check": ".ci/run check",
+    "test": ".ci/run --no-retry default",
+    "slow": ".ci/run --no-retry go-client simulations installation slow completeness",
     "bare-machine": ".ci/bare-machine",
     "newest-python": ".ci/newest-python",
+    "explore": ".ci/explore",
     "lowest-versions": "packaging/lowest_versions.py",
     "wheel": "dev.py wheel",
     "bundle": "dev.py bundle",
@@ -144,12 +145,11 @@ def begin_next(folder: Path, version: str) -> str:
 
 
 def run(steps: dict[str, str], folder: Path, python: str = sys.executable) -> None:
-    environment = {**os.environ, "PYCONSUL_TEST_RELEASES": "1"}
     for name, command in steps.items():
         print(f"--- {name}: {command or 'left out'}", flush=True)
         if command:
             words = shlex.split(command) if command.startswith(".ci/") else [python, *shlex.split(command)]
-            code = subprocess.run(words, cwd=folder, env=environment, check=False).returncode
+            code = subprocess.run(words, cwd=folder, check=False).returncode
             if code != 0:
                 raise Stop(f"the step {name} has failed with {code}")
 

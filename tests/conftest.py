@@ -10,12 +10,13 @@ from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.system import limits
 from pyconsul.testing.processes import blocked_ms
 from tests.kit.processes_forking import forked_agents
-from tests.support.seeds import seed
+from tests.support.seeds import DEFAULT_SEED, seed
 
 __all__ = ["forked_agents"]
 
@@ -33,6 +34,10 @@ settings.register_profile(
     "pyconsul", settings.get_profile("default"), deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("pyconsul")
+# Hypothesis also draws literals from the modules that happen to be imported, and has no setting against that. With
+# them, a seed's examples would depend on every message in the source, and on which tests a worker has run before.
+if seed() == DEFAULT_SEED:
+    providers.is_local_module_file = lambda path: False
 
 
 @pytest.fixture
@@ -71,6 +76,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    _report_longest_block(terminalreporter)
+    _report_skips(terminalreporter)
+
+
+def _report_skips(terminalreporter: pytest.TerminalReporter) -> None:
+    """Tells what was left out: each reason once, with the files that it concerns."""
+    files: dict[str, list[str]] = {}
+    for report in terminalreporter.stats.get("skipped", []):
+        files.setdefault(report.longrepr[2].removeprefix("Skipped: ").strip(), []).append(report.fspath)
+    if files:
+        terminalreporter.section("left out on this machine")
+    for reason, paths in sorted(files.items()):
+        terminalreporter.write_line(f"{len(paths):4}  {reason}")
+        for path in sorted(set(paths)):
+            terminalreporter.write_line(f"        {path}")
+
+
+def _report_longest_block(terminalreporter: pytest.TerminalReporter) -> None:
     """Tells for how long the event loop of an agent was blocked at most, as the tests printed it from the logs."""
     reports = chain.from_iterable(terminalreporter.stats.values())
     printed = chain.from_iterable(getattr(report, "capstdout", "").splitlines() for report in reports)

@@ -1,4 +1,4 @@
-# All stages are in .ci/run, which also runs on any Debian machine: docs/design/testing.md.
+# All stages are in .ci/run, which also runs on any machine with Debian 12: docs/design/ci.md.
 name: CI
 
 on:
@@ -21,10 +21,15 @@ jobs:
       - name: Install what the checkout and .ci/run need
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends ca-certificates git procps python3 python3-venv xz-utils
+          apt-get install -y -qq --no-install-recommends bzip2 ca-certificates git python3
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests run released versions from the history
           persist-credentials: false
+      # .ci/fetch gets Go, Node.js and several peers with it, and all else with apt, pip and npm.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: .ci/run

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -49,8 +50,11 @@ def run(*command: str | Path) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.installation
 @pytest.mark.timeout(900)  # it builds and installs, beside browsers
-def test_the_installed_wheel_works_with_its_oldest_dependencies(tmp_path: Path) -> None:
+def test_the_installed_wheel_works_with_its_oldest_dependencies(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     source = tmp_path / "source"  # a build leaves files behind
     source.mkdir()
     for name in ("pyproject.toml", "README.md", "LICENSE"):
@@ -61,6 +65,11 @@ def test_the_installed_wheel_works_with_its_oldest_dependencies(tmp_path: Path) 
     [wheel] = tmp_path.glob("*.whl")
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     oldest = [each.replace(">=", "==") for each in declared]
+    if constraints := os.environ.get("PIP_CONSTRAINT"):  # CI's versions hold only for what these depend on
+        direct = tuple(re.sub(">=.*", "==", each) for each in declared)
+        indirect = [line for line in Path(constraints).read_text().splitlines() if not line.lower().startswith(direct)]
+        (tmp_path / "constraints.txt").write_text("\n".join(indirect))
+        monkeypatch.setenv("PIP_CONSTRAINT", str(tmp_path / "constraints.txt"))
     venv.create(tmp_path / "new")
     python = tmp_path / "new" / "bin" / "python"
     run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", "--no-compile", wheel, *oldest)

@@ -40,7 +40,10 @@ version = "0.1.0"
 name = "cd6912d"
 format = 2
 """
-STEPS = ("check", "test", "slow", "bare-machine", "newest-python", "lowest-versions", "wheel", "bundle", "deb", "image")
+STEPS = (
+    "fetch", "check", "test", "slow", "bare-machine", "newest-python", "explore", "lowest-versions",
+    "wheel", "bundle", "deb", "image",
+)  # fmt: skip
 MAKE_FILE = '-c \'from pathlib import Path; Path("dist").mkdir(); Path("dist/pyconsul").write_bytes(b"x")\''
 
 
@@ -145,7 +148,7 @@ def test_a_step_that_fails_leaves_nothing_behind(repository: Repository, step: s
     assert repository.state() == before
 
 
-@pytest.mark.parametrize("name", ["bare-machine", "newest-python"])
+@pytest.mark.parametrize("name", ["bare-machine", "newest-python", "explore"])
 def test_stages_that_ci_may_leave_out_are_run(repository: Repository, name: str) -> None:
     script = repository.folder / ".ci" / name
     script.parent.mkdir()

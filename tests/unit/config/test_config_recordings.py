@@ -34,6 +34,8 @@ RECORDINGS: list[dict[str, Any]] = json.loads((ROOT / "compat" / "cli" / "cli.js
 AGENT_ERRORS = [case for case in RECORDINGS if case["group"] == "agent" and case["stderr"].strip()]
 BANNERS = [case for case in RECORDINGS if case["group"] == "agent" and case["stdout"].startswith("==> Starting")]
 VALIDATE = [case for case in RECORDINGS if case["group"] == "validate"]
+VALIDATE_FILES = [case for case in VALIDATE if not all(word.startswith("-") for word in case["argv"][1:])]
+"""The others are about the command's own flags."""
 
 FILES = {
     "afile": "x",
@@ -228,12 +230,10 @@ def test_warnings_are_those_of_the_log(case: dict[str, Any], loaded: Loaded) -> 
     assert list(config.warnings) == logged
 
 
-@pytest.mark.parametrize("case", VALIDATE, ids=case_id)
+@pytest.mark.parametrize("case", VALIDATE_FILES, ids=case_id)
 def test_validate_gives_the_result_that_consul_gave(case: dict[str, Any], folder: Path) -> None:
     words = [word for word in case["argv"][1:] if not word.startswith("-")]
     options = [word.partition("=")[2] for word in case["argv"] if word.startswith("-config-format=")]
-    if not words:
-        pytest.skip("only about the command's own flags and arguments")
     name, holds, text = case["setup"].partition(" holds: ")
     if holds:
         (folder / name).write_text(text.replace(" / ", "\n") + "\n", encoding="utf-8")

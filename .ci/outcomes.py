@@ -1,0 +1,43 @@
+"""A plugin for pytest: ``--outcomes=FILE`` records which tests ran and which were skipped, for ``completeness.py``."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+
+class _Recorder:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._ran: set[str] = set()
+        self._skipped: dict[str, str] = {}
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.skipped:
+            self._note_skip(report)
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        has_failed_as_expected = report.when == "call" and hasattr(report, "wasxfail")
+        if report.skipped and not has_failed_as_expected:
+            self._note_skip(report)
+        elif report.when == "call" or report.failed:  # after a failure, the stage passes only if a retry does
+            self._ran.add(report.nodeid)
+
+    def _note_skip(self, report: pytest.CollectReport | pytest.TestReport) -> None:
+        message = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.wasxfail
+        self._skipped[report.nodeid] = message.removeprefix("Skipped: ")
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        markers = {item.nodeid: [marker.name for marker in item.iter_markers()] for item in session.items}
+        self._path.write_text(json.dumps({"collected": markers, "ran": sorted(self._ran), "skipped": self._skipped}))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--outcomes", metavar="FILE", help="write which tests ran and which were skipped, as JSON")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if not hasattr(config, "workerinput"):  # a worker's reports go to the controller
+        config.pluginmanager.register(_Recorder(Path(config.option.outcomes)))

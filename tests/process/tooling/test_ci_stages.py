@@ -1,0 +1,62 @@
+"""What makes CI's stages isolated and repeatable: their network namespace, their versions and their examples."""
+
+import json
+import os
+import subprocess
+import sys
+import tomllib
+
+import pytest
+from packaging.requirements import Requirement
+
+from tests.support import netns
+from tests.support.paths import ROOT
+
+EXAMPLES = """
+import messages
+import tests.conftest
+from hypothesis import given, seed, strategies
+seed(0)(given(strategies.text())(lambda text: print(ascii(text))))()
+"""
+
+
+def offline(*command):
+    if reason := netns.reason_against():
+        pytest.skip(reason)
+    return subprocess.run([ROOT / ".ci/offline", *command], capture_output=True, text=True, check=False)
+
+
+def test_the_namespace_of_the_tests_has_no_route_and_no_link_out():
+    routes = json.loads(offline("ip", "-json", "route", "show", "table", "all").stdout)
+    assert routes and all(route["table"] == "local" and "gateway" not in route for route in routes)
+    links = json.loads(offline("ip", "-json", "-details", "link", "show", "up").stdout)
+    assert [link["linkinfo"]["info_kind"] for link in links if link and link["ifname"] != "lo"] == ["bridge"]
+
+
+def test_a_failure_in_the_namespace_is_a_failure_outside():
+    assert offline("sh", "-c", "exit 7").returncode == 7
+
+
+def test_a_mistyped_stage_is_refused_before_any_stage_runs():
+    done = subprocess.run([ROOT / ".ci/run", "check", "slwo"], capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "There is no stage slwo." in done.stderr and " slow " in done.stderr
+
+
+def test_ci_pins_each_dependency_within_the_range_that_users_get():
+    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    project = declared["project"]
+    groups = [declared["build-system"]["requires"], project["dependencies"], *project["optional-dependencies"].values()]
+    pins = dict(line.lower().split("==") for line in (ROOT / ".ci/constraints.txt").read_text().splitlines())
+    for requirement in (Requirement(each) for group in groups for each in group):
+        assert requirement.name in pins, "add it to .ci/constraints.txt"
+        assert pins[requirement.name] in requirement.specifier and "==" not in str(requirement.specifier)
+
+
+def test_the_examples_of_hypothesis_do_not_change_with_the_texts_in_the_source(tmp_path):
+    def examples(word):
+        (tmp_path / "messages.py").write_text(f"MESSAGES = {[f'{word} {number}' for number in range(1000)]}")
+        environment = {**os.environ, "TEST_SEED": "", "PYTHONPATH": str(ROOT)}
+        return subprocess.check_output([sys.executable, "-B", "-c", EXAMPLES], cwd=tmp_path, env=environment)
+
+    assert examples("before") == examples("after") != b""

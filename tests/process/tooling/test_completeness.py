@@ -1,0 +1,105 @@
+"""CI fails for a test that has not run: ``.ci/outcomes.py`` and ``.ci/completeness.py``, in a small project."""
+
+import os
+import runpy
+import shutil
+import subprocess
+import sys
+import tomllib
+
+import pytest
+
+from tests.support.paths import ROOT
+
+TUTORIAL = runpy.run_path(str(ROOT / ".ci/completeness.py"))["TUTORIAL"]
+PASSES = "def test_a(): pass"
+LACKS_FEATURE = "def test_a(): pytest.skip('the kernel lacks it')"
+SOAKS = f"@pytest.mark.soak\n{PASSES}"
+ALLOWED = f"""
+skip = [
+  {{ marker = "soak", reason = "too long" }},
+  {{ test = "test_it.py::test_a", message = "the kernel lacks", reason = "an old kernel" }},
+  {{ test = "{TUTORIAL}::test_a", message = "the kernel lacks", reason = "an old kernel" }},
+]
+"""
+
+
+class Project:
+    def __init__(self, folder):
+        self._folder = folder
+        for name in ("outcomes.py", "completeness.py"):
+            shutil.copy(ROOT / ".ci" / name, folder)
+        (folder / "allowed-skips.toml").write_text(ALLOWED)
+        (folder / "pytest.ini").write_text("[pytest]\nmarkers = soak\n  slow")
+        (folder / TUTORIAL).parent.mkdir(parents=True)
+        self.write(PASSES, TUTORIAL)
+
+    def write(self, tests, name="test_it.py"):
+        (self._folder / name).write_text(f"import pytest\n{tests}\n")
+
+    def stage(self, *options):
+        self._python("-m", "pytest", "-poutcomes", "--outcomes=stage.json", "-m", "not soak and not slow", *options)
+        return self._python("completeness.py", "stage.json")
+
+    def whole_run(self):
+        self.stage()
+        self._python("-m", "pytest", "-poutcomes", "--outcomes=all.json", "--collect-only")
+        return self._python("completeness.py", "--of=all.json", "stage.json")
+
+    def _python(self, *arguments):
+        environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(self._folder)}
+        command = [sys.executable, *arguments]
+        return subprocess.run(command, cwd=self._folder, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.fixture
+def project(tmp_path):
+    return Project(tmp_path)
+
+
+@pytest.mark.parametrize("options", [(), ("-pxdist.plugin", "-n1")], ids=["alone", "with workers"])
+def test_every_kind_of_unlisted_skip_fails_its_stage(project, options):
+    project.write("pytest.skip('no library', allow_module_level=True)", "test_module.py")
+    project.write("""
+import unittest
+def test_a(): pytest.skip("listed for another cause")
+def test_a_longer_name(): pytest.skip("the kernel lacks it")
+def test_b(): raise unittest.SkipTest("no download")
+@pytest.mark.skipif(True, reason="no root")
+def test_c(): pass
+@pytest.mark.xfail(run=False, reason="broken")
+def test_d(): pass
+""")
+    done = project.stage(*options)
+    assert done.returncode == 1 and "6 left out without a listed reason" in done.stderr
+    assert "test_module.py: no library\n" in done.stdout and "test_it.py::test_b: no download\n" in done.stdout
+
+
+def test_listed_tests_are_left_out_with_their_reasons_and_an_expected_failure_has_run(project):
+    project.write(LACKS_FEATURE)
+    project.write(SOAKS, "test_long.py")
+    project.write("@pytest.mark.xfail\ndef test_a(): assert False", "test_known.py")
+    done = project.whole_run()
+    assert (done.returncode, done.stdout) == (0, "2 tests have run.\n1 left out: an old kernel\n1 left out: too long\n")
+
+
+def test_a_test_that_no_stage_selects_fails_the_run(project):
+    project.write(f"@pytest.mark.slow\n{PASSES}")
+    done = project.whole_run()
+    assert done.returncode == 1 and "test_it.py::test_a: no stage has run it" in done.stdout
+
+
+@pytest.mark.parametrize("tutorial", [LACKS_FEATURE, SOAKS, ""], ids=["listed", "marked", "removed"])
+def test_nothing_excuses_the_tutorial_with_real_engines(project, tutorial):
+    project.write(tutorial, TUTORIAL)
+    done = project.whole_run()
+    assert done.returncode == 1 and TUTORIAL in done.stdout
+
+
+def test_each_listed_test_exists_and_has_its_message():
+    entries = [each for each in tomllib.loads((ROOT / ".ci/allowed-skips.toml").read_text())["skip"] if "test" in each]
+    assert entries
+    for entry in entries:
+        path, name = entry["test"].split("::")
+        source = (ROOT / path).read_text()
+        assert f"def {name}(" in source and entry["message"] in source and path != TUTORIAL
