@@ -127,6 +127,10 @@ class Pair:
         read = {"Datacenter": "dc1", "Key": "a", "Token": MANAGEMENT, "MinQueryIndex": 0}
         return await self.consul.call(method, {**read, **fields})
 
+    def begin_write_call(self):
+        write = {"Datacenter": "dc1", "Op": "set", "DirEnt": {"Key": "b", "Value": b"written"}, "Token": MANAGEMENT}
+        return asyncio.ensure_future(self.consul.call("KVS.Apply", write))
+
     async def waiting_call(self, **fields):
         count = len(self.forwarder.waiting)
         call = asyncio.ensure_future(self.call(MinQueryIndex=self.index, **fields))
@@ -288,6 +292,55 @@ async def test_consuls_agents_are_sent_elsewhere_if_the_leader_cannot_be_reached
     pair.fall_behind()
     with pytest.raises(CallError, match=r"^No cluster leader"):
         await pair.call()
+
+
+async def test_consuls_agents_are_told_to_retry_a_write_that_was_never_sent_to_the_leader(pair):
+    await pair.leader.listener.stop()
+    pair.fall_behind()
+    with pytest.raises(CallError, match=r"^No cluster leader"):
+        await pair.begin_write_call()
+
+
+async def test_consuls_agents_are_not_told_to_retry_a_forwarded_write_whose_reply_is_lost(pair):
+    """After "No cluster leader" they would repeat it at another server, and it would be applied twice."""
+    consensus = pair.leader.backend.consensus
+    consensus.submit = lambda command, done, by=b"": consensus.apply(command)
+    pair.fall_behind()
+    write = pair.begin_write_call()
+    await until(lambda: pair.leader.get(b"b"), "the write")
+    await pair.leader.listener.stop()
+    with pytest.raises(CallError) as failure:
+        await write
+    assert "No cluster leader" not in str(failure.value)
+
+
+async def test_a_write_of_consuls_agents_that_is_refused_before_it_has_started_is_never_applied(pair):
+    release = pair.hold_reads()
+    write = pair.begin_write_call()
+    await until(lambda: pair.forwarder.waiting, "the write waits for its token to be resolved")
+    pair.health.storage = Problem(STARVED, "", 0)
+    pair.health.refuse()
+    with pytest.raises(CallError, match=r"^No cluster leader"):
+        await asyncio.wait_for(write, 10)
+    release()
+    await pair.follower.backend.consensus.write(KVSet(b"later", b""))
+    assert pair.follower.get(b"b") is None
+
+
+async def test_a_write_of_consuls_agents_that_was_submitted_is_not_forwarded_as_well(pair):
+    release, submitted = pair.hold_reads(), []
+    pair.follower.backend.consensus.submit = lambda command, done, by=b"": submitted.append(done)
+    write = pair.begin_write_call()
+    await until(lambda: pair.forwarder.waiting, "the write waits for its token to be resolved")
+    read = await pair.waiting_call()
+    release()
+    await until(lambda: submitted, "the write")
+    pair.fall_behind()
+    pair.leader.put(b"new")
+    assert value_of(await read) == b"new"
+    submitted[0](True)
+    assert await write is True
+    assert pair.forwarder.rpc.sent.total == 1 and pair.leader.get(b"b") is None
 
 
 @pytest.mark.parametrize(("allow_stale", "max_stale", "forwarded"), [(True, 3, 0), (True, 1, 1), (False, 3, 1)])
