@@ -47,6 +47,10 @@ def test_the_judge_reports_excess_work_excess_memory_and_unexpected_exceptions(m
         raise KeyError(data)
 
     judge(polite, b"x")
-    for target, words in ((busy, "steps"), (greedy, "of memory"), (broken, "KeyError")):
+    for target, words in (
+        (busy, "^1 bytes make .*steps"),
+        (greedy, "^1 bytes take .* of memory"),
+        (broken, "^unexpected KeyError"),
+    ):
         with pytest.raises(Finding, match=words):
             judge(target, b"x")

@@ -21,7 +21,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyconsul.errors import PyconsulError
 from pyconsul.raft.core import RaftRole
 from pyconsul.raft.messages import AnyMessage, AppendRequest, Configuration, Server
 from tests.sim.raft_actors import ADDRESS, Actors
@@ -196,11 +195,11 @@ def command(seed: int) -> str:
 
 
 def run_seed(seed: int) -> RaftSimulation:
-    """Raises AssertionError with the command that replays the seed."""
+    """Raises Violation with the command that replays the seed."""
     cluster = RaftSimulation(seed)
     try:
         cluster.run()
-    except (AssertionError, PyconsulError, LookupError, TypeError) as error:
+    except Exception as error:
         raise Violation(f"{type(error).__name__}: {error}\nreplay with: {command(seed)}") from error
     return cluster
 

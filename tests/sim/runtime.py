@@ -41,6 +41,16 @@ class Crash(BaseException):
             process.crashing = power
 
 
+exception_observers: list[Callable[[BaseException], None]] = []
+
+
+def note_exception(error: BaseException | None) -> None:
+    """Shows the observers an exception that need not end the run. The cleanup of a killed process may raise any."""
+    if error is not None and not (_stepping and current_process().dead):
+        for observe in exception_observers:
+            observe(error)
+
+
 IO, TIMER, SOON, THREAD = "io", "timer", "soon", "thread"
 
 
@@ -135,8 +145,12 @@ class SimLoop(asyncio.AbstractEventLoop):
             raise Crash(False)
         task: asyncio.Task[Any] = SimTask(coro, self)
         self.tasks[task] = None
-        task.add_done_callback(lambda done: self.tasks.pop(done, None))
+        task.add_done_callback(self._task_done)
         return task
+
+    def _task_done(self, task: asyncio.Task[Any]) -> None:
+        self.tasks.pop(task, None)
+        note_exception(task._exception)  # exception() would mark it as retrieved
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Executor | None, func: Callable[..., Any], *args: Any
@@ -152,6 +166,7 @@ class SimLoop(asyncio.AbstractEventLoop):
             try:
                 result = func(*args)
             except Exception as error:
+                note_exception(error)
                 self.call_soon(_set_exception, future, error)
             else:
                 self.call_soon(_set_result, future, result)
@@ -413,6 +428,8 @@ class Runtime:
                 if process.first_due == number:
                     self._next_due(process)
             if self.failures:
+                for failure in self.failures:
+                    note_exception(failure)
                 raise self.failures.pop(0)
         self.now = max(self.now, until)
 

@@ -23,22 +23,20 @@ from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.state.recent_changes import RecentChanges
 from pyconsul.state.timeline import Timeline
 from tests.sim.agent_cluster import run_seed
-from tests.sim.injected_bugs import find
+from tests.sim.injected_bugs import Bug, Patch, Plant, find
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
 
-Patch = pytest.MonkeyPatch
-Install = Callable[[Patch], None]
-BUGS: dict[str, tuple[Install, str, str]] = {}
+BUGS: dict[str, tuple[Bug, str]] = {}
 SEEDS_MAX = 12
 
 
-def bug(fault: str, violation: str) -> Callable[[Install], Install]:
+def bug(fault: str, violation: str) -> Callable[[Plant], Plant]:
     """``fault``: the one that brings it out, in most seeds. ``violation``: a pattern for how the run fails."""
 
-    def register(install: Install) -> Install:
-        BUGS[install.__name__] = install, fault, violation
-        return install
+    def register(plant: Plant) -> Plant:
+        BUGS[plant.__name__] = Bug(plant, violation), fault
+        return plant
 
     return register
 
@@ -120,12 +118,11 @@ def a_stream_resumes_in_another_timeline(patch: Patch) -> None:
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_a_deliberate_bug_is_found(name: str, monkeypatch: Patch) -> None:
-    install, fault, violation = BUGS[name]
-    install(monkeypatch)
-    find(partial(run_seed, faults=[fault]), 0, SEEDS_MAX, violation)
+def test_a_deliberate_bug_is_found(name: str) -> None:
+    planted, fault = BUGS[name]
+    find(planted, partial(run_seed, faults=[fault]), 0, SEEDS_MAX)
 
 
-def test_a_follower_that_cannot_forward_serves_reads_over_a_late_link(monkeypatch: Patch) -> None:
-    _leader_is_too_old_for_forwarding(monkeypatch)
+def test_a_follower_that_cannot_forward_serves_reads_over_a_late_link(monkeypatch: pytest.MonkeyPatch) -> None:
+    _leader_is_too_old_for_forwarding(Patch(monkeypatch))
     assert run_seed(0, ["late:follower"]).counts["failed: read"] == 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -14,26 +13,21 @@ from pyconsul.gossip.messages import Dead, Suspect
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.gossip.serf import Serf
 from pyconsul.gossip.swim import Swim
-from tests.sim.injected_bugs import cases, find
+from tests.sim.injected_bugs import Bugs, Patch, cases, find
 from tests.sim.server_cluster import run_seed
 from tests.sim.servers.fault_model import MEMBERS
 
-Patch = pytest.MonkeyPatch
-BUGS: dict[str, Callable[[Patch], None]] = {}
+BUGS = Bugs()
+bug = BUGS.expecting
 SEEDS_MAX = 100
 
 
-def bug(install: Callable[[Patch], None]) -> Callable[[Patch], None]:
-    BUGS[install.__name__] = install
-    return install
-
-
-@bug
+@bug("sees members .* although all run")
 def what_is_said_of_us_is_not_refuted(patch: Patch) -> None:
     patch.setattr(Swim, "_refute", lambda self, node, accused: None)
 
 
-@bug
+@bug(r"believes of s\d .* after .* \(incarnation, state\)")
 def older_claims_win(patch: Patch) -> None:
     suspect = Swim.suspect
 
@@ -46,7 +40,7 @@ def older_claims_win(patch: Patch) -> None:
     patch.setattr(Swim, "suspect", gullible)
 
 
-@bug
+@bug(r"has incarnation \d+ of s\d, which never had more than")
 def accusers_raise_the_incarnation(patch: Patch) -> None:
     dead = Swim._dead
 
@@ -56,7 +50,7 @@ def accusers_raise_the_incarnation(patch: Patch) -> None:
     patch.setattr(Swim, "_dead", eager)
 
 
-@bug
+@bug("sees members .* although all run|not all servers vote again")
 def failed_members_are_not_tried_again(patch: Patch) -> None:
     """... and nobody tells them that they are held for dead."""
     patch.setattr(Serf, "reconnect_target", lambda self: None)
@@ -70,13 +64,13 @@ def _gossip_to_the_living(self: Swim) -> None:
             self.send(node.address, node.port, messages)
 
 
-@bug
+@bug("sees members .* although all run")
 def that_we_leave_is_not_contradicted(patch: Patch) -> None:
     """A running server counts as leaving, and is not added to Raft again."""
     patch.setattr(Serf, "join_intent", lambda self: None)
 
 
-@bug
+@bug(r"is told member-failed of s\d after")
 def a_failure_is_told_twice(patch: Patch) -> None:
     left = Serf.node_left
 
@@ -89,12 +83,12 @@ def a_failure_is_told_twice(patch: Patch) -> None:
     patch.setattr(Serf, "node_left", twice)
 
 
-@bug
+@bug("cannot renew sessions: No cluster leader")
 def servers_do_not_hear_of_members(patch: Patch) -> None:
     patch.setattr(ServerAgent, "_members_event", lambda self, event: None)
 
 
-@bug
+@bug("cannot renew sessions: No cluster leader")
 def an_agent_joins_nobody(patch: Patch) -> None:
     async def alone(self: GossipPool, addresses: Any) -> tuple[int, list[str]]:
         return 1, []
@@ -105,9 +99,7 @@ def an_agent_joins_nobody(patch: Patch) -> None:
 SHOWN_BY = {
     "a_failure_is_told_twice": 1,
     "accusers_raise_the_incarnation": 1,
-    "failed_members_are_not_tried_again": 8,
-    "older_claims_win": 4,
-    "that_we_leave_is_not_contradicted": 5,
+    "failed_members_are_not_tried_again": 2,
     "what_is_said_of_us_is_not_refuted": 6,
 }
 
@@ -115,6 +107,5 @@ SHOWN_BY = {
 @pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
-def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    BUGS[name](monkeypatch)
-    find(partial(run_seed, gossip=MEMBERS), seed, SEEDS_MAX)
+def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
+    find(BUGS[name], partial(run_seed, gossip=MEMBERS), seed, SEEDS_MAX)

@@ -25,18 +25,18 @@ from pyconsul.raft.messages import (
 )
 from pyconsul.raft.pending import Rounds
 from tests.sim import raft_cluster
-from tests.sim.injected_bugs import cases, find
+from tests.sim.injected_bugs import Bugs, Patch, cases, find
 
-Patch = pytest.MonkeyPatch
-BUGS: dict[str, Callable[[Patch], None]] = {}
+FORGOTTEN_VOTE = r"voted for s\d in term \d+ and remembers"
+NOT_DURABLE = r"commits \d+ which only \d of \d disks hold"
+SECOND_VOTE = r"votes for s\d in term \d+ and voted for"
+INVALID_LEASE = r"lease: s\d (would serve|has it in term)"
+
+BUGS = Bugs()
+bug = BUGS.expecting
 
 
-def bug(plant: Callable[[Patch], None]) -> Callable[[Patch], None]:
-    BUGS[plant.__name__] = plant
-    return plant
-
-
-@bug
+@bug(FORGOTTEN_VOTE)
 def the_vote_is_not_stored(patch: Patch) -> None:
     take = Raft._take_hard_state
 
@@ -47,12 +47,12 @@ def the_vote_is_not_stored(patch: Patch) -> None:
     patch.setattr(Raft, "_take_hard_state", forgetful)
 
 
-@bug
+@bug(FORGOTTEN_VOTE)
 def the_term_is_not_stored(patch: Patch) -> None:
     patch.setattr(Raft, "_take_hard_state", lambda self, with_entries: None)
 
 
-@bug
+@bug(SECOND_VOTE)
 def a_vote_is_given_twice(patch: Patch) -> None:
     def generous(raft: Raft, message: VoteRequest) -> None:
         granted = raft.log.up_to_date(message.last_index, message.last_term)
@@ -61,17 +61,17 @@ def a_vote_is_given_twice(patch: Patch) -> None:
     patch.setitem(_handlers(), VoteRequest, generous)
 
 
-@bug
+@bug("leader completeness")
 def a_shorter_log_gets_votes(patch: Patch) -> None:
     patch.setattr(Log, "up_to_date", lambda self, last_index, last_term: True)
 
 
-@bug
+@bug("leader completeness")
 def logs_are_compared_by_length_alone(patch: Patch) -> None:
     patch.setattr(Log, "up_to_date", lambda self, last_index, last_term: last_index >= self.last_index)
 
 
-@bug
+@bug(r"commits \d+ of term \d+ by counting")
 def older_terms_are_committed_by_counting(patch: Patch) -> None:
     def hasty(raft: Raft) -> None:
         index = raft.majority_of(lambda peer: peer.match, raft.log.stable)
@@ -82,7 +82,7 @@ def older_terms_are_committed_by_counting(patch: Patch) -> None:
     patch.setattr(on_commit, "advance_commit", hasty)
 
 
-@bug
+@bug(NOT_DURABLE)
 def the_leader_counts_itself_before_its_sync(patch: Patch) -> None:
     def hasty(raft: Raft) -> None:
         index = raft.majority_of(lambda peer: peer.match, raft.log.last_index)
@@ -93,7 +93,7 @@ def the_leader_counts_itself_before_its_sync(patch: Patch) -> None:
     patch.setattr(on_commit, "advance_commit", hasty)
 
 
-@bug
+@bug(NOT_DURABLE)
 def a_follower_answers_before_its_sync(patch: Patch) -> None:
     handle = on_append.on_append_request
 
@@ -105,7 +105,7 @@ def a_follower_answers_before_its_sync(patch: Patch) -> None:
     patch.setitem(_handlers(), AppendRequest, hasty)
 
 
-@bug
+@bug(NOT_DURABLE)
 def a_heartbeat_answer_speaks_of_unsynced_entries(patch: Patch) -> None:
     handle = on_append.on_append_request
 
@@ -119,12 +119,12 @@ def a_heartbeat_answer_speaks_of_unsynced_entries(patch: Patch) -> None:
     patch.setitem(_handlers(), AppendRequest, hasty)
 
 
-@bug
+@bug(INVALID_LEASE)
 def the_lease_never_ends(patch: Patch) -> None:
     patch.setattr(Raft, "has_lease", lambda self: self.role is RaftRole.LEADER and self.log.commit >= self.noop_index)
 
 
-@bug
+@bug(INVALID_LEASE)
 def the_lease_begins_with_the_answer(patch: Patch) -> None:
     confirm = Rounds.confirm
     count_round = on_read.count_round
@@ -139,12 +139,12 @@ def the_lease_begins_with_the_answer(patch: Patch) -> None:
     patch.setattr(on_read, "count_round", late)
 
 
-@bug
+@bug(INVALID_LEASE)
 def the_lease_forgets_a_standstill(patch: Patch) -> None:
     patch.setattr(Raft, "paused_for", lambda self, ticks: None)
 
 
-@bug
+@bug(INVALID_LEASE)
 def the_lease_begins_before_the_first_commit(patch: Patch) -> None:
     has_lease = Raft.has_lease
 
@@ -158,7 +158,7 @@ def the_lease_begins_before_the_first_commit(patch: Patch) -> None:
     patch.setattr(Raft, "has_lease", early)
 
 
-@bug
+@bug("stale read")
 def a_read_is_not_confirmed(patch: Patch) -> None:
     def hasty(raft: Raft) -> None:
         for asker, context in raft.reads.waiting:
@@ -168,7 +168,7 @@ def a_read_is_not_confirmed(patch: Patch) -> None:
     patch.setattr(on_read, "share_round", hasty)
 
 
-@bug
+@bug("stale read")
 def a_read_does_not_wait_for_the_first_commit(patch: Patch) -> None:
     share = on_read.share_round
 
@@ -182,15 +182,15 @@ def a_read_does_not_wait_for_the_first_commit(patch: Patch) -> None:
     patch.setattr(on_read, "share_round", hasty)
 
 
-@bug
+@bug("stale read")
 def a_follower_answers_reads_by_itself(patch: Patch) -> None:
-    def alone(raft: Raft, context: int) -> None:
+    def alone(raft: Raft, context: int, lease: bool) -> None:
         raft.read_states.append(ReadState(context, raft.log.commit))
 
     patch.setattr(on_read, "ask", alone)
 
 
-@bug
+@bug("state machine safety")
 def a_follower_commits_beyond_what_was_compared(patch: Patch) -> None:
     handle = on_append.on_append_request
 
@@ -201,7 +201,7 @@ def a_follower_commits_beyond_what_was_compared(patch: Patch) -> None:
     patch.setitem(_handlers(), AppendRequest, eager)
 
 
-@bug
+@bug("log matching")
 def the_entry_before_is_not_compared(patch: Patch) -> None:
     term = Log.term
 
@@ -230,14 +230,14 @@ def the_entry_before_is_not_compared(patch: Patch) -> None:
     patch.setitem(_handlers(), AppendRequest, blind)
 
 
-@bug
+@bug(NOT_DURABLE)
 def conflicting_entries_are_kept(patch: Patch) -> None:
     patch.setattr(
         Log, "find_conflict", lambda self, entries: max(0, min(len(entries), self.last_index - entries[0].index + 1))
     )
 
 
-@bug
+@bug(NOT_DURABLE)
 def a_majority_is_half(patch: Patch) -> None:
     def half(self: Raft, value: Callable[[Any], int], own: int) -> int:
         values = sorted(own if voter == self.id else value(self.peers[voter]) for voter in self.voters)
@@ -246,7 +246,7 @@ def a_majority_is_half(patch: Patch) -> None:
     patch.setattr(Raft, "majority_of", half)
 
 
-@bug
+@bug(NOT_DURABLE)
 def nonvoters_count(patch: Patch) -> None:
 
     def everybody(raft: Raft) -> None:
@@ -256,7 +256,7 @@ def nonvoters_count(patch: Patch) -> None:
     patch.setattr(Raft, "read_members", everybody)
 
 
-@bug
+@bug("a snapshot beyond what is applied")
 def a_snapshot_claims_one_entry_more(patch: Patch) -> None:
     meta = Raft.snapshot_meta
 
@@ -267,7 +267,7 @@ def a_snapshot_claims_one_entry_more(patch: Patch) -> None:
     patch.setattr(Raft, "snapshot_meta", boastful)
 
 
-@bug
+@bug("no single leader after the faults")
 def a_snapshot_forgets_the_configuration(patch: Patch) -> None:
     from pyconsul.raft.messages import Configuration
 
@@ -279,7 +279,7 @@ def a_snapshot_forgets_the_configuration(patch: Patch) -> None:
     patch.setattr(Raft, "snapshot_meta", forgetful)
 
 
-@bug
+@bug(r"positions: \d+")
 def an_installed_snapshot_keeps_the_old_log(patch: Patch) -> None:
     def careless(self: Log, meta: SnapshotMeta) -> bool:
         self.applied = self.applying = meta.index
@@ -290,7 +290,7 @@ def an_installed_snapshot_keeps_the_old_log(patch: Patch) -> None:
     patch.setattr(Log, "install", careless)
 
 
-@bug
+@bug(f"{FORGOTTEN_VOTE}|{SECOND_VOTE}")
 def candidates_ask_before_their_own_vote_is_stored(patch: Patch) -> None:
     campaign = on_vote.campaign
 
@@ -303,26 +303,21 @@ def candidates_ask_before_their_own_vote_is_stored(patch: Patch) -> None:
     patch.setattr(on_vote, "campaign", hasty)
 
 
-def disk_bug(plant: Callable[[Patch], None]) -> Callable[[Patch], None]:
-    """Looked for where disks are lost in each seed."""
-
-    def plant_it(patch: Patch) -> None:
-        patch.setattr(raft_cluster, "DISKS_LOST_EVERY", 1)
-        plant(patch)
-
-    BUGS[plant.__name__] = plant_it
-    return plant_it
+def _lose_disks_in_each_seed(patch: Patch) -> None:
+    patch.setattr(raft_cluster, "DISKS_LOST_EVERY", 1)
 
 
-@disk_bug
+@bug("leader completeness")
 def a_server_without_its_disk_votes_for_anybody(patch: Patch) -> None:
+    _lose_disks_in_each_seed(patch)
     patch.setattr(
         on_vote, "_may_lead", lambda raft, message: raft.log.up_to_date(message.last_index, message.last_term)
     )
 
 
-@disk_bug
+@bug("leader completeness")
 def a_server_without_its_disk_stands_for_election(patch: Patch) -> None:
+    _lose_disks_in_each_seed(patch)
     patch.setattr(Raft, "is_incomplete", False)
 
 
@@ -336,18 +331,18 @@ SEEDS_MAX = 300
 
 
 SHOWN_BY = {
-    "a_follower_commits_beyond_what_was_compared": 11,
-    "a_read_does_not_wait_for_the_first_commit": 8,
+    "a_read_does_not_wait_for_the_first_commit": 13,
     "a_read_is_not_confirmed": 8,
-    "a_server_without_its_disk_stands_for_election": 25,
-    "a_server_without_its_disk_votes_for_anybody": 32,
+    "a_server_without_its_disk_stands_for_election": 64,
+    "a_server_without_its_disk_votes_for_anybody": 4,
     "a_shorter_log_gets_votes": 1,
-    "candidates_ask_before_their_own_vote_is_stored": 35,
+    "a_snapshot_forgets_the_configuration": 6,
+    "candidates_ask_before_their_own_vote_is_stored": 37,
     "conflicting_entries_are_kept": 1,
     "logs_are_compared_by_length_alone": 117,
     "older_terms_are_committed_by_counting": 2,
-    "the_entry_before_is_not_compared": 10,
-    "the_lease_begins_with_the_answer": 81,
+    "the_entry_before_is_not_compared": 32,
+    "the_lease_begins_with_the_answer": 18,
     "the_lease_forgets_a_standstill": 2,
     "the_lease_never_ends": 2,
 }
@@ -355,6 +350,5 @@ SHOWN_BY = {
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
-def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    BUGS[name](monkeypatch)
-    find(raft_cluster.run_seed, seed, SEEDS_MAX)
+def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
+    find(BUGS[name], raft_cluster.run_seed, seed, SEEDS_MAX)

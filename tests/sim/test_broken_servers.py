@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.errors import DiskFullError, RpcError, StorageError
+from pyconsul.errors import DiskFullError, InvariantError, RpcError, StorageError
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft import on_read
 from pyconsul.raft.core import Raft
@@ -35,31 +35,35 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.snapshots import SnapshotStore
-from tests.sim.injected_bugs import cases, find
+from tests.sim.injected_bugs import Bugs, Patch, cases, find
 from tests.sim.runtime import SimFiles
 from tests.sim.server_cluster import run_seed
-from tests.sim.servers import fakes
+from tests.sim.servers import defects, fakes, token_clients
 from tests.sim.servers.fault_model import FAULTS, HEARSAY
 
-Patch = pytest.MonkeyPatch
-BUGS: dict[str, Callable[[Patch], None]] = {}
+FORGOTTEN_VOTE = r"voted for s\d in term \d+ and remembers"
+NOT_DURABLE = r"commits \d+ which only \d of \d disks hold"
+GAP_IN_LOG = "entries continue the stored log"
+STATES_DIFFER = r"state machine safety: the state of s\d differs"
+INVALID_LEASE = r"lease: s\d would serve"
+EARLY_EXPIRY = r"session \S+ has ended at \S+ it was promised until"
+STALE_TOKEN = r"the history of token/\d has no explanation"
+STILL_CORRUPTED = r"the replicas differ at the end; corrupted: \['s"
+
+BUGS = Bugs()
+bug = BUGS.expecting
 SEEDS_MAX = 500
-
-
-def bug(install: Callable[[Patch], None]) -> Callable[[Patch], None]:
-    BUGS[install.__name__] = install
-    return install
 
 
 # The disk
 
 
-@bug
+@bug(r"does not start after a crash: \S+ is damaged")
 def nothing_is_ever_synced(patch: Patch) -> None:
     patch.setattr(SimFiles, "sync", lambda self, handle: None)
 
 
-@bug
+@bug(FORGOTTEN_VOTE)
 def the_vote_is_not_stored(patch: Patch) -> None:
     save = RaftStorage.save
 
@@ -69,7 +73,7 @@ def the_vote_is_not_stored(patch: Patch) -> None:
     patch.setattr(RaftStorage, "save", forgetful)
 
 
-@bug
+@bug(FORGOTTEN_VOTE)
 def term_and_vote_wait_for_the_next_entries(patch: Patch) -> None:
     save = RaftStorage.save
 
@@ -80,7 +84,7 @@ def term_and_vote_wait_for_the_next_entries(patch: Patch) -> None:
     patch.setattr(RaftStorage, "save", lazy)
 
 
-@bug
+@bug(NOT_DURABLE)
 def entries_count_as_stored_before_they_are(patch: Patch) -> None:
     save = fakes.SimDiskWriter.save
 
@@ -91,7 +95,7 @@ def entries_count_as_stored_before_they_are(patch: Patch) -> None:
     patch.setattr(fakes.SimDiskWriter, "save", hasty)
 
 
-@bug
+@bug(NOT_DURABLE)
 def messages_do_not_wait_for_the_disk(patch: Patch) -> None:
     handle = RaftLoop._handle
 
@@ -103,7 +107,7 @@ def messages_do_not_wait_for_the_disk(patch: Patch) -> None:
     patch.setattr(RaftLoop, "_handle", hasty)
 
 
-@bug
+@bug(FORGOTTEN_VOTE)
 def merged_batches_keep_the_oldest_hard_state(patch: Patch) -> None:
     merge = disk_writer.merge
 
@@ -114,7 +118,7 @@ def merged_batches_keep_the_oldest_hard_state(patch: Patch) -> None:
     patch.setattr(disk_writer, "merge", old)
 
 
-@bug
+@bug(f"{NOT_DURABLE}|{GAP_IN_LOG}")
 def merged_batches_lose_all_but_the_last_entries(patch: Patch) -> None:
     merge = disk_writer.merge
 
@@ -124,7 +128,7 @@ def merged_batches_lose_all_but_the_last_entries(patch: Patch) -> None:
     patch.setattr(disk_writer, "merge", short)
 
 
-@bug
+@bug(f"{NOT_DURABLE}|{GAP_IN_LOG}")
 def a_full_disk_is_ignored(patch: Patch) -> None:
     save = RaftStorage.save
 
@@ -137,7 +141,7 @@ def a_full_disk_is_ignored(patch: Patch) -> None:
     patch.setattr(RaftStorage, "save", careless)
 
 
-@bug
+@bug(f"{NOT_DURABLE}|{GAP_IN_LOG}")
 def a_failed_sync_is_ignored(patch: Patch) -> None:
     """The server goes on, and takes for durable what may not be."""
     save = RaftStorage.save
@@ -153,7 +157,7 @@ def a_failed_sync_is_ignored(patch: Patch) -> None:
     patch.setattr(RaftStorage, "save", careless)
 
 
-@bug
+@bug(STATES_DIFFER)
 def entries_of_a_newer_version_are_skipped(patch: Patch) -> None:
     """A server skips a committed entry that it cannot decode, so servers have different data during an upgrade."""
     apply = EntryApplier.apply
@@ -169,24 +173,24 @@ def entries_of_a_newer_version_are_skipped(patch: Patch) -> None:
 # Time
 
 
-@bug
+@bug(INVALID_LEASE)
 def the_lease_is_not_checked_after_a_pause(patch: Patch) -> None:
     """A paused leader trusts its expired lease, so a default read returns old data after a failover."""
     patch.setattr(ticks, "LATE_TICKS_MAX", 1e9)
 
 
-@bug
+@bug(INVALID_LEASE)
 def late_ticks_are_counted_once(patch: Patch) -> None:
     """A busy leader's lease lasts too long, so a default read returns old data after a failover."""
     patch.setattr(Raft, "paused_for", lambda self, ticks: None)
 
 
-@bug
+@bug(EARLY_EXPIRY)
 def sessions_end_in_half_their_time(patch: Patch) -> None:
     patch.setattr(session_timers, "TTL_MULTIPLIER", 0.5)
 
 
-@bug
+@bug(EARLY_EXPIRY)
 def renewals_are_promised_too_easily(patch: Patch) -> None:
     """A deposed leader acknowledges renewals, also of sessions about to end, and forwards the end of an expired session
     to the next leader. So a session ends although its renewal was acknowledged.
@@ -205,13 +209,13 @@ def renewals_are_promised_too_easily(patch: Patch) -> None:
     patch.setattr(Consensus, "submit_here", Consensus.submit)
 
 
-@bug
+@bug("cannot renew sessions")
 def sessions_are_renewed_by_the_lease_alone(patch: Patch) -> None:
     """A leader has no lease after a failed leadership transfer, so all locks with a TTL are lost."""
     patch.setattr(RaftLoop, "confirm_leadership", lambda self, done: done(self.lease_is_valid))
 
 
-@bug
+@bug("its delay lasts until")
 def lock_delays_are_not_kept(patch: Patch) -> None:
     """A key is locked during its lock-delay, as when a new leader grants locks before it has applied its log."""
     patch.setattr(lock_delays.LockDelays, "start", lambda self, keys, lock_delay_ns, now_s: None)
@@ -220,7 +224,7 @@ def lock_delays_are_not_kept(patch: Patch) -> None:
 # Reads
 
 
-@bug
+@bug(INVALID_LEASE)
 def default_reads_do_not_wait_for_what_is_committed(patch: Patch) -> None:
     """The leader serves reads before it has applied all committed entries, so a later read can see an older value."""
 
@@ -230,14 +234,16 @@ def default_reads_do_not_wait_for_what_is_committed(patch: Patch) -> None:
     patch.setattr(RaftLoop, "lease_is_valid", property(hasty))
 
 
-@bug
+@bug(INVALID_LEASE)
 def default_reads_need_no_lease(patch: Patch) -> None:
     patch.setattr(RaftLoop, "lease_is_valid", property(lambda self: self.leads_and_caught_up))
 
 
-@bug
+@bug("stale leader read")
 def a_leader_answers_for_its_followers_without_a_lease(patch: Patch) -> None:
     def hasty(raft: Raft) -> None:
+        if raft.log.commit < raft.noop_index:
+            return  # an index of an earlier term would stop the follower, which is another bug
         reads = raft.reads
         leased, reads.leased = reads.leased, []
         for asker, context in leased:
@@ -246,7 +252,7 @@ def a_leader_answers_for_its_followers_without_a_lease(patch: Patch) -> None:
     patch.setattr(on_read, "answer_leased", hasty)
 
 
-@bug
+@bug("stale (leader|consistent) read")
 def a_follower_answers_before_it_has_applied(patch: Patch) -> None:
     handle = RaftLoop._handle
 
@@ -260,20 +266,20 @@ def a_follower_answers_before_it_has_applied(patch: Patch) -> None:
     patch.setattr(RaftLoop, "_handle", hasty)
 
 
-@bug
+@bug(STALE_TOKEN)
 def revoked_tokens_are_remembered(patch: Patch) -> None:
     patch.setattr(TokenResolver, "_changed", lambda self: None)
 
 
-@bug
+@bug(STALE_TOKEN)
 def tokens_are_resolved_by_an_old_state(patch: Patch) -> None:
-    patch.setattr("tests.sim.servers.token_clients.MODES", [ReadMode.STALE])
+    patch.setattr(token_clients, "MODES", [ReadMode.STALE])
 
 
 # Answers
 
 
-@bug
+@bug("a write was acknowledged and is not committed")
 def writes_succeed_when_leadership_is_lost(patch: Patch) -> None:
     def hopeful(self: RaftLoop, error: Any) -> None:
         pending, self._pending = self._pending, {}
@@ -283,9 +289,9 @@ def writes_succeed_when_leadership_is_lost(patch: Patch) -> None:
     patch.setattr(RaftLoop, "_fail_pending", hopeful)
 
 
-@bug
+@bug(STATES_DIFFER)
 def waiting_writes_survive_leadership(patch: Patch) -> None:
-    """... and are answered by whatever entry comes to stand at their index."""
+    """A deposed leader applies its pending writes instead of the entries that replace them."""
 
     class Agreeable(int):
         def __eq__(self, other: object) -> bool:
@@ -304,7 +310,7 @@ def waiting_writes_survive_leadership(patch: Patch) -> None:
     patch.setattr(RaftLoop, "_fail_pending", lambda self, error: None)
 
 
-@bug
+@bug("one write is in the log twice")
 def a_write_is_sent_again_when_its_answer_is_lost(patch: Patch) -> None:
     answered = consensus._Write._forwarded
 
@@ -317,7 +323,7 @@ def a_write_is_sent_again_when_its_answer_is_lost(patch: Patch) -> None:
     patch.setattr(consensus._Write, "_forwarded", again)
 
 
-@bug
+@bug("a write that was refused for good is committed")
 def refused_writes_are_kept_for_later(patch: Patch) -> None:
     """The client hears that nothing was done, and the leader does it all the same."""
     propose = RaftLoop.propose
@@ -335,7 +341,7 @@ def refused_writes_are_kept_for_later(patch: Patch) -> None:
 # Snapshots
 
 
-@bug
+@bug("a snapshot beyond what is applied")
 def a_snapshot_claims_one_entry_more(patch: Patch) -> None:
     meta = Raft.snapshot_meta
 
@@ -346,7 +352,7 @@ def a_snapshot_claims_one_entry_more(patch: Patch) -> None:
     patch.setattr(Raft, "snapshot_meta", boastful)
 
 
-@bug
+@bug(r"has applied \d+, its core says")
 def the_state_goes_on_while_a_snapshot_begins(patch: Patch) -> None:
     """The state is looked at when the first chunk is fetched, not when the snapshot gets its index."""
 
@@ -356,7 +362,7 @@ def the_state_goes_on_while_a_snapshot_begins(patch: Patch) -> None:
     patch.setattr(StateMachine, "snapshot", late)
 
 
-@bug
+@bug(r"does not start after a crash: \S+\.snap is damaged")
 def snapshots_are_not_synced(patch: Patch) -> None:
     from pyconsul.storage.snapshots import SnapshotWriter
 
@@ -364,13 +370,13 @@ def snapshots_are_not_synced(patch: Patch) -> None:
     # The read-back that verifies them sees the page cache, so it does not notice.
 
 
-@bug
+@bug(r"s\d stays behind")
 def a_refused_snapshot_is_sent_again_and_again(patch: Patch) -> None:
     """The leader keeps sending the same damaged snapshot, so a new server never joins."""
     patch.setattr(SnapshotStore, "verify", lambda self, index: None)
 
 
-@bug
+@bug(r"ends although nothing is wrong with it: .*the snapshot received for index \d+ is damaged")
 def a_damaged_snapshot_ends_its_receiver(patch: Patch) -> None:
     """A new server that receives a damaged snapshot never joins."""
 
@@ -387,13 +393,13 @@ def a_damaged_snapshot_ends_its_receiver(patch: Patch) -> None:
     patch.setattr(DiskWriter, "finish", strict)
 
 
-@bug
+@bug(r"has applied \d+, its core says")
 def an_installed_snapshot_leaves_the_state_as_it_was(patch: Patch) -> None:
     restored = RaftLoop.snapshot_restored
     patch.setattr(RaftLoop, "snapshot_restored", lambda self, machine: restored(self, self.machine))
 
 
-@bug
+@bug(r"s\d stays behind")
 def a_lost_log_is_not_noticed(patch: Patch) -> None:
     parted = Progress.rejected
 
@@ -406,19 +412,31 @@ def a_lost_log_is_not_noticed(patch: Patch) -> None:
 # Defects
 
 
-@bug
+@bug(STATES_DIFFER)
 def an_exception_in_apply_drops_the_entry(patch: Patch) -> None:
-    """The server lacks an acknowledged write, and still serves consistent reads."""
-    patch.setattr(EntryApplier, "_was_dropped_by_releases", lambda self, machine, entry, error: True)
+    """A follower lacks an acknowledged write, and still serves consistent reads."""
+    apply = EntryApplier.apply
+
+    def careless(self: EntryApplier, machine: Any, entry: Any, command: Any = None, data: bytes = b"") -> Any:
+        try:
+            return apply(self, machine, entry, command, data)
+        except InvariantError:
+            if command is not None:  # the proposer would have no result for its client
+                raise
+            return self._drop(machine, entry)
+
+    # More exceptions than usual, since many strike after the entry has had its effect, or at one that has none.
+    patch.setitem(defects.PLACES, "apply", (StateMachine, "apply", 0.02))
+    patch.setattr(EntryApplier, "apply", careless)
 
 
-@bug
+@bug(STILL_CORRUPTED)
 def the_keys_are_not_hashed(patch: Patch) -> None:
     """Verification overlooks a table, so replicas differ for good."""
     patch.setattr(digests, "_in_order", lambda rows: digests._in_any_order([], int))
 
 
-@bug
+@bug(STILL_CORRUPTED)
 def a_repair_replaces_nothing(patch: Patch) -> None:
     """A repair keeps the wrong state, so replicas differ for good."""
 
@@ -429,6 +447,7 @@ def a_repair_replaces_nothing(patch: Patch) -> None:
 
 
 ONLY_FAULTS = {
+    "a_leader_answers_for_its_followers_without_a_lease": {"partition", "pause"},
     "a_refused_snapshot_is_sent_again_and_again": set(),
     "an_exception_in_apply_drops_the_entry": {"exception"},
     "late_ticks_are_counted_once": {"pause"},
@@ -444,30 +463,34 @@ def run_with(name: str, seed: int) -> None:
 
 
 SHOWN_BY = {
-    "a_damaged_snapshot_ends_its_receiver": 16,
+    "a_damaged_snapshot_ends_its_receiver": 27,
     "a_follower_answers_before_it_has_applied": 1,
     "a_full_disk_is_ignored": 5,
+    "a_leader_answers_for_its_followers_without_a_lease": 81,
     "a_refused_snapshot_is_sent_again_and_again": 1,
-    "a_repair_replaces_nothing": 4,
+    "a_repair_replaces_nothing": 19,
     "an_exception_in_apply_drops_the_entry": 10,
     "default_reads_do_not_wait_for_what_is_committed": 15,
     "default_reads_need_no_lease": 15,
+    "entries_of_a_newer_version_are_skipped": 1,
     "late_ticks_are_counted_once": 5,
-    "lock_delays_are_not_kept": 2,
+    "lock_delays_are_not_kept": 4,
+    "refused_writes_are_kept_for_later": 1,
     "renewals_are_promised_too_easily": 2,
     "revoked_tokens_are_remembered": 2,
     "sessions_are_renewed_by_the_lease_alone": 2,
-    "the_keys_are_not_hashed": 34,
-    "the_lease_is_not_checked_after_a_pause": 44,
-    "tokens_are_resolved_by_an_old_state": 12,
+    "term_and_vote_wait_for_the_next_entries": 4,
+    "the_keys_are_not_hashed": 1,
+    "the_lease_is_not_checked_after_a_pause": 4,
+    "the_state_goes_on_while_a_snapshot_begins": 11,
+    "tokens_are_resolved_by_an_old_state": 7,
     "waiting_writes_survive_leadership": 3,
-    "writes_succeed_when_leadership_is_lost": 1,
+    "writes_succeed_when_leadership_is_lost": 6,
 }
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
-def test_a_deliberate_bug_is_found(name: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    BUGS[name](monkeypatch)
-    find(partial(run_with, name), seed, SEEDS_MAX)
+def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
+    find(BUGS[name], partial(run_with, name), seed, SEEDS_MAX)

@@ -16,7 +16,7 @@ from pyconsul.storage.peers_file import NAME as PEERS_FILE
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.text_file import TextFile
 from tests.sim.agents.surroundings import AGENT_LOG
-from tests.sim.runtime import Process, SimFiles, Violation, os_error
+from tests.sim.runtime import Process, SimFiles, Violation, note_exception, os_error
 from tests.sim.servers.sockets import Sockets
 
 if TYPE_CHECKING:
@@ -114,6 +114,7 @@ class AgentMachine(Machine):
             return
         self.agent = agent
         await agent.ended.wait()
+        note_exception(agent.failure)
         runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
 
     def kill(self, power: bool = False) -> None:

@@ -16,7 +16,7 @@ from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.storage.raft_storage import RaftStorage
-from tests.sim.runtime import IO, Crash, Process, SimFiles, Violation, io_error, os_error
+from tests.sim.runtime import IO, Crash, Process, SimFiles, Violation, io_error, note_exception, os_error
 from tests.sim.servers.defects import Injected
 from tests.sim.servers.log import LOGGER
 from tests.sim.servers.sockets import Sockets
@@ -94,6 +94,7 @@ class Node:
             except CorruptionError as error:
                 raise Violation(f"{self.name} does not start after a crash: {error}") from error
             except (PyconsulError, Injected) as error:
+                note_exception(error)
                 cluster.log(self, f"does not start: {error}")
                 self.die(False)
                 return
@@ -107,6 +108,7 @@ class Node:
             try:
                 await cluster.gossip.join(self, server)
             except PyconsulError as error:
+                note_exception(error)
                 cluster.log(self, f"does not start: {error}")
                 self.die(False)
 
@@ -173,6 +175,7 @@ class Node:
 
     def failed(self, error: BaseException) -> None:
         """The process ends, soon."""
+        note_exception(error)
         if not isinstance(error, StorageError) and self.process not in self.cluster.defects.doomed:
             violation = Violation(f"{self.name} ends although nothing is wrong with it: {error!r}")
             violation.__cause__ = error if not isinstance(error, Violation) else None
