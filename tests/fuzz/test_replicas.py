@@ -17,7 +17,7 @@ from tests.fuzz.random_commands import COMMANDS
 from tests.fuzz.random_requests import send_requests
 from tests.fuzz.replicas import walk
 from tests.support.paths import ROOT
-from tests.support.seeds import seed
+from tests.support.seeds import first_seed
 
 SETTINGS = 2 * FORMAT
 """So many consecutive seeds cover all data formats, with the history of keys on and off."""
@@ -27,7 +27,7 @@ SETTINGS = 2 * FORMAT
     "walks", [2 * SETTINGS, pytest.param(2500, marks=[pytest.mark.soak, pytest.mark.timeout(1800)])]
 )
 def test_replicas_apply_random_commands_and_stay_identical(walks: int) -> None:
-    assert len({walk(seed() + number) for number in range(walks)}) == walks
+    assert len({walk(first_seed() + number) for number in range(walks)}) == walks
 
 
 @pytest.mark.slow
@@ -43,10 +43,10 @@ def test_random_walks_apply_every_command_with_success() -> None:
 @pytest.mark.parametrize("hash_seed", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_the_state_does_not_depend_on_the_hash_seed_of_python(hash_seed: int) -> None:
     other = subprocess.run(
-        [sys.executable, "-m", "tests.fuzz.replicas", str(seed()), str(SETTINGS)],
+        [sys.executable, "-m", "tests.fuzz.replicas", str(first_seed()), str(SETTINGS)],
         cwd=ROOT, env={**os.environ, "PYTHONHASHSEED": str(hash_seed)}, capture_output=True, text=True, check=True,
     )  # fmt: skip
-    assert other.stdout.split() == [walk(seed() + number) for number in range(SETTINGS)]
+    assert other.stdout.split() == [walk(first_seed() + number) for number in range(SETTINGS)]
 
 
 @pytest.mark.parametrize(
@@ -59,4 +59,4 @@ def test_the_state_does_not_depend_on_the_hash_seed_of_python(hash_seed: int) ->
 )
 async def test_replicas_apply_what_malformed_requests_lead_to_and_stay_identical(servers: int) -> None:
     for number in range(servers):
-        assert await send_requests(seed() + number, count=100, archives=10) > 50, "most requests should be logged"
+        assert await send_requests(first_seed() + number, count=100, archives=10) > 50, "most requests should be logged"

@@ -1,4 +1,4 @@
-"""Seeds of whole simulated agents. A failure names the command that repeats it."""
+"""Seeds of whole simulated agents. TEST_SEED selects others. A failure names the command that repeats it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ IN_DEFAULT_RUN = ("cut-off:follower", "hung-disk:leader")
     "fault", [pytest.param(each, marks=[] if each in IN_DEFAULT_RUN else [pytest.mark.slow]) for each in FAULTS]
 )
 def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
-    counts = run_seed(FAULTS.index(fault), [fault]).counts
+    counts = run_seed(seeds.first_seed() + FAULTS.index(fault), [fault]).counts
     for what in ("reads", "writes", "stale reads", "blocking queries", "health by streaming", "stream events: change"):
         assert counts[what] > 20, what
 

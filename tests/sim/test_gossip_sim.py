@@ -1,4 +1,8 @@
-"""Clusters of the real gossip core under loss, pauses, crashes and partitions; one seed per run, so failures repeat."""
+"""Clusters of the real gossip core under loss, pauses, crashes and partitions; one seed per run, so failures repeat.
+
+TEST_SEED selects other seeds, except for outcomes that are only likely: that a run keeps to the formulas, that a member
+is probed during a short pause, and that all hear of a leave in time.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
 from tests.sim.gossip_cluster import GossipSimulation
 from tests.sim.gossip_tables import Measured, crash_formula, datagrams_formula, event_formula, measure
+from tests.support.seeds import first_seed
 
 pytestmark = pytest.mark.timeout(0)
 """Simulated time is what counts; how long it takes depends on the machine."""
@@ -30,7 +35,7 @@ def formed(size: int, seed: int, loss: float = 0.0) -> GossipSimulation:
 
 @pytest.mark.parametrize("size", SIZES)
 def test_a_crash_is_noticed_in_the_time_of_the_formula(size: int) -> None:
-    cluster = formed(size, seed=size)
+    cluster = formed(size, seed=first_seed() + size)
     cluster.crash("m1")
     _, shortest, longest = bounds(LAN, size)
     # The victim is next in somebody's round after about one interval, at worst at the end of the only other's round;
@@ -43,7 +48,7 @@ def test_a_crash_is_noticed_in_the_time_of_the_formula(size: int) -> None:
 
 @pytest.mark.parametrize("size", SIZES)
 def test_nobody_is_suspected_on_a_good_network(size: int) -> None:
-    cluster = formed(size, seed=100 + size)
+    cluster = formed(size, seed=first_seed() + 100 + size)
     for _ in range(60):
         cluster.run(0.5)
         assert cluster.all_know_all()
@@ -52,7 +57,7 @@ def test_nobody_is_suspected_on_a_good_network(size: int) -> None:
 @pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), (3, 0.2), (30, 0.2)])
 def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss: float) -> None:
     """A member may be suspected for a moment, even be declared dead; it refutes before long."""
-    cluster = formed(size, seed=200 + size, loss=loss)
+    cluster = formed(size, seed=first_seed() + 200 + size, loss=loss)
     longest_dead: dict[str, float] = {}
     since: dict[str, float] = {}
     for _ in range(240):
@@ -68,7 +73,7 @@ def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss
 
 @pytest.mark.parametrize("size", SIZES)
 def test_a_user_event_reaches_everybody_once(size: int) -> None:
-    cluster = formed(size, seed=300 + size, loss=0.05)
+    cluster = formed(size, seed=first_seed() + 300 + size, loss=0.05)
     first = cluster.by_name["m0"]
     first.core.context.enter(cluster.now)
     first.core.serf.fire_event("deploy", b"1")
@@ -97,7 +102,7 @@ def test_a_paused_member_is_suspected_and_lives(size: int) -> None:
 
 @pytest.mark.parametrize("size", [3, 30])
 def test_a_partition_heals_into_one_view_with_all_tags(size: int) -> None:
-    cluster = formed(size, seed=500 + size)
+    cluster = formed(size, seed=first_seed() + 500 + size)
     names = list(cluster.by_name)
     small, large = names[: size // 3], names[size // 3 :]
     cluster.partition(small, large)
@@ -160,7 +165,7 @@ def test_a_leave_is_no_failure() -> None:
 
 
 def test_a_restarted_member_at_incarnation_1_is_taken_back() -> None:
-    cluster = formed(5, seed=700)
+    cluster = formed(5, seed=first_seed() + 700)
     cluster.by_name["m2"].core.context.enter(cluster.now)
     for value in range(5):
         cluster.by_name["m2"].core.serf.set_tags({"n": str(value)})

@@ -11,6 +11,7 @@ import pytest
 from pyconsul.model.kv import KVEntry
 from pyconsul_cli.docker_network.overlay.changes import forget_host
 from tests.sim.overlay_cluster import NAMES, Host, Runtime
+from tests.support.seeds import first_seed
 
 SEEDS = 200
 ACTIONS = 40
@@ -153,14 +154,14 @@ class Run:
 def test_hosts_converge_on_the_same_networks_under_faults(block: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(block * SEEDS // 5, (block + 1) * SEEDS // 5):
-        run = Run(seed)
+        run = Run(first_seed() + seed)
         run.runtime.faults = run.runtime.random.choice([0.0, 0.02, 0.2])
         try:
             run.live(ACTIONS)
             run.settle(run.check_addresses)
             run.check_harmony()
         except BaseException:
-            print(f"seed {seed}")
+            print(f"seed {first_seed() + seed}")
             raise
         seen += run.runtime.seen
     assert {"stays", "removing", "conflict"} <= set(seen), seen
@@ -175,7 +176,7 @@ def test_running_containers_keep_their_addresses_and_networks(disaster: Callable
     """Whatever the store or a host has forgotten. Only if a restored store has another network with the same name or
     addresses, administrators must decide, and are told so."""
     for seed in range(SEEDS // 5):
-        run = Run(seed)
+        run = Run(first_seed() + seed)
         try:
             run.live(ACTIONS // 4)
             run.backup = dict(run.runtime.entries)
@@ -192,7 +193,7 @@ def test_running_containers_keep_their_addresses_and_networks(disaster: Callable
             run.check_harmony()
             assert not run.runtime.seen["same address"]
         except BaseException:
-            print(f"seed {seed}")
+            print(f"seed {first_seed() + seed}")
             raise
 
 

@@ -9,43 +9,14 @@ import pytest
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID
 from tests.sim.runtime import IO
+from tests.sim.servers.calm import Calm, follower
 from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.convergence import check_agreement
 from tests.sim.servers.fakes import surroundings
-from tests.sim.servers.fault_model import FAULTS, MEMBERS
-from tests.sim.servers.node import Node
 
-SEED = 2
 FIVE_SERVERS_SEED = 0
 NOTICED_SECONDS = 30.0
 """Suspicion lasts 4 to 24 s at the periods of a LAN, and 2 s pass at most until two others have probed a server."""
-
-
-class Calm(ServerSimulation):
-    """Without faults, and for as long as a test wants; at the periods of a LAN."""
-
-    def __init__(self, seed: int = SEED) -> None:
-        super().__init__(seed, 1000.0, frozenset(FAULTS), gossip=MEMBERS)
-        assert self.setting.timings.probe_interval == 1.0
-
-    def statuses(self, name: str) -> set[int]:
-        """What the others say of this member."""
-        agents = [each.agent for each in self.nodes.values() if each.name != name and each.agent is not None]
-        return {member.status for agent in agents for member in agent.lan.members() if member.name == name}
-
-    def seen_by(self, name: str) -> dict[str, int]:
-        """The members that this one knows, and what it says of each."""
-        agent = self.nodes[name].agent
-        return {} if agent is None else {member.name: member.status for member in agent.lan.members()}
-
-    def wait(self, seconds: float) -> None:
-        self.runtime.run(self.runtime.now + seconds)
-
-    def begin(self) -> None:
-        for each in self.nodes.values():
-            self.runtime.push(0.0, IO, each.start)
-        self.wait(10.0)
-        check_agreement(self)
 
 
 def catalog_status(cluster: ServerSimulation, name: str) -> str | None:
@@ -53,10 +24,6 @@ def catalog_status(cluster: ServerSimulation, name: str) -> str | None:
     assert leader is not None
     check = leader.raft.machine.store.catalog.check(name, SERF_CHECK_ID)
     return None if check is None else check.status
-
-
-def follower(cluster: ServerSimulation) -> Node:
-    return next(each for each in cluster.nodes.values() if each is not cluster.leader())
 
 
 def test_a_dead_server_is_noticed_by_all_and_by_the_catalog_and_taken_back() -> None:

@@ -1,7 +1,7 @@
 """Seeds of whole simulated servers. SEEDS=n runs n of them (default 16), FIRST_SEED=n begins elsewhere.
 
-All but the first 2 belong to the slow run, which takes 20 others for each commit, too; the soak run 30 more.
-A failure names the command that repeats it.
+All but the first 2 belong to the slow run, which takes 20 others, too; the soak run 30 more.
+TEST_SEED selects other seeds. A failure names the command that repeats it.
 """
 
 from __future__ import annotations
@@ -24,9 +24,6 @@ SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
 BLOCK = 2
 
-# Each of these showed a bug once.
-REMARKABLE = [24, 39, 64, 105, 159, 175]
-
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(
@@ -35,7 +32,7 @@ REMARKABLE = [24, 39, 64, 105, 159, 175]
 def test_invariants_hold_under_faults(first: int) -> None:
     """Also finds a snapshot transfer that hangs after a closed connection or a truncated log."""
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):
-        run_seed(seed)
+        run_seed(seeds.first_seed() + seed)
 
 
 @pytest.mark.timeout(0)
@@ -47,12 +44,6 @@ def test_invariants_hold_with_new_seeds(block: int) -> None:
     print(f"block {block}: seeds {first} to {first + 9}")
     for seed in range(first, first + 10):
         run_seed(seed)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", REMARKABLE)
-def test_seeds_that_once_found_a_bug_pass(seed: int) -> None:
-    run_seed(seed, gossip=HEARSAY)
 
 
 @pytest.mark.slow

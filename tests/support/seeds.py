@@ -8,7 +8,13 @@ from __future__ import annotations
 import os
 
 DEFAULT_SEED = 0
+SEEDS_PER_RANGE = 1_000_000
 
 
 def seed() -> int:
     return int(os.environ.get("TEST_SEED") or DEFAULT_SEED)
+
+
+def first_seed() -> int:
+    """Where a test's consecutive seeds begin: at 0 by default, and in a range of its own for each TEST_SEED."""
+    return seed() * SEEDS_PER_RANGE

@@ -38,8 +38,8 @@ from pyconsul.raft.messages import (
     VoteRequest,
 )
 from pyconsul.storage.raft_storage import RaftStorage
-from tests.support import seeds
 from tests.support.memory_files import MemoryFiles
+from tests.support.seeds import first_seed
 from tests.unit.raft.harness import Bench, log_of, members
 
 SECRET = b"s3cr3t"
@@ -234,7 +234,7 @@ def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:
     "runs", [300, pytest.param(1500, marks=pytest.mark.slow), pytest.param(10_000, marks=pytest.mark.soak)]
 )
 def test_a_message_is_accepted_or_refused_without_a_change_or_causes_a_documented_stop(runs: int) -> None:
-    first = seeds.seed()
+    first = first_seed()
     outcomes = outcomes_of(range(first, first + runs))
     assert all(outcomes[role, outcome] for role in RaftRole for outcome in ("accepted", "refused"))
     assert {outcome for _, outcome in outcomes} == {"accepted", "refused", "conflict", "second leader"}

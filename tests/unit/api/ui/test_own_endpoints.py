@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import random
+from random import Random
 
 import pytest
 
@@ -39,6 +39,7 @@ async def test_docker_damages_are_listed_with_repairs_unless_keys_are_changing(a
         [change] = damage["Changes"]
         assert (change["Key"], change["Flags"], change["After"]) == (key, 7, None)
     asked = asyncio.create_task(agent.ask("GET", target.replace("1ms", "50ms")))
+    random = Random(1)
     while not asked.done():
         await agent.ask("PUT", f"/v1/kv/{key}", b'{"name":"%d","inDelete":true}' % random.getrandbits(60))
     assert await asked == []

@@ -1,0 +1,66 @@
+"""Replays the seeds that have ever failed (seeds.toml), and checks that the tests of their scenarios exist."""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import Path
+from typing import Annotated, Any
+
+import msgspec
+import pytest
+
+from tests.sim import agent_cluster, raft_cluster, server_cluster
+from tests.sim.runtime import Violation
+from tests.support.paths import ROOT
+
+SIMULATORS = {"raft": raft_cluster.run_seed, "servers": server_cluster.run_seed, "agents": agent_cluster.run_seed}
+
+
+class Finding(msgspec.Struct, forbid_unknown_fields=True):
+    """seeds.toml explains the fields."""
+
+    simulator: str
+    seeds: Annotated[list[int], msgspec.Meta(min_length=1)]
+    showed: str
+    tests: Annotated[list[str], msgspec.Meta(min_length=1)]
+    options: dict[str, Any] = {}
+    open_violation: str | None = None
+
+
+SEEDS_FILE = Path(__file__).with_name("seeds.toml")
+FINDINGS = msgspec.toml.decode(SEEDS_FILE.read_bytes(), type=dict[str, list[Finding]])["finding"]
+
+
+@pytest.mark.parametrize(
+    ("finding", "seed"),
+    [
+        pytest.param(
+            each, seed, id=f"{each.simulator}-{seed}", marks=[] if each.simulator == "raft" else [pytest.mark.slow]
+        )
+        for each in FINDINGS
+        for seed in each.seeds
+    ],
+)
+def test_a_seed_that_once_failed_passes(finding: Finding, seed: int) -> None:
+    try:
+        SIMULATORS[finding.simulator](seed, **finding.options)
+    except Violation as violation:
+        if finding.open_violation and re.search(finding.open_violation, str(violation)):
+            pytest.xfail(finding.showed)  # not strict, unlike its scenario: any change may make a seed miss the bug
+        raise
+
+
+def decorators_of(test: str) -> str:
+    """The source of a test's decorators. Fails if there is no such test."""
+    path, _, name = test.partition("::")
+    for node in ast.parse((ROOT / path).read_text()).body:
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name == name and name.startswith("test_"):
+            return "\n".join(map(ast.unparse, node.decorator_list))
+    pytest.fail(f"{test} does not exist")
+
+
+@pytest.mark.parametrize("finding", FINDINGS, ids=lambda each: f"{each.simulator}-{each.seeds[0]}")
+def test_the_tests_of_a_scenario_exist_and_are_expected_to_fail_only_while_its_bug_is_open(finding: Finding) -> None:
+    for test in finding.tests:
+        assert ("mark.xfail" in decorators_of(test)) == bool(finding.open_violation), test
