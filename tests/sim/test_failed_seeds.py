@@ -10,11 +10,16 @@ from typing import Annotated, Any
 import msgspec
 import pytest
 
-from tests.sim import agent_cluster, raft_cluster, server_cluster
+from tests.sim import agent_cluster, overlay_run, raft_cluster, server_cluster
 from tests.sim.runtime import Violation
 from tests.support.paths import ROOT
 
-SIMULATORS = {"raft": raft_cluster.run_seed, "servers": server_cluster.run_seed, "agents": agent_cluster.run_seed}
+SIMULATORS = {
+    "raft": raft_cluster.run_seed,
+    "servers": server_cluster.run_seed,
+    "agents": agent_cluster.run_seed,
+    "overlay": overlay_run.run_disaster,
+}
 
 
 class Finding(msgspec.Struct, forbid_unknown_fields=True):
