@@ -21,6 +21,8 @@ from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
 
+pytestmark = pytest.mark.access_control
+
 ADDRESS = "127.0.0.47:8500"
 GROUPS = ("acl", "login", "logout")
 BUILT_IN = "00000000-0000-0000-0000-"

@@ -17,7 +17,7 @@ from compat.cli.agent_runs import Run
 from compat.cli.agents import Stage
 from compat.cli.exceptions import AGENT_EXCEPTIONS, AGENT_NOT_PLAYED
 from compat.cli.recordings import Recording, load
-from tests.kit.processes import PYCONSUL
+from tests.kit.processes import PYCONSUL, wait_for_log
 
 FILES = {
     "cd1/10-a.hcl": 'datacenter = "from-10-a"\nnode_name = "n10a"\n',
@@ -104,7 +104,8 @@ class Agents(Stage):
             assert "node-id" not in files
         elif recording.name == "log-file in a directory":
             (log,) = (self.folder / "logs").glob("consul-*.log")
-            assert mode(log.stat().st_mode) == 0o640 and "Shutdown without a Leave" in log.read_text()
+            assert mode(log.stat().st_mode) == 0o640
+            wait_for_log(log, "Shutdown without a Leave")
         elif recording.name == "log-file with a name and rotation by size":
             assert 1 <= len(list((self.folder / "logs").glob("my-*.txt"))) <= 3
         elif recording.name == "pid-file":

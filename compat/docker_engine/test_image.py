@@ -17,7 +17,7 @@ from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engine_with
 from compat.real_consul import consul_release
 from pyconsul_cli.container import apk
-from tests.kit.processes import wait_for
+from tests.kit.processes import wait_for, wait_for_log
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.slow
@@ -124,11 +124,11 @@ def test_without_a_command_published_ports_work_and_it_is_a_good_first_process(e
     orphan = consul.sh("sleep 0.1 >/dev/null & echo $!")
     wait_for("the orphan is reaped", lambda: orphan not in consul.sh("ls /proc").split())
     engine.docker("kill", "--signal=HUP", consul.name)
-    wait_for("it reloads", lambda: "signal=hangup" in consul.log())
+    wait_for_log(consul, "signal=hangup")
     wait_for("the engine calls it healthy", lambda: consul.inspect(".State.Health.Status") == "healthy")
     engine.docker("kill", "--signal=INT", consul.name)
     assert engine.docker("wait", consul.name) == "1"  # a server that ends without leaving, as in Consul
-    assert "signal=interrupt" in consul.log()
+    wait_for_log(consul, "signal=interrupt")
 
 
 def test_without_a_command_it_is_not_reachable_on_the_hosts_network(engine: Engine) -> None:
@@ -158,7 +158,7 @@ def test_consul_local_config_takes_effect(engine: Engine, options: str, uid: str
 
 @pytest.mark.parametrize("command", ["pyconsul consul agent -dev", "--entrypoint consul pyconsul agent -dev"])
 def test_local_config_that_nothing_reads_is_warned_of(engine: Engine, command: str) -> None:
-    assert "[WARN]  agent: CONSUL_LOCAL_CONFIG is NOT in effect" in started(engine, f"-e {DENY} {command}").log()
+    wait_for_log(started(engine, f"-e {DENY} {command}"), "[WARN]  agent: CONSUL_LOCAL_CONFIG is NOT in effect")
 
 
 @pytest.mark.parametrize(
@@ -179,7 +179,8 @@ def test_a_server_keeps_its_data_in_a_folder_of_the_host(engine: Engine, tmp_pat
     first = started(engine, f"{options} pyconsul {SERVER} -node=one -http-port=8555")
     first.sh("export CONSUL_HTTP_ADDR=$(hostname -i):8555; consul kv put a 1; consul snapshot save /dev/shm/a.snap")
     first.stop()
-    assert "signal=terminated" in first.log() and tmp_path.stat().st_uid == 100
+    wait_for_log(first, "signal=terminated")
+    assert tmp_path.stat().st_uid == 100
     command = f"sh -c 'exec docker-entrypoint.sh {SERVER} -node=one -ui -client=0.0.0.0'"
     assert started(engine, f"-v {tmp_path}:/consul/data pyconsul {command}").sh("consul kv get a") == "1"
 
@@ -220,7 +221,7 @@ def test_the_health_check_finds_an_agent_with_https_only_or_a_socket(engine: Eng
 
 def test_the_health_check_fails_without_a_leader_and_passes_without_an_agent(engine: Engine) -> None:
     lonely = Container(engine, "pyconsul agent -server -bootstrap-expect=3")
-    wait_for("it runs", lambda: "running!" in lonely.log())
+    wait_for_log(lonely, "running!")
     done = engine.try_docker("exec", lonely.name, "docker-healthcheck")
     assert done.returncode == 1 and "Not ready" in done.stderr
     idle = Container(engine, f"--pid container:{lonely.name} pyconsul sleep 600")
@@ -311,7 +312,7 @@ def test_a_step_in_the_entry_point_sets_variables_and_delays_health(engine: Engi
     step = "mkfifo /tmp/go; echo waiting; read CONSUL_LOCAL_CONFIG </tmp/go; (sleep 600; true) &"
     build(engine, tmp_path, f"FROM pyconsul\nRUN sed -i '/^exec \"$@\"/i {step}' /usr/local/bin/docker-entrypoint.sh")
     idle = Container(engine, "derived sleep 600")
-    wait_for("the step runs", lambda: "waiting" in idle.log())
+    wait_for_log(idle, "waiting")
     assert idle.health() == "Not ready: the container is starting"
     idle.sh("echo {} >/tmp/go")
     wait_for("it passes", lambda: idle.health() == "Not checked: no agent runs in this container")

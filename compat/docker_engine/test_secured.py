@@ -18,7 +18,7 @@ from tests.kit.processes import run_command, wait_for
 from tests.support import tutorial
 from tests.support.tutorial import Host
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.access_control]
 
 ENGINE_RULES = 'key_prefix "docker/" { policy = "write" } session_prefix "" { policy = "write" }'
 PLUGIN_RULES = """

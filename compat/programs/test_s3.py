@@ -58,6 +58,7 @@ def store(agent: AgentProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         process.kill()  # its orderly end takes half a minute
 
 
+@pytest.mark.storage
 def test_a_snapshot_is_saved_to_s3_and_restored(agent: AgentProcess, store: str) -> None:
     assert agent.request("PUT", "/v1/kv/a", b"1").status == 200
 

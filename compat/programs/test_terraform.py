@@ -24,6 +24,7 @@ def terraform(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]
     return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.consensus
 @pytest.mark.soak
 @pytest.mark.timeout(2400)
 def test_the_state_is_kept_and_locked(agent: AgentProcess, tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from compat import downloads
 from pyconsul_cli.docker_network.installation import SERVICE, UNIT, changes_to_install
-from tests.kit.processes import wait_for
+from tests.kit.processes import wait_for, wait_for_log
 from tests.support import netns
 from tests.support.packages import built
 
@@ -132,7 +132,7 @@ def machine(booted: Machine) -> Machine:
 
 def test_the_service_works_within_its_sandbox(machine: Machine) -> None:
     wait_for("the check has run", lambda: '"writes"' in machine.run("pyconsul", "watch", *PASSING))
-    assert "Started DNS server: address=127.0.0.1:53" in machine.run("journalctl", "--unit=pyconsul")
+    wait_for_log(lambda: machine.run("journalctl", "--unit=pyconsul"), "Started DNS server: address=127.0.0.1:53")
     assert machine.run("stat", "--format=%a", "/var/lib/private/pyconsul") == "700\n"
 
 
@@ -151,6 +151,7 @@ def test_the_service_reloads_its_configuration(machine: Machine) -> None:
     wait_for("it has the service", lambda: "web" in machine.run("pyconsul", "catalog", "services").split())
 
 
+@pytest.mark.storage
 def test_the_data_directory_may_have_a_disk_of_its_own(machine: Machine) -> None:
     machine.run("systemctl", "stop", "pyconsul")
     machine.run("mount", "-t", "tmpfs", "disk", "/var/lib/private/pyconsul")

@@ -9,12 +9,22 @@ import pytest
 from tests.fuzz.large import LARGE
 from tests.fuzz.limits import Finding, judge
 from tests.fuzz.targets import TARGETS, Turn
+from tests.support.markers import marked
 
 CORPUS = Path(__file__).parent / "corpus"
 INPUTS = [path for path in sorted(CORPUS.rglob("*")) if path.is_file()]
 
 
-@pytest.mark.parametrize("path", INPUTS, ids=[path.relative_to(CORPUS).as_posix() for path in INPUTS])
+@pytest.mark.parametrize(
+    "path",
+    marked(
+        INPUTS,
+        consensus=CORPUS.glob("raft/*"),
+        storage=[*CORPUS.glob("*snapshot/*"), *CORPUS.glob("archive/*")],
+        access_control=CORPUS.glob("rules/*"),
+    ),
+    ids=[path.relative_to(CORPUS).as_posix() for path in INPUTS],
+)
 def test_a_corpus_input_stays_within_the_limits_and_raises_nothing_unexpected(path: Path) -> None:
     judge(TARGETS[path.parent.name], path.read_bytes())
 

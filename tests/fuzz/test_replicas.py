@@ -19,6 +19,8 @@ from tests.fuzz.replicas import walk
 from tests.support.paths import ROOT
 from tests.support.seeds import first_seed
 
+pytestmark = pytest.mark.consensus
+
 SETTINGS = 2 * FORMAT
 """So many consecutive seeds cover all data formats, with the history of keys on and off."""
 

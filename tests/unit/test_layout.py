@@ -125,7 +125,6 @@ def test_real_time_is_told_apart_from_virtual_time(text: str, lines: list[int]) 
 def test_expected_log_lines_are_waited_for(package: str) -> None:
     """A thread writes an agent's log, so a line may be missing right after the action that causes it."""
     found = [f"{path}:{line}" for path, text in sources(package).items() for line in direct_log_searches(text)]
-    found = [each for each in found if not re.search("/test_(image|cli_agent).py", each)]  # not yet converted
     assert not found, f"use wait_for_log of tests/kit/processes.py: {found}"
 
 

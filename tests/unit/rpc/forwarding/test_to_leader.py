@@ -39,6 +39,8 @@ from tests.support.consul_client import CallError, ConsulClient
 from tests.support.settable_health import SettableHealth
 from tests.unit.rpc.forwarding.fake_server import info
 
+pytestmark = pytest.mark.consensus
+
 FRESH = ReadMode.DEFAULT, ReadMode.CONSISTENT
 
 
