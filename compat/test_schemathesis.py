@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -15,8 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.api.errors import INTERNAL
-from tests.kit.processes import Cluster
+from tests.kit.processes import Cluster, wait_for_log
+from tests.support.paths import ROOT
+from tests.support.seeds import seed
 
 pytestmark = [
     pytest.mark.timeout(900),
@@ -32,21 +34,6 @@ LEFT_OUT = (
     "/v1/agent/force-leave/{node}",
     "/v1/operator/raft/peer",
 )
-HOOKS = f"""
-import schemathesis
-
-
-@schemathesis.check
-def errors_have_texts(context, response, case):
-    assert response.content != {INTERNAL.encode()!r}, "a mistake of the server"
-    assert response.status_code != 500 or response.content or "%" in (response.request.url or ""), "500 without a text"
-
-
-@schemathesis.hook
-def before_call(context, case, kwargs):
-    for name in ("wait", "index"):
-        case.query.pop(name, None)  # a read that waits is no test of the description
-"""
 
 
 @pytest.mark.parametrize(
@@ -57,14 +44,14 @@ def test_all_responses_conform_to_the_openapi_description(
 ) -> None:
     """``examples``: random ones for each endpoint, besides those at the bounds of its description."""
     server = shared_server.agents[0]
-    (tmp_path / "hooks.py").write_text(HOOKS)
+    hooks = {"SCHEMATHESIS_HOOKS": "compat.schemathesis_hooks", "PYTHONPATH": str(ROOT)}
     description = tmp_path / "openapi.json"
     description.write_text(json.dumps(server.request("GET", "/v1/openapi.json").json()))
     left_out = [argument for path in LEFT_OUT for argument in ("--exclude-path", path)]
     command = [
         str(Path(sys.executable).with_name("schemathesis")), "run", str(description), "--url", server.http_url,
         "--checks", "errors_have_texts,status_code_conformance,content_type_conformance,response_schema_conformance",
-        "--phases", "examples,coverage,fuzzing", "--max-examples", str(examples), "--seed", "1",
+        "--phases", "examples,coverage,fuzzing", "--max-examples", str(examples), "--seed", str(seed() + 1),
         "--request-timeout", "20",
         "--continue-on-failure", "--warnings", "off", "--suppress-health-check", "all",
         "--exclude-path-regex", "^/debug/pprof/",  # profiles take as long as they are asked to
@@ -72,7 +59,7 @@ def test_all_responses_conform_to_the_openapi_description(
     ]  # fmt: skip
     with tempfile.TemporaryFile("w+") as output:
         code = subprocess.run(
-            command, cwd=tmp_path, env={"PATH": "", "SCHEMATHESIS_HOOKS": "hooks", "PYTHONPATH": str(tmp_path)},
+            command, cwd=tmp_path, env={"PATH": "", "AGENT_ADDRESS": server.address, **hooks},
             stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, timeout=800, check=False,
         ).returncode  # fmt: skip
         output.seek(0)
@@ -80,3 +67,5 @@ def test_all_responses_conform_to_the_openapi_description(
     print(text[-20_000:])
     assert code == 0, text[-20_000:]
     assert server.running
+    joined = wait_for_log(server, "joining:")
+    assert set(re.findall(r"joining: \w+=(.*)", joined)) == {f'["{server.address}:1"]'}

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
 import pytest
 
 from tests.kit.processes import AgentProcess, whole_cluster
+from tests.support.web_server import WebServer
 
 
 @pytest.fixture
@@ -38,11 +39,11 @@ def start_instance(agent: AgentProcess) -> Iterator[Callable[[str], str]]:
     """Starts a web server on an address of its own, and registers it as an instance of ``web`` with that ID.
 
     Returns its ``host:port``."""
-    servers: list[ThreadingHTTPServer] = []
+    servers: list[WebServer] = []
 
     def start(service_id: str) -> str:
         host = f"{agent.address.rpartition('.')[0]}.{101 + len(servers)}"
-        server = ThreadingHTTPServer((host, 0), TellsAddress)
+        server = WebServer((host, 0), TellsAddress)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         servers.append(server)
         port = server.server_address[1]

@@ -8,7 +8,7 @@ import threading
 from contextlib import ExitStack, closing
 from functools import partial
 from http.client import HTTPConnection, HTTPException
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -16,6 +16,7 @@ from unittest import SkipTest
 
 from compat import downloads
 from tests.kit.processes import AgentProcess, call_api, json_or_none, new_token, running, wait_for
+from tests.support.web_server import WebServer
 
 GRPC_PORT = 8502
 CLOSED = "closed"
@@ -51,7 +52,7 @@ class MeshHost:
                 self.end_headers()
                 self.wfile.write(name.encode())
 
-        server = self._stack.enter_context(ThreadingHTTPServer((self.address, 0), NameHandler))
+        server = self._stack.enter_context(WebServer((self.address, 0), NameHandler))
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         self._stack.callback(server.shutdown)
         return server.server_port

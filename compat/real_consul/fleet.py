@@ -8,12 +8,13 @@ import subprocess
 import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
 from tests.kit.processes import AddressBlock, AgentProcess, call_api, wait_for
+from tests.support.web_server import WebServer
 
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="
 XDS, SERVICE_PORT, UPSTREAM_PORT = 8502, 7001, 7101
@@ -59,7 +60,7 @@ def register(agent: AgentProcess, name: str, token: str, upstream: str = "") -> 
 
 def connect(stack: ExitStack, consul: str, web: AgentProcess, db: AgentProcess) -> str:
     """The service web reaches db at the URL that is returned, through Consul's own proxies, each with its own token."""
-    server = stack.enter_context(ThreadingHTTPServer((db.address, SERVICE_PORT), Greeter))
+    server = stack.enter_context(WebServer((db.address, SERVICE_PORT), Greeter))
     threading.Thread(target=server.serve_forever).start()
     stack.callback(server.shutdown)
     for agent, name, upstream in ((web, "web", "db"), (db, "db", "")):

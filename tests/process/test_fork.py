@@ -7,12 +7,13 @@ import multiprocessing
 import os
 import sys
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 
 import pytest
 
 import pyconsul
 from pyconsul.system.work_thread import WorkThread
+from tests.support.web_server import WebServer
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
@@ -30,7 +31,7 @@ def test_a_forked_process_has_a_connection_of_its_own() -> None:
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the name of the base class
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), ToldPort) as server:
+    with WebServer(("127.0.0.1", 0), ToldPort) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         with pyconsul.Client(f"127.0.0.1:{server.server_port}") as client:
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from email.message import Message
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl
@@ -20,6 +20,7 @@ from urllib.parse import parse_qsl
 import pytest
 
 from tests.support import loopback_only
+from tests.support.web_server import WebServer
 
 AWS_ENTRY = "provider=aws region=us-east-1 access_key_id=AKIATEST secret_access_key=s3cr3t"
 
@@ -37,7 +38,7 @@ Respond = Callable[[Request], tuple[Any, ...]]
 """Returns the status, the body, which is sent as JSON unless it is text, and any headers as pairs."""
 
 
-class Mock(ThreadingHTTPServer):
+class Mock(WebServer):
     """``routes`` has a body or a ``Respond`` for each path; all others get 404."""
 
     def __init__(self, context: ssl.SSLContext | None) -> None:

@@ -149,6 +149,11 @@ def test_expected_log_lines_are_told_apart_from_forbidden_ones(text: str, is_ref
     assert any(direct_log_searches(text)) is is_refused
 
 
+def test_no_web_server_of_the_tests_asks_a_resolver_for_its_own_name() -> None:
+    found = [path for top in ("tests", "compat") for path, text in sources(top).items() if "HTTPServer" in text]
+    assert sorted(found) == ["tests/support/web_server.py", "tests/unit/test_layout.py"], "use WebServer"
+
+
 def test_every_folder_with_modules_is_a_package() -> None:
     folders = {(ROOT / path).parent for top in ("tests", "compat") for path in sources(top)}
     assert [folder for folder in folders if not (folder / "__init__.py").exists()] == []

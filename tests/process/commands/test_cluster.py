@@ -19,7 +19,7 @@ from pyconsul_cli.main import main
 from tests.unit.cli.canned_agent import Run
 
 STAND_IN = """
-import http.server, json, sys
+import http.server, json, socketserver, sys
 address, port, members = sys.argv[1], int(sys.argv[2]), json.loads(sys.argv[3])
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -29,7 +29,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 print("stand-in runs", flush=True)
-http.server.HTTPServer((address, port), Handler).serve_forever()
+socketserver.TCPServer((address, port), Handler).serve_forever()
 """
 
 

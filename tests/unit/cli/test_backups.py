@@ -6,7 +6,7 @@ import errno
 import os
 import ssl
 import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from io import BytesIO
 from pathlib import Path
 from types import SimpleNamespace
@@ -25,6 +25,7 @@ from pyconsul_cli.command import CommandError
 from pyconsul_cli.progress import ProgressLine
 from tests.support.clouds import Mock, cloud
 from tests.support.paths import ROOT
+from tests.support.web_server import WebServer
 from tests.unit.cli.canned_agent import Run
 
 pytestmark = pytest.mark.storage
@@ -249,7 +250,7 @@ def test_uploads_work_with_an_s3_store_that_refuses_chunked_checksums(
     (tmp_path / "ca.pem").write_bytes(authority.certificate_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     use_pem(context, (made.key_pem + made.certificate_pem).decode())
-    store = ThreadingHTTPServer(("127.0.0.1", 0), PlainStore)
+    store = WebServer(("127.0.0.1", 0), PlainStore)
     store.socket = context.wrap_socket(store.socket, server_side=True)
     threading.Thread(target=store.serve_forever, args=(0.01,), daemon=True).start()
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
