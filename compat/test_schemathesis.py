@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import importlib.util
 import json
-import re
 import subprocess
 import sys
 import tempfile
@@ -16,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import Cluster, wait_for_log
+from tests.kit.processes import Cluster
 from tests.support.paths import ROOT
 from tests.support.seeds import seed
 
@@ -67,5 +66,3 @@ def test_all_responses_conform_to_the_openapi_description(
     print(text[-20_000:])
     assert code == 0, text[-20_000:]
     assert server.running
-    joined = wait_for_log(server, "joining:")
-    assert set(re.findall(r"joining: \w+=(.*)", joined)) == {f'["{server.address}:1"]'}

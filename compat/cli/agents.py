@@ -24,6 +24,8 @@ from tests.kit.processes import AddressBlock, AgentProcess, agent_at, wait_for
 RECORDED = re.compile(r"127\.0\.0\.(\d\d)\b")
 NOBODY = "59"
 """On this address nothing listens, neither there nor here."""
+UNKNOWN_NAME, INVALID_NAME = "nosuch.invalid", "nosuch..invalid"
+"""The second replaces the recorded one: its lookup fails in the same words, but asks no resolver."""
 PROCESS_DEADLINE_S = 120.0
 
 
@@ -67,10 +69,11 @@ class Stage:
         self.block.release()
 
     def here(self, text: str) -> str:
+        text = text.replace(UNKNOWN_NAME, INVALID_NAME)
         return RECORDED.sub(lambda found: f"{self.block.prefix}.{found[1]}" if found[1] != NOBODY else found[0], text)
 
     def there(self, text: str) -> str:
-        return text.replace(f"{self.block.prefix}.", "127.0.0.")
+        return text.replace(f"{self.block.prefix}.", "127.0.0.").replace(INVALID_NAME, UNKNOWN_NAME)
 
     def _run(self, recording: Recording) -> tuple[int, str, str]:
         environ = {name: self.here(value) for name, value in recording.env.items()}

@@ -68,7 +68,7 @@ class Container:
         return self.sh("curl -s -o /dev/null -w '%{http_code}' -X PUT localhost:8500/v1/kv/a", user="nobody")
 
     def stop(self) -> None:
-        self.engine.docker("stop", "--timeout=50", self.name)
+        self.engine.docker("stop", "-t", "50", self.name)  # the long flag differs between versions
 
 
 @pytest.fixture(autouse=True)

@@ -78,11 +78,13 @@ def sql(host: str, statement: str) -> str:
 def test_patroni_fails_over_to_another_host(three_servers: Cluster, folder: Path) -> None:
     agents = three_servers.agents
     hosts = {f"db{number}": three_servers.agents[number].address for number in (1, 2)}
+    # Patroni's web server would ask the machine's resolver for the name of its address.
+    (folder / "sitecustomize.py").write_text("import socket\nsocket.getfqdn = str\n")
     with ExitStack() as stack:
         patronis = {}
         for name, host in hosts.items():
             environment = ["-u", "CONSUL_HTTP_ADDR", f"HOME={folder}"]  # its client prefers that to the configured host
-            command = ["env", *environment, "patroni", str(configure(folder, name, host, host))]
+            command = ["env", *environment, f"PYTHONPATH={folder}", "patroni", str(configure(folder, name, host, host))]
             patronis[name] = stack.enter_context(running(command, folder / f"{name}.log", user="postgres"))
             if name == "db1":
                 wait_for("the first primary", lambda: roles(hosts).get("db1") == "master", 120)

@@ -51,6 +51,8 @@ def test_a_client_agent_goes_on_with_what_was_registered(consul: str, tmp_path: 
         for check in checks.values():
             if check["Type"] != "ttl":  # it may have been run meanwhile
                 del check["Status"], check["Output"]
+        if sidecar := services.get("w1-sidecar-proxy"):  # after a full sync, Consul has a virtual address in memory
+            assert sidecar.pop("TaggedAddresses", {}).keys() <= {"consul-virtual"}
         return [services, checks]
 
     folder = ("-node=here", f"-data-dir={tmp_path / 'data'}")
