@@ -41,7 +41,9 @@ def main() -> None:
     left_out = {test: IN_NO_STAGE for test in markers if test not in ran}
     for record in records:
         left_out |= record["skipped"]
-    if options.of and not any(test.startswith(TUTORIAL) for test in markers):
+    tutorial = [test for test in markers if test.startswith(TUTORIAL)]
+    left_out |= {test: "it is expected to fail" for test in tutorial if "xfail" in markers[test]}
+    if options.of and not tutorial:
         left_out.setdefault(TUTORIAL, "it has no tests")
 
     allowed = tomllib.loads(ALLOWED.read_text())["skip"]
@@ -51,10 +53,11 @@ def main() -> None:
         print(f"{count} left out: {reason}")
     if unlisted := [f"{test}: {left_out[test]}" for test, reason in reasons.items() if not reason]:
         print(*unlisted[:LINES_MAX], sep="\n", flush=True)
-        sys.exit(
-            f"{len(unlisted)} left out without a listed reason. Have .ci/fetch get what they need, and run it again. "
-            f"What no machine can install goes into .ci/{ALLOWED.name}."
-        )
+        remedy = "Have .ci/fetch get what they need, and run it again"
+        if options.of:
+            passed = ", ".join(path.stem for path in options.records) or "none"
+            remedy = f"The stages that have passed since the last fetch: {passed}. Run the others"
+        sys.exit(f"{len(unlisted)} left out without a listed reason. {remedy}. Exceptions go into .ci/{ALLOWED.name}.")
 
 
 if __name__ == "__main__":

@@ -19,7 +19,8 @@ class _Recorder:
             self._note_skip(report)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        has_failed_as_expected = report.when == "call" and hasattr(report, "wasxfail")
+        # Only the marker is strict. A call of pytest.xfail can end a test before it has tried anything, like a skip.
+        has_failed_as_expected = report.when == "call" and hasattr(report, "wasxfail") and "xfail" in report.keywords
         if report.skipped and not has_failed_as_expected:
             self._note_skip(report)
         elif report.when == "call" or report.failed:  # after a failure, the stage passes only if a retry does
@@ -27,7 +28,7 @@ class _Recorder:
 
     def _note_skip(self, report: pytest.CollectReport | pytest.TestReport) -> None:
         message = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.wasxfail
-        self._skipped[report.nodeid] = message.removeprefix("Skipped: ")
+        self._skipped[report.nodeid] = message.removeprefix("Skipped: ").removeprefix("reason: ")
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         markers = {item.nodeid: [marker.name for marker in item.iter_markers()] for item in session.items}

@@ -37,7 +37,7 @@ STEPS = {
     "fetch": ".ci/run fetch",
     "check": ".ci/run check",
     "test": ".ci/run --no-retry default",
-    "slow": ".ci/run --no-retry go-client simulations installation slow completeness",
+    "slow": ".ci/run --no-retry go-client simulations installation slow",
     "bare-machine": ".ci/bare-machine",
     "newest-python": ".ci/newest-python",
     "explore": ".ci/explore",

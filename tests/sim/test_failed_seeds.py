@@ -52,7 +52,8 @@ def test_a_seed_that_once_failed_passes(finding: Finding, seed: int) -> None:
         SIMULATORS[finding.simulator](seed, **finding.options)
     except Violation as violation:
         if finding.open_violation and re.search(finding.open_violation, str(violation)):
-            pytest.xfail(finding.showed)  # not strict, unlike its scenario: any change may make a seed miss the bug
+            # Not strict, unlike its scenario: any change may make a seed miss the bug.
+            pytest.xfail(f"open bug: {finding.showed}")
         raise
 
 

@@ -15,6 +15,7 @@ TUTORIAL = runpy.run_path(str(ROOT / ".ci/completeness.py"))["TUTORIAL"]
 PASSES = "def test_a(): pass"
 LACKS_FEATURE = "def test_a(): pytest.skip('the kernel lacks it')"
 SOAKS = f"@pytest.mark.soak\n{PASSES}"
+FAILS_AS_EXPECTED = "@pytest.mark.xfail\ndef test_a(): assert False"
 ALLOWED = f"""
 skip = [
   {{ marker = "soak", reason = "too long" }},
@@ -69,16 +70,17 @@ def test_b(): raise unittest.SkipTest("no download")
 def test_c(): pass
 @pytest.mark.xfail(run=False, reason="broken")
 def test_d(): pass
+def test_e(): pytest.xfail("no peer")
 """)
     done = project.stage(*options)
-    assert done.returncode == 1 and "6 left out without a listed reason" in done.stderr
+    assert done.returncode == 1 and "7 left out without a listed reason" in done.stderr
     assert "test_module.py: no library\n" in done.stdout and "test_it.py::test_b: no download\n" in done.stdout
 
 
 def test_listed_tests_are_left_out_with_their_reasons_and_an_expected_failure_has_run(project):
     project.write(LACKS_FEATURE)
     project.write(SOAKS, "test_long.py")
-    project.write("@pytest.mark.xfail\ndef test_a(): assert False", "test_known.py")
+    project.write(FAILS_AS_EXPECTED, "test_known.py")
     done = project.whole_run()
     assert (done.returncode, done.stdout) == (0, "2 tests have run.\n1 left out: an old kernel\n1 left out: too long\n")
 
@@ -89,7 +91,9 @@ def test_a_test_that_no_stage_selects_fails_the_run(project):
     assert done.returncode == 1 and "test_it.py::test_a: no stage has run it" in done.stdout
 
 
-@pytest.mark.parametrize("tutorial", [LACKS_FEATURE, SOAKS, ""], ids=["listed", "marked", "removed"])
+@pytest.mark.parametrize(
+    "tutorial", [LACKS_FEATURE, SOAKS, FAILS_AS_EXPECTED, ""], ids=["listed", "soak", "xfail", "removed"]
+)
 def test_nothing_excuses_the_tutorial_with_real_engines(project, tutorial):
     project.write(tutorial, TUTORIAL)
     done = project.whole_run()

@@ -260,6 +260,7 @@ RULES = 'key_prefix "" { policy = "read" } key_prefix "k/03" { policy = "deny" }
 
 @pytest.mark.parametrize("rules", ["", RULES])
 @pytest.mark.parametrize("separator", [None, b"", b"/", b"0"])
+@pytest.mark.access_control
 async def test_a_long_list_is_made_step_by_step(
     rules: str, separator: bytes | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:

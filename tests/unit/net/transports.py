@@ -9,6 +9,8 @@ import os
 import socket
 import struct
 
+import pytest
+
 from pyconsul.net.raft_transport import RaftTransport
 
 LOGGER = logging.getLogger("test")
@@ -32,4 +34,7 @@ def deafen(transport: asyncio.Transport) -> None:
     drop_all = ctypes.create_string_buffer(struct.pack("HBBI", BPF_RETURN, 0, 0, 0))
     program = struct.pack("HP", 1, ctypes.addressof(drop_all))
     with socket.socket(fileno=os.dup(transport.get_extra_info("socket").fileno())) as same:
-        same.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+        try:
+            same.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+        except PermissionError:
+            pytest.skip("this kernel lets only root attach a filter to a TCP socket")
