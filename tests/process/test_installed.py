@@ -16,6 +16,9 @@ import pytest
 from tests.kit.processes import AddressBlock
 from tests.support.paths import ROOT
 
+OLDER_PINS = ["multidict==6.9.1"]
+"""They replace those of CI's versions that the oldest dependencies do not accept."""
+
 PARTS = """
 import asyncio
 import sys
@@ -66,9 +69,9 @@ def test_the_installed_wheel_works_with_its_oldest_dependencies(
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     oldest = [each.replace(">=", "==") for each in declared]
     if constraints := os.environ.get("PIP_CONSTRAINT"):  # CI's versions hold only for what these depend on
-        direct = tuple(re.sub(">=.*", "==", each) for each in declared)
-        indirect = [line for line in Path(constraints).read_text().splitlines() if not line.lower().startswith(direct)]
-        (tmp_path / "constraints.txt").write_text("\n".join(indirect))
+        replaced = tuple(re.sub("[>=]=.*", "==", each) for each in declared + OLDER_PINS)
+        kept = [line for line in Path(constraints).read_text().splitlines() if not line.lower().startswith(replaced)]
+        (tmp_path / "constraints.txt").write_text("\n".join(kept + OLDER_PINS))
         monkeypatch.setenv("PIP_CONSTRAINT", str(tmp_path / "constraints.txt"))
     venv.create(tmp_path / "new")
     python = tmp_path / "new" / "bin" / "python"
