@@ -132,7 +132,8 @@ def consul_template() -> Path:
 
 
 def terraform() -> Path:
-    return fetching.go_program("terraform", fetching.go_source("github.com/hashicorp/terraform@v1.5.7"), "build")
+    source = fetching.go_source("github.com/hashicorp/terraform@v1.5.7")
+    return fetching.go_program("terraform", source, "build", "-mod=mod")
 
 
 def fleet_player(quick: bool = True) -> Path:
