@@ -5,7 +5,6 @@ A missing tool or a failed download raises SkipTest. A build that fails after it
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import json
 import os
@@ -15,6 +14,8 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from unittest import SkipTest
+
+from tests.support.cache_folders import fill_once
 
 DOWNLOAD_SECONDS = 600.0
 BUILD_SECONDS = 3600.0
@@ -32,16 +33,7 @@ def cached(name: str, pins: Iterable[Path | str], fill: Callable[[Path], object]
     """A folder that ``fill`` has filled, in this run or an earlier one. Other ``pins`` give another folder."""
     base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "pyconsul-compat"
     pinned = b"".join(pin.encode() if isinstance(pin, str) else pin.read_bytes() for pin in pins)
-    folder = base / f"{name}-{hashlib.sha256(pinned).hexdigest()[:16]}"
-    base.mkdir(parents=True, exist_ok=True)
-    with Path(f"{folder}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another test run may be fetching it
-        if not (folder / "fetched").exists():
-            shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir()
-            fill(folder)
-            (folder / "fetched").touch()
-    return folder
+    return fill_once(base / f"{name}-{hashlib.sha256(pinned).hexdigest()[:16]}", "fetched", fill)
 
 
 def tool(name: str) -> str:

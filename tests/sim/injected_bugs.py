@@ -34,6 +34,10 @@ MODELLED_ERRORS = (
 )  # fmt: skip
 """What the checkers, the product and the simulated faults raise on purpose. Any other exception is incidental."""
 
+# Violations that both the Raft and the server simulator report.
+FORGOTTEN_VOTE = r"voted for s\d in term \d+ and remembers"
+NOT_DURABLE = r"commits \d+ which only \d of \d disks hold"
+
 
 class IncidentalError(Exception):
     """A run with a deliberate bug has raised an exception that is no part of the fault model."""

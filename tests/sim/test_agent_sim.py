@@ -33,7 +33,7 @@ def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> No
 
 @pytest.mark.soak
 @pytest.mark.timeout(0)
-def test_the_api_stays_correct_and_available_in_new_runs() -> None:
+def test_the_api_stays_correct_and_available_with_further_seeds() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
     for seed in range(first, first + len(FAULTS)):
         run_seed(seed)

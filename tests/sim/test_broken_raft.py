@@ -25,10 +25,8 @@ from pyconsul.raft.messages import (
 )
 from pyconsul.raft.pending import Rounds
 from tests.sim import raft_cluster
-from tests.sim.injected_bugs import Bugs, Patch, cases, find
+from tests.sim.injected_bugs import FORGOTTEN_VOTE, NOT_DURABLE, Bugs, Patch, cases, find
 
-FORGOTTEN_VOTE = r"voted for s\d in term \d+ and remembers"
-NOT_DURABLE = r"commits \d+ which only \d of \d disks hold"
 SECOND_VOTE = r"votes for s\d in term \d+ and voted for"
 INVALID_LEASE = r"lease: s\d (would serve|has it in term)"
 

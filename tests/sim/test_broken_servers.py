@@ -35,14 +35,12 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.snapshots import SnapshotStore
-from tests.sim.injected_bugs import Bugs, Patch, cases, find
+from tests.sim.injected_bugs import FORGOTTEN_VOTE, NOT_DURABLE, Bugs, Patch, cases, find
 from tests.sim.runtime import SimFiles
 from tests.sim.server_cluster import run_seed
 from tests.sim.servers import defects, fakes, token_clients
 from tests.sim.servers.fault_model import FAULTS, HEARSAY
 
-FORGOTTEN_VOTE = r"voted for s\d in term \d+ and remembers"
-NOT_DURABLE = r"commits \d+ which only \d of \d disks hold"
 GAP_IN_LOG = "entries continue the stored log"
 STATES_DIFFER = r"state machine safety: the state of s\d differs"
 INVALID_LEASE = r"lease: s\d would serve"

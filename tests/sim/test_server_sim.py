@@ -39,7 +39,7 @@ def test_invariants_hold_under_faults(first: int) -> None:
 @pytest.mark.parametrize(
     "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(5)]
 )
-def test_invariants_hold_with_new_seeds(block: int) -> None:
+def test_invariants_hold_with_further_seeds(block: int) -> None:
     first = random.Random(f"{seeds.seed()} {block}").randrange(10_000, 10_000_000)
     print(f"block {block}: seeds {first} to {first + 9}")
     for seed in range(first, first + 10):

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 from unittest import SkipTest
 
+from tests.support.cache_folders import fill_once
 from tests.support.paths import ROOT
 
 PACKAGING = ROOT / "packaging"
@@ -39,16 +38,7 @@ def sources_digest() -> str:
 
 def built(name: str) -> Path:
     """One of ``SCRIPTS``. Skips the test if it has to be built, and a registry is out of reach."""
-    folder, digest = BUILT / name, sources_digest()
-    BUILT.mkdir(parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be building it
-        if not (folder / digest).exists():
-            shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir()
-            _build(name, folder / name)
-            (folder / digest).touch()
-    return folder / name
+    return fill_once(BUILT / name, sources_digest(), lambda folder: _build(name, folder / name)) / name
 
 
 def _build(name: str, target: Path) -> None:
