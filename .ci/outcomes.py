@@ -1,4 +1,7 @@
-"""A plugin for pytest: ``--outcomes=FILE`` records which tests ran and which were skipped, for ``completeness.py``."""
+"""A plugin for pytest: ``--outcomes=FILE`` records which tests ran and which were skipped, for ``completeness.py``.
+
+A file beside it, with the suffix ``.failures``, gets the first and last lines of each failure's message.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +28,14 @@ class _Recorder:
             self._note_skip(report)
         elif report.when == "call" or report.failed:  # after a failure, the stage passes only if a retry does
             self._ran.add(report.nodeid)
+        if report.failed:
+            self._note_failure(report)
+
+    def _note_failure(self, report: pytest.TestReport) -> None:
+        lines = [line[:400] for line in report.longreprtext.splitlines() if line.startswith("E ")]
+        del lines[6:-14]
+        with self._path.with_suffix(".failures").open("a", encoding="utf-8", errors="replace") as file:
+            print(f"{report.nodeid} ({report.when})", *lines, sep="\n", file=file)
 
     def _note_skip(self, report: pytest.CollectReport | pytest.TestReport) -> None:
         message = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.wasxfail

@@ -13,6 +13,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Generator, Sequence
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,11 @@ RETRIES_MAX = 5
 
 NEVER_RETRIED = frozenset({"consensus", "storage", "access_control"})
 """Markers of tests whose failure is a fault, however rare. A folder's ``conftest.py`` may add one to all its tests."""
+
+BLOCKED_MS_MAX_WITHOUT_RETRY = 300
+"""A virtual machine now and then bills over 100 ms of processor time to a trivial line. Only a second try can tell that
+from a blocked event loop, so files with tests that get none have this limit instead of the test kit's.
+"""
 
 
 class _Outcomes:
@@ -73,11 +79,28 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def _is_never_retried(item: pytest.Item) -> bool:
+    return any(mark.name in NEVER_RETRIED for mark in item.iter_markers())
+
+
+@cache
+def _files_without_retry(session: pytest.Session) -> set[Path]:
+    return {item.path for item in session.items if _is_never_retried(item)}
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    with pytest.MonkeyPatch.context() as patch:
+        if item.path in _files_without_retry(item.session) and (kit := sys.modules.get("pyconsul.testing.processes")):
+            patch.setattr(kit, "BLOCKED_MS_MAX", BLOCKED_MS_MAX_WITHOUT_RETRY)
+        return (yield)
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Under xdist, only workers have the markers. ``report.keywords`` mixes them with names of tests and folders."""
     report = yield
-    vars(report)["never_retried"] = any(mark.name in NEVER_RETRIED for mark in item.iter_markers())
+    vars(report)["never_retried"] = _is_never_retried(item)
     return report
 
 

@@ -460,7 +460,9 @@ def is_too_long(ms: float) -> bool:
 
 
 def blocked_ms(line: str) -> int:
-    """The milliseconds in a log line about a blocked event loop."""
+    """The milliseconds in a log line about a blocked event loop, in text or JSON."""
+    if line.startswith("{"):
+        return int(json.loads(line)["ms"])
     return int(line.partition(" ms=")[2].partition(" ")[0])
 
 

@@ -30,7 +30,7 @@ def browser() -> Iterator[object]:
         started.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")  # so that an error in its teardown is reported for a test of the web UI
 def seeded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three servers that tests leave running and find with the same keys; what a test adds has a name of its own."""
     with Cluster(tmp_path_factory.mktemp("ui"), size=3, extra=["-ui"]) as cluster:

@@ -107,3 +107,11 @@ def test_each_listed_test_exists_and_has_its_message():
         path, name = entry["test"].split("::")
         source = (ROOT / path).read_text()
         assert f"def {name}(" in source and entry["message"] in source and path != TUTORIAL
+
+
+def test_the_message_of_a_failure_is_kept_in_short_for_the_end_of_the_run(project, tmp_path):
+    project.write("def test_a(): raise ValueError('first' + '\\nmore' * 500 + '\\nlast')")
+    project.stage()
+    test, first, *others, last = (tmp_path / "stage.failures").read_text().splitlines()
+    assert test == "test_it.py::test_a (call)" and first.endswith("first") and last.endswith("last")
+    assert len(others) < 20

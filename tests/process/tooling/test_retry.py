@@ -181,3 +181,12 @@ def test_folders_with_one_subject_mark_all_their_tests(marker: str, folders: lis
         item = Mock()
         import_module(f"tests.{folder.replace('/', '.')}.conftest").pytest_itemcollected(item)
         item.add_marker.assert_called_once_with(getattr(pytest.mark, marker))
+
+
+@pytest.mark.slow
+def test_only_files_without_a_second_try_tolerate_a_longer_block_of_the_event_loop(project: Project) -> None:
+    test = "from pyconsul.testing import processes\ndef test_limit(): assert processes.BLOCKED_MS_MAX == {}\n"
+    project.write("test_a.py", test.format(300) + "@pytest.mark.storage\ndef test_marked(): pass")
+    project.write("test_b.py", test.format(100))
+    code, output = project.run()
+    assert code == 0 and not project.retried, output

@@ -22,3 +22,10 @@ def test_a_block_is_compared_with_fixed_work(
     agent.log_path.write_text(f"{MESSAGE}: ms={blocked_ms} in=encode count=1\n")
     with nullcontext() if passes else pytest.raises(AssertionError, match="the event loop of one was blocked"):
         assert_never_blocked([agent])
+
+
+def test_a_block_is_also_found_in_a_json_log(tmp_path: Path) -> None:
+    agent = AgentProcess("one", "127.0.0.1", tmp_path, [])
+    agent.log_path.write_text(f'{{"@message":"{MESSAGE}","ms":60000}}\n')
+    with pytest.raises(AssertionError, match="the event loop of one was blocked"):
+        assert_never_blocked([agent])
