@@ -81,6 +81,27 @@ def seaweedfs() -> Path:
     return fetching.conda_package("seaweedfs=4.18") / "bin/weed"
 
 
+def strict_node() -> Path:
+    """Node.js with c-ares 1.34.8 or later, which rejects compressed SRV targets."""
+    return fetching.conda_package("nodejs=26.10.0") / "bin/node"
+
+
+def go_resolver() -> Path:
+    return fetching.go_program("go-resolver", HERE / "resolvers", "build", *QUICK_BUILD)
+
+
+def old_go_resolver() -> Path:
+    """Built with Go 1.19, which rejects compressed SRV targets."""
+    source = HERE / "resolvers/lookup.go"
+
+    def build(folder: Path) -> None:
+        root = fetching.debian_packages("bookworm", "true", "golang-1.19-go", "golang-1.19-src") / "usr/lib/go-1.19"
+        environment = {"GOROOT": str(root), "GOCACHE": str(folder / "cache"), "HOME": str(folder), "CGO_ENABLED": "0"}
+        subprocess.run([root / "bin/go", "build", source], cwd=folder, env=environment, check=True)
+
+    return fetching.cached("old-go-resolver", [source], build) / "lookup"
+
+
 def envoy() -> Path:
     return fetching.python_packages("envoy", HERE / "real_consul/envoy.txt") / "envoy/_bin/envoy"
 
@@ -163,14 +184,14 @@ def _by_name(*functions: Callable[[], object]) -> Jobs:
 GO_BUILDS: Jobs = {
     **_by_name(go_sockaddr, libkv_tests, go_client_tests, prometheus_discovery, testcontainers_tests, consul_template),
     "Consul": consul_release.program,
-    **_by_name(fleet_player),
+    **_by_name(fleet_player, go_resolver, old_go_resolver),
 }
 """They run one after another: each uses all cores, and the packages that earlier ones have compiled."""
 OTHERS: Jobs = {
     **{f"the {age} Docker Engine": partial(docker_engine, age) for age in ENGINES},
     **{f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS},
     **_by_name(debian_with_systemd, small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
-    **_by_name(py_consul, python_consul2, npm_consul),
+    **_by_name(py_consul, python_consul2, npm_consul, strict_node),
     "Consul's source": consul_release.source,
 }
 ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)

@@ -49,6 +49,17 @@ These commands do not exist: `connect envoy`, `connect expose`, `connect proxy`,
 These endpoints return 404: `/v1/peering`, `/v1/internal/federation-state`, `/v1/internal/federation-states`,
 `/v1/internal/service-virtual-ip` and `/v1/internal/ui/exported-services`.
 
+### Newer clients
+
+Ordinary requests of newer client libraries work. What was added to Consul after 1.16.1 fails as it does there:
+
+| a client asks for | what happens |
+| --- | --- |
+| `TCPUseTLS` in a check | An agent responds with 400. The catalog and transactions accept and ignore it |
+| `Ports`, for a service with several | 400 |
+| templated policies, `/v1/exported-services` | Their endpoints return 404 |
+| `SessionName` in a catalog check's definition | It is accepted, but the check does not follow the session |
+
 ## Service mesh
 
 A host that runs Envoy needs Consul's client agent, which works with pyconsul's servers.
@@ -83,9 +94,13 @@ These config entries and registrations are stored, but do not work. The server's
 
 - Overwritten and deleted values [stay readable](../SECURITY.md#former-values-of-keys), by default for up to 30 days.
 - A blocking query for a missing key wakes up only when that key is created. Consul also wakes it for some other keys.
+- A blocking query at a server without a leader fails after about 10 s, unless it is `?stale`: the holder of a lock must
+  learn that it may be cut off. In Consul, a query that already blocks goes on waiting.
 - A session can lock at most 8,000 keys.
 - A JSON body can have at most 20,000 values and, except for transactions, 2 MiB.
 - A transaction or the renaming of a node is refused if it would remove more than 2,000 services, checks and sessions.
+- HTTP that [allows request smuggling](decisions/0012-own-http-connection.md) gets 400: folded headers, bare line feeds,
+  a space after a chunk's size, and a `Content-Length` that is empty, repeated or beside `Transfer-Encoding`.
 - The transaction `[null]` counts as empty. Consul closes the connection.
 - A client agent can create a session in another datacenter. Consul's refuses that.
 - `/v1/operator/raft/transfer-leader` accepts PUT as well as POST.
@@ -93,6 +108,8 @@ These config entries and registrations are stored, but do not work. The server's
 ### Agents and checks
 
 - A server that joins two voters is promoted as soon as it has caught up. Consul waits for 10 s.
+- `force-leave` of a running member returns once that is gossiped. By then the member has refuted it, and is `alive`
+  again. Consul lists it as `leaving`.
 - A server whose data directory is in use refuses to start. Consul waits indefinitely.
 - When disks are full, writes fail with 503, and reads still work.
 - A clone with the name and ID of a live node [cannot change the catalog](reference/repair.md#an-agent-cannot-sync).
@@ -129,6 +146,8 @@ These config entries and registrations are stored, but do not work. The server's
   prefers IPv6.
 - With `use_cache` but no `cache_max_age`, a prepared query is served from the cache only during an outage. Consul
   serves it for days.
+- Names and addresses that [strict resolvers reject](reference/dns.md#addresses-and-records) are replaced or left out.
+- Large UDP answers are [rate-limited](reference/limits.md#requests), and no answer has more than 1,024 SRV records.
 - A reverse lookup of an unknown address returns NXDOMAIN. Consul returns SERVFAIL.
 
 ### Commands
@@ -200,6 +219,7 @@ body and index changes. Commands are compared with {commands:,} recordings, exce
 | npm `consul` | 2.0.1 | keys, sessions, transactions, services, watches |
 | Client agents of Consul | 1.16.1 | [with our servers](design/consul-rpc.md) |
 | curl | any | all kinds of bodies, compression, HTTP/1.0, redirects |
+| Resolvers of Node.js and Go | c-ares 1.34.8; Go 1.19 and later | SRV, A, AAAA and TXT lookups in generated catalogs |
 | HAProxy, dnsmasq, unbound, Patroni | Debian 12's | the configurations in [their guides](README.md) |
 | Prometheus, consul-template, Terraform | 2.45.6, 0.37.4, 1.5.7 | the configurations in [their guides](README.md) |
 

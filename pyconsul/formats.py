@@ -39,10 +39,23 @@ FORMAT_5 = 5
 # - Gossip tags advertise that an agent cannot sync, and some of its settings (server/tags.py).
 # Older versions ignore the new files in raft/ and checks/owners/, and are not asked to verify or to measure their load.
 
-FORMAT = 5
+FORMAT_6 = 6
+"""0.5.0. Servers tell each other of a dispute. Older versions ignore its files in raft/."""
+
+FORMAT = 6
 """What this version writes, and the newest that it reads."""
 
-RELEASES = {FORMAT_1: "0.1.0", FORMAT_2: "0.1.0", FORMAT_3: "0.2.0", FORMAT_4: "0.3.0", FORMAT_5: "0.4.0"}
+LOG_FORMAT = FORMAT_5
+"""The newest format that has changed the log or snapshots. Leaders take the data no further."""
+
+RELEASES = {
+    FORMAT_1: "0.1.0",
+    FORMAT_2: "0.1.0",
+    FORMAT_3: "0.2.0",
+    FORMAT_4: "0.3.0",
+    FORMAT_5: "0.4.0",
+    FORMAT_6: "0.5.0",
+}
 """The first release with each format."""
 
 FORMAT_TAG = "format"

@@ -16,8 +16,10 @@ from pyconsul.errors import (
     NoPathError,
     NotFoundError,
     PermissionDeniedError,
+    PyconsulError,
     RateLimitError,
     RemoteNoLeaderError,
+    RpcError,
     UnsupportedError,
 )
 
@@ -58,6 +60,13 @@ def remote_error(text: str) -> CallerError:
     error = error_with_text(text, 403 if is_denied else 429 if "rate limit" in text else 500)
     error.forwarded = True
     return error
+
+
+def is_unanswered(error: PyconsulError) -> bool:
+    """Whether a call in pyconsul's RPC was sent, and got no reply from its server or from the leader behind that."""
+    if isinstance(error, RpcError):
+        return error.sent
+    return type(error) is CallerError and str(error).startswith(FORWARDED_PREFIX)
 
 
 def lacks_leader(status: int, body: bytes) -> bool:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from pyconsul.codec.host_port import split_host_port
+from pyconsul.codec.ip import parse_ip
 
 HTTP, HTTPS = ("HTTPAddrs",), ("HTTPSAddrs",)
 RPC = ("RPCBindAddr", "RPCAdvertiseAddr")
@@ -29,10 +29,9 @@ class ListeningSocket(NamedTuple):
 def is_loopback(host: str) -> bool:
     """False for a host name."""
     try:
-        address = ip_address(host)
+        return parse_ip(host).is_loopback
     except ValueError:
         return False
-    return ((address.ipv4_mapped if isinstance(address, IPv6Address) else None) or address).is_loopback
 
 
 def exposed(config: Mapping[str, Any], names: tuple[str, ...]) -> list[ListeningSocket] | None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from pathlib import PurePath
 from typing import Any
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer
-from pyconsul.model.verification import AGREES, DIFFERS, UNVERIFIED
+from pyconsul.model.verification import AGREES, DIFFERS, DISPUTE_COPY, UNVERIFIED
 
 PATH = "/v1/operator/raft/verify"
 ASK_ANOTHER = (
@@ -60,7 +61,7 @@ def differences(result: VerificationJson) -> Iterator[str]:
 
 
 def notes(result: VerificationJson) -> Iterator[str]:
-    """On servers that were not compared, and on those that keep the state that they had before a repair."""
+    """On servers that were not compared, and on those that keep a copy of a former state."""
     for server in _servers(result):
         node = server["Node"]
         if server["Status"] == UNVERIFIED:
@@ -68,6 +69,8 @@ def notes(result: VerificationJson) -> Iterator[str]:
         if server["Copies"]:
             # The copy is saved first, so a repair that is unfinished or has failed leaves one, too.
             what = "has saved its state for a repair" if server["Status"] == DIFFERS else "was repaired"
+            if PurePath(server["Copies"][-1]).name.startswith(DISPUTE_COPY):
+                what = "has saved its state in a dispute"
             yield (
                 f"{node} {what}. Its former state is on that host in {', '.join(server['Copies'])}. Such a file is an "
                 "archive like those of snapshot save, and holds secrets: delete it once you have examined it."

@@ -30,6 +30,7 @@ BENCHMARKS = {
     "history-load": ("history_load", "searching, undoing and forgetting in a full key history"),
     "verification": ("verification", "hashing the replicated state"),
     "longest-steps": ("longest_steps", "how long each request blocks the event loop of a large server"),
+    "token-replication": ("token_replication", "replicating many ACL tokens to a second datacenter"),
     "floods": ("floods", "what floods of requests cost consensus"),
     "gossip": ("gossip", "failure detection and events in simulated clusters"),
     "overlay": ("overlay", "throughput of the network plugin, beside Docker's overlay driver"),

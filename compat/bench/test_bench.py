@@ -24,7 +24,7 @@ def bench(tmp_path):
     def run(*arguments):
         command = [sys.executable, "-m", "compat.bench", *arguments, f"--out={tmp_path}"]
         ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=880)
-        assert ended.returncode == 0, ended.stdout + ended.stderr[-5000:]
+        assert ended.returncode == 0, ended.stdout[-1500:] + ended.stderr[-5000:]
         results = Results.read(tmp_path / "results.json")
         assert ended.stdout == results.markdown() == (tmp_path / "results.md").read_text()
         (table,) = results.tables.values()
@@ -93,6 +93,12 @@ def test_the_costs_of_idle_agents_are_shown(bench):
 def test_writes_with_and_without_the_history_are_shown(bench):
     (row,) = bench("history-rate", "--rounds=1", "--seconds=1", "--keys=10").values()
     assert row["without"] > 0 and row["with"] > 0
+
+
+@pytest.mark.slow
+def test_the_time_to_replicate_tokens_is_shown(bench):
+    rows = bench("token-replication", "--tokens=1000")
+    assert rows["time"]["all"] > 0 and rows["secondary: longest step, CPU time"]["all"] > 0
 
 
 @pytest.mark.slow

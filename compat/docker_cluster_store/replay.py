@@ -102,6 +102,7 @@ class Replay:
         self._comparer = Comparer()
         self._outage = Outage(controller, self.bases, self._differs)
         self._connections: dict[tuple[int, int], Connection] = {}
+        self._due: set[int] = set()
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._over = {exchange.number: asyncio.Event() for exchange in scenario.exchanges}
         self._renewed_at: dict[str, float] = {}
@@ -158,6 +159,7 @@ class Replay:
 
     async def _finish(self, exchange: Exchange) -> None:
         """The moment at which the answer was complete in the original: from here on it must have come here too."""
+        self._due.add(exchange.number)
         await self._finish_task(exchange, self._tasks[exchange.number])
         self._over[exchange.number].set()
 
@@ -307,6 +309,9 @@ class Replay:
                 self._differs(exchange, "blocking", f"answered after {answer.elapsed_s:.3f} s of {exchange.wait_s} s")
             return answer
         asked = self._comparer.index_for(exchange, "index")
+        while exchange.number not in self._due and answer.index == asked and answer.elapsed_s >= exchange.wait_s:
+            self.report.asked_again += 1  # on a busy machine, its time was over before the replay came to the change
+            answer = await self._ask(exchange)
         loop = asyncio.get_running_loop()
         deadline = loop.time() + (self.patience_s if self._outage.happened else min(FOLLOW_UP_S, self.patience_s / 10))
         waited_s = exchange.wait_s

@@ -2,14 +2,26 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
 import pytest
 
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engine_with, engines_on, with_cluster_store
-from tests.support import tutorial
+from compat.real_links.link import RealLinks
+from tests.support import netns, tutorial
 from tests.support.packages import built
+
+
+@pytest.fixture
+def real_links(monkeypatch: pytest.MonkeyPatch) -> Iterator[RealLinks]:
+    """Between the three hosts of the fixtures that come after it."""
+    if reason := netns.reason_against():
+        pytest.skip(reason)
+    with netns.three_hosts() as namespaces, ExitStack() as stack:
+        monkeypatch.setattr(netns, "three_hosts", lambda: nullcontext(namespaces))
+        yield RealLinks(stack, namespaces, "ens33")
 
 
 @pytest.fixture

@@ -13,7 +13,8 @@ import pytest
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine, engines_on
 from compat.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
-from compat.docker_engine.tutorial_steps import register, share_a_network
+from compat.docker_engine.tutorial_steps import register, send_large_values, share_a_network
+from compat.real_links.link import RealLinks
 from tests.kit.processes import run_command, wait_for
 from tests.support import tutorial
 from tests.support.tutorial import Host
@@ -80,7 +81,8 @@ def engines(tmp_path: Path) -> Iterator[list[Engine]]:
         yield made
 
 
-def test_engines_share_networks_over_tls(engines: list[Engine], tmp_path: Path) -> None:
+def test_engines_share_networks_over_tls(real_links: RealLinks, engines: list[Engine], tmp_path: Path) -> None:
+    send_large_values(engines, real_links)
     register(engines[:2], tmp_path / "image.tar")
     share_a_network(engines[:2])
 

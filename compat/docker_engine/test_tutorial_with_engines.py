@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from compat.docker_engine import store
 from compat.docker_engine.engine import Engine
-from compat.docker_engine.tutorial_steps import ping_by_name, register, share_a_network
+from compat.docker_engine.tutorial_steps import ping_by_name, register, send_large_values, share_a_network
+from compat.real_links.link import RealLinks
 from tests.kit.processes import wait_for
 from tests.support import tutorial
 
@@ -63,3 +66,11 @@ def test_three_hosts_share_their_networks(engines: list[Engine], tmp_path: Path)
     share_a_network(engines)
     lose_the_leader(engines)
     tidy_up(lose_a_host(engines))
+
+
+@pytest.mark.slow
+def test_three_hosts_share_their_networks_over_real_links(
+    real_links: RealLinks, engines: list[Engine], tmp_path: Path
+) -> None:
+    send_large_values(engines, real_links)
+    test_three_hosts_share_their_networks(engines, tmp_path)

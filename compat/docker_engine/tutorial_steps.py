@@ -8,7 +8,20 @@ from pathlib import Path
 
 from compat.docker_engine import package
 from compat.docker_engine.engine import Engine
+from compat.real_links.link import RealLinks
 from tests.kit.processes import wait_for
+from tests.support import tutorial
+
+
+def send_large_values(engines: list[Engine], links: RealLinks) -> None:
+    """Through the server of each host. The engines' own values fit in a packet or two."""
+    hosts, value = [engine.host for engine in engines], "0123456789" * 5000
+    wait_for("all three vote", lambda: tutorial.all_vote(hosts[0]))
+    for host in hosts:
+        host.succeed("kv", "put", "large", value)
+        assert host.read("large") == value
+    hosts[0].succeed("kv", "delete", "large")
+    assert min(links.full_packets(host.address) for host in hosts) >= 30
 
 
 def register(engines: list[Engine], image: Path) -> None:

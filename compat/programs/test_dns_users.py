@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import csv
+import json
 import socketserver
 import threading
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import dns.dnssectypes
@@ -58,6 +60,34 @@ def test_haproxy_follows_the_instances_of_a_service(
         wait_for("the third instance", lambda: answering() == {first, second, third})
         assert agent.request("PUT", "/v1/agent/service/deregister/web1").status == 200
         wait_for("the first one gone", lambda: answering() == {second, third})
+
+
+@needs("haproxy", "haproxy")
+def test_haproxy_uses_all_of_120_instances(agent, tmp_path):
+    addresses = {f"{agent.address.rpartition('.')[0]}.{100 + number}" for number in range(120)}
+    for address in addresses:
+        service = {"ID": address, "Service": "web", "Address": address, "Port": PORT}
+        body = json.dumps({"Node": "host", "Address": agent.address, "Service": service}).encode()
+        assert agent.request("PUT", "/v1/catalog/register", body).status == 200
+    changes = {
+        "127.0.0.1:8600": f"{agent.address}:8600",
+        "127.0.0.1:8080": f"{agent.address}:{PORT}\n    stats uri /stats\n    stats show-legends",
+        "hold obsolete 5s": "",  # so that every instance has to be in one answer
+        "web 10": "web 120",
+        " check": "",
+    }
+    config = tmp_path / "haproxy.cfg"
+    config.write_text(example("haproxy", "haproxy", changes))
+
+    def in_use():
+        with suppress(OSError), urllib.request.urlopen(f"http://{agent.address}:{PORT}/stats;csv", timeout=5) as page:
+            rows = csv.DictReader(page.read().decode().splitlines())
+            return {row["addr"].partition(":")[0] for row in rows if row["status"] == "no check"}
+        return set()
+
+    with running(["haproxy", "-db", "-f", str(config)], tmp_path / "haproxy.log"):
+        wait_for("all instances", lambda: in_use() == addresses)
+    assert "removed from SRV record" not in (tmp_path / "haproxy.log").read_text()
 
 
 @needs("dnsmasq", "dnsmasq-base")

@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from compat.real_consul.go_structs import GoStructs, package_text
 from pyconsul.codec import protobuf
 from pyconsul.net.http.response import text_response
 from pyconsul.rpc.consul import auto_config, grpc_unary, snapshots, subscription_messages
@@ -106,25 +107,19 @@ USED_BY = {
 """Calls by which Consul's handlers use a field without naming it."""
 
 
-class GoSource:
+class GoSource(GoStructs):
     """``methods``: the type of each one's argument."""
 
     def __init__(self, folder: Path) -> None:
-        def text(pattern: str) -> str:
-            files = (file for file in sorted(folder.glob(pattern)) if not file.name.endswith("_test.go"))
-            return re.sub(r"`[^`\n]*`|//.*", "", "".join(file.read_text() for file in files))
-
+        super().__init__(folder / "agent/structs")
         self.methods: dict[str, str] = {}
         self._bodies: dict[str, str] = {}
         for owner, name, body in re.findall(
-            r"^func (?:\(\w+ \*?(\w+)\) )?(\w+)(\(.*?)^\}", text("agent/consul/*.go"), re.M | re.S
+            r"^func (?:\(\w+ \*?(\w+)\) )?(\w+)(\(.*?)^\}", package_text(folder / "agent/consul"), re.M | re.S
         ):
             self._bodies[f"{owner}.{name}"] = body
             if found := re.match(r"\(\s*\w+ \*?(?:structs\.)?([\w.{}]+),\s*\w+ \*", body):
                 self.methods[f"{owner}.{name}"] = found[1]
-        types = text("agent/structs/*.go")
-        self._structs = dict(re.findall(r"^type (\w+) struct \{\n(.*?)^\}", types, re.M | re.S))
-        self._aliases = dict(re.findall(r"^type (\w+) ([\w\[\]*]+)\s*$", types, re.M))
 
     def code_of(self, method: str) -> str:
         """Its handler, and the functions to which that passes the argument as a whole."""
@@ -139,15 +134,8 @@ class GoSource:
             return True
         return bool(re.search(rf"\.{field}\b|{USED_BY.get(field, '$^')}", code))
 
-    def fields(self, struct: str) -> Iterator[tuple[str, str]]:
-        """Names and types, those of embedded structs included. ``EnterpriseMeta`` has none outside of Enterprise."""
-        for *names, kind in filter(None, map(str.split, self._structs.get(struct, "").replace(",", "").splitlines())):
-            if not names:
-                yield from self.fields(kind)
-            yield from ((name, self._aliases.get(kind, kind).replace("*", "")) for name in names)
-
     def is_struct(self, kind: str) -> bool:
-        return kind in self._structs and kind not in RECORDS
+        return kind in self.structs and kind not in RECORDS
 
     def paths(self, struct: str, before: str = "") -> Iterator[str]:
         for name, kind in self.fields(struct):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from contextlib import ExitStack
 from pathlib import Path
@@ -10,10 +11,9 @@ import pytest
 
 from compat.real_consul.conftest import Start
 from compat.real_consul.fleet import client_agent
-from pyconsul.rpc.consul.accounting import limit_of
-from pyconsul.rpc.consul.handlers import HANDLERS
+from pyconsul.rpc.consul.handlers import HANDLERS, declaration_of
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
-from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, call_api, wait_for
 from tests.support.permissions_table import IDS, TABLE, with_ids
 from tests.support.request_limits import enforce, limit_flags, refusals
 
@@ -35,10 +35,12 @@ def test_each_rpc_method_has_the_limit_that_it_has_in_consul(consul_source: Path
     table = (consul_source / "agent/rpc/middleware/rate_limit_mappings.go").read_text()
     theirs = dict(re.findall(r'"(\S+)": +{Type: rate.OperationType(\w+)', table))
     served = [method for method, rows in METHODS.by_method.items() if isinstance(rows[0], RpcBinding)]
-    ours = {method: limit_of(method) or "exempt" for method in theirs.keys() & {*served, *HANDLERS}}
+    ours = {method: declaration_of(method).request_limit or "exempt" for method in theirs.keys() & {*served, *HANDLERS}}
     differing = {method: limit for method, limit in ours.items() if limit != theirs[method].lower()}
     assert differing == {
         "ACL.BootstrapTokens": "write",
+        "ACL.PolicyResolve": "exempt",
+        "ACL.RoleResolve": "exempt",
         "ACL.TokenClone": "write",
         "Internal.KeyringOperation": "exempt",
     }
@@ -80,3 +82,39 @@ def test_servers_and_their_client_agents_refuse_alike(start: Start, consul: str,
             differing[route] = expected, got, their_labels, our_labels
     assert set(differing) == DIFFERENT, differing
     assert len(refusals(ours)) > 50
+
+
+@pytest.mark.access_control
+def test_intentions_and_revocations_reach_both_kinds_of_client_agent_while_all_reads_are_refused(
+    start: Start, consul: str, tmp_path: Path
+) -> None:
+    server = start(*limit_flags(tmp_path))
+    domain = call_api(server, "GET", "/v1/agent/connect/ca/roots")["TrustDomain"]
+    body = json.dumps({"Target": "db", "ClientCertURI": f"spiffe://{domain}/ns/default/dc/dc1/svc/web"}).encode()
+    policy = call_api(server, "PUT", "/v1/acl/policy", {"Name": "db", "Rules": 'service "db" { policy = "write" }'})
+    token = call_api(server, "PUT", "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]})
+    acl = {"enabled": True, "token_ttl": "100ms", "policy_ttl": "100ms"}
+
+    def wait_until_all_answer(status: int, text: bytes) -> None:
+        def answers(agent: AgentProcess) -> bool:
+            found, said = outcome(agent, "POST", "/v1/agent/connect/authorize", body)
+            return found == status and text in said
+
+        wait_for(f"the client agents answer {status} {text!r}", lambda: all(map(answers, clients)))
+
+    with ExitStack() as stack:
+        clients = [
+            client_agent(stack, program, tmp_path, name, token["SecretID"], retry_join=[server.address], acl=acl)
+            for name, program in (("theirs", [consul]), ("ours", PYCONSUL))
+        ]
+        wait_until_all_answer(200, b'"Authorized":true')
+        enforce(server, read_rate=0)
+        for action, authorized in (("deny", b"false"), ("allow", b"true"), ("deny", b"false")):
+            call_api(server, "PUT", "/v1/connect/intentions/exact?source=web&destination=db", {"Action": action})
+            wait_until_all_answer(200, b'"Authorized":' + authorized)
+        call_api(
+            server, "PUT", f"/v1/acl/policy/{policy['ID']}", {"Name": "db", "Rules": 'service "db" { policy = "deny" }'}
+        )
+        wait_until_all_answer(403, b"Permission denied")
+        call_api(server, "DELETE", f"/v1/acl/token/{token['AccessorID']}")
+        wait_until_all_answer(403, b"ACL not found")

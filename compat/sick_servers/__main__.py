@@ -16,7 +16,8 @@ import msgspec
 from compat.real_consul import consul_release
 from compat.sick_servers.cells import Result
 from compat.sick_servers.faults import FAULTS, ROWS
-from compat.sick_servers.run import FAULT_S, ROOT, Plan, measure
+from compat.sick_servers.isolation import ROOT
+from compat.sick_servers.run import FAULT_S, Plan, measure
 from compat.sick_servers.table import figures, tables
 from pyconsul.testing.processes import PYCONSUL
 from tests.support.netns import reason_against

@@ -91,7 +91,7 @@ def catching_up(stack: ExitStack, sick: Host, others: Sequence[Host]) -> Evidenc
     return evidence
 
 
-def full_disk(stack: ExitStack, sick: Host, others: Sequence[Host]) -> Evidence:
+def fill_disk(stack: ExitStack, sick: Host) -> None:
     filler = sick.disk / "filler"
     stack.callback(filler.unlink)
     with filler.open("wb") as file:
@@ -104,13 +104,16 @@ def full_disk(stack: ExitStack, sick: Host, others: Sequence[Host]) -> Evidence:
                 if error.errno != errno.ENOSPC:
                     raise
                 step //= 2
+
+
+def full_disk_lines(sick: Host) -> int:
+    return len(re.findall(r"(?im)^.*(no space left|disk is full)", sick.log()))
+
+
+def full_disk(stack: ExitStack, sick: Host, others: Sequence[Host]) -> Evidence:
+    fill_disk(stack, sick)
     write_ballast(others[0], BALLAST_TO_FILL)
-
-    def evidence() -> str:
-        count = len(re.findall(r"(?im)^.*(no space left|disk is full)", sick.log()))
-        return shown(count, f"{count} lines of its log say that the disk is full")
-
-    return evidence
+    return lambda: shown(count := full_disk_lines(sick), f"{count} lines of its log say that the disk is full")
 
 
 def waiting_threads(sick: Host) -> int:

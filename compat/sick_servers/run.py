@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Sequence
@@ -17,12 +14,12 @@ import msgspec
 
 from compat.sick_servers.cells import Result, Served
 from compat.sick_servers.faults import FAULTS
-from compat.sick_servers.hosts import Host, NotInjected, leader_of, run, transfer_leadership
+from compat.sick_servers.hosts import Host, NotInjected, leader_of, transfer_leadership
+from compat.sick_servers.isolation import mount_memory, run_isolated
 from compat.sick_servers.probes import Probes
 from pyconsul.testing.processes import wait_for
 from tests.support.wan import LocalNetwork
 
-ROOT = Path(__file__).parents[2]
 FAULT_S = 25.0
 """A session ends after twice its TTL without a renewal."""
 OBSERVE_S = 2.0
@@ -48,11 +45,8 @@ class WrongStart(Exception):
 
 def measure(plan: Plan) -> Result:
     """Needs root. Raises RuntimeError if no attempt reached the state in which the fault begins."""
-    command = ["unshare", "--net", "--mount", "setpriv", "--pdeathsig=KILL", sys.executable, "-m", __name__]
-    environment = {**os.environ, "CHECKPOINT_DISABLE": "1"}
     for _ in range(ATTEMPTS):
-        given = msgspec.json.encode(plan)
-        done = subprocess.run(command, input=given, capture_output=True, cwd=ROOT, env=environment, check=False)
+        done = run_isolated(__name__, plan)
         if done.returncode == 0:
             return msgspec.json.decode(done.stdout, type=Result)
         if WrongStart.__name__.encode() not in done.stderr:
@@ -128,14 +122,8 @@ def _check_start(agents: Sequence[Host], sick: Host) -> None:
 def main() -> None:
     plan = msgspec.json.decode(sys.stdin.buffer.read(), type=Plan)
     with ExitStack() as stack:
-        memory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         try:
-            # Namespaces and data then go with this process, and the machine's own disk has no part in the figures.
-            for folder in (Path("/run/netns"), memory):
-                folder.mkdir(exist_ok=True)
-                run("mount", "-t", "tmpfs", "none", folder)
-                stack.callback(run, "umount", "--lazy", folder)
-            result = _run(stack, plan, memory)
+            result = _run(stack, plan, mount_memory(stack))
         except NotInjected as reason:
             result = Result(plan.servers, plan.row, str(reason))
     sys.stdout.buffer.write(msgspec.json.encode(result))

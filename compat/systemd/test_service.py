@@ -192,7 +192,7 @@ def test_the_service_is_not_restarted_after_a_leave(machine: Machine) -> None:
 
 def test_an_update_restarts_it_unless_the_policy_forbids_that(machine: Machine) -> None:
     process = machine.told("MainPID")
-    assert machine.run("pidof", "pyconsul").split() == [process]
+    wait_for("no check is being forked", lambda: machine.run("pidof", "pyconsul").split() == [process])
     policy = "/usr/sbin/policy-rc.d"
     machine.as_root(f"printf '#!/bin/sh\\nexit 101' >{policy}; chmod +x {policy}; {AFTER_AN_UPDATE}; rm {policy}")
     assert machine.told("MainPID") == process
@@ -212,7 +212,7 @@ def test_a_second_package_takes_the_place_of_consuls(booted: Machine) -> None:
         dpkg --install /optional/*.deb
         systemctl start consul""")
     process = booted.told("MainPID", "consul")
-    assert booted.run("pidof", "consul").split() == [process]
+    wait_for("no check is being forked", lambda: booted.run("pidof", "consul").split() == [process])
     assert booted.run("cat", f"/proc/{process}/cmdline").startswith("/usr/bin/consul\0agent\0")
     wait_for("the check has run", lambda: "turquoise" in booted.run("consul", "watch", *PASSING))
     assert "kept" in booted.run("consul", "members").split()

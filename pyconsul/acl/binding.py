@@ -37,7 +37,8 @@ MISSING_CLAIM = (
 
 log = logging.getLogger("agent.acl")
 
-_placeholder = re.compile(r"\$\{([^}]*)\}")
+_placeholder = re.compile(r"\$\{([^}]*)(\}?)")
+"""Also matches without the closing brace, which would otherwise be searched again from each later ``${``."""
 _service_name = re.compile(r"[a-z0-9]([a-z0-9_-]{0,254}[a-z0-9])?")
 _role_name = re.compile(r"[A-Za-z0-9_-]{1,256}")
 
@@ -129,13 +130,15 @@ def _warn(what: str, missing: Iterable[tuple[str, ...]]) -> None:
 
 
 def _variables(template: str) -> list[tuple[str, str]]:
-    return [text.strip().partition(".")[::2] for text in _placeholder.findall(template)]
+    return [text.strip().partition(".")[::2] for text, closed in _placeholder.findall(template) if closed]
 
 
 def bound_name(template: str, attributes: IdentityAttributes) -> str:
     """Interpolates ``${value.team}``, in lower case. Raises DecodeError for an unknown variable."""
 
     def value(match: re.Match[str]) -> str:
+        if not match[2]:
+            return match[0]
         kind, _, name = match[1].strip().partition(".")
         of = attributes.get(kind, {})
         if kind == "list" or name not in of:

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from itertools import islice
 
 from pyconsul.acl.rules import LEVELS, NAMED, UNNAMED, Document, RuleBlock, blocks_in, levels_in
-from pyconsul.codec.quote import quote
+from pyconsul.codec.quote import quote, shortened
 
 WARNINGS_MAX = 8
 WORD_MAX = 64
@@ -59,7 +59,7 @@ def _block_warnings(block: RuleBlock) -> Iterator[str]:
 
 
 def _quoted(word: str) -> str:
-    return quote(word if len(word) <= WORD_MAX else word[:WORD_MAX] + "…")
+    return quote(shortened(word, WORD_MAX))
 
 
 def _suggestion(word: str, known: tuple[str, ...]) -> str:

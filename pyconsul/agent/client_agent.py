@@ -38,7 +38,7 @@ from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, fetch_rules
-from pyconsul.server.backend import CaApi, ConsensusApi
+from pyconsul.server.backend import CaApi, ConsensusApi, resolve_token
 from pyconsul.server.membership import server_of
 from pyconsul.server.tags import client_tags
 from pyconsul.state.fsm.commands import Command, Register
@@ -90,7 +90,14 @@ class ClientAgent(MemberAgent):
             default=acl.default_policy == "allow", metrics=self.metrics,
         )  # fmt: skip
         self._started.append(self._remote_tokens.stop)
+        self.local.sync.may_write = self._may_write
         return self._remote_tokens
+
+    async def _may_write(self, secret: str, service: str) -> bool:
+        try:
+            return (await resolve_token(self._remote_tokens, secret)).allows("service:write", service)
+        except PyconsulError:  # the write with this token reports it
+            return False
 
     def _secret_for(self, command: Command[Any] | None) -> str:
         """The token for an anti-entropy write: a service's is the one that registered it. Everything else uses the

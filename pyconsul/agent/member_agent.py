@@ -292,6 +292,7 @@ class MemberAgent(AgentOperations):
         )  # fmt: skip
         self.local.sync.cluster_size = lambda: len(self.lan.members())
         self.local.sync.rivals = self.lan.rivals
+        self.local.sync.holds_name = self.lan.holds_name
         self.local.sync.status.on_refused = partial(self._tell_refusals, tags)
 
     def _tell_refusals(self, tags: dict[str, str], is_refused: bool) -> None:
@@ -432,7 +433,7 @@ class MemberAgent(AgentOperations):
         gossip_gauges(self.metrics, self.lan, self.wan, self.datacenter)
         if self._certificate_expiry is not None:
             self.metrics.set(TLS_EXPIRY, self._certificate_expiry - self._clock.wall())
-        self.metrics.set(SYNC_FAILING, self.local.sync.status.is_failing * 1)
+        self.metrics.set(SYNC_FAILING, bool(self.local.sync.status.is_failing or self.local.sync.problem()) * 1)
 
     def _lan_event(self, event: GossipEvent) -> None:
         if event.kind != "user":

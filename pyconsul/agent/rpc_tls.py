@@ -14,7 +14,8 @@ from pyconsul.net.listener import Listener
 from pyconsul.net.tls import TlsServer
 from pyconsul.system.pem import use_pem
 
-_certificates = re.compile("-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL).findall
+_BEGIN = "-----BEGIN CERTIFICATE-----"
+_certificates = re.compile(f"{_BEGIN}(?:(?!{_BEGIN}).)*?-----END CERTIFICATE-----", re.DOTALL).findall
 
 
 def server_name(config: RuntimeConfig, datacenter: str = "") -> str:

@@ -106,7 +106,7 @@ class ServerAgent(MemberAgent):
         default = acl.default_policy == "allow"
         local = TokenResolver(
             lambda: self.consensus.store_in_service(), self._clock, self.datacenter, default=default,
-            metrics=self.metrics,
+            metrics=self.metrics, check_has_state=None if self._primary else lambda: self.consensus.check_has_state(),
         )  # fmt: skip
         if self._primary is None:
             return local

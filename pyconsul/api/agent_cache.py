@@ -65,7 +65,8 @@ class CacheKey(NamedTuple):
     may depend on. ``translated``: with WAN addresses, whatever ``translate_wan_addrs`` is now.
 
     ``vital``: Connect services need it for each connection, and an old result may let the wrong one in. It is refreshed
-    as long as it is kept, each fetch sees all earlier writes if there is a leader, and it is evicted last.
+    as long as it is kept, whatever the rate limits, each fetch sees all earlier writes if there is a leader, and it is
+    evicted last.
     """
 
     path: bytes
@@ -224,7 +225,7 @@ class AgentCache:
         entry = self._entries.get(key)
         if entry is None:
             rate, burst = self._api.config.cache_entry_fetch_rate, self._api.config.cache_entry_fetch_max_burst
-            limit = RateLimit(rate, burst, self._now()) if 0 < rate < math.inf else None
+            limit = RateLimit(rate, burst, self._now()) if 0 < rate < math.inf and not key.vital else None
             entry = self._entries[key] = CacheEntry(key, limit)
             if key.vital:
                 self._vital[key] = None

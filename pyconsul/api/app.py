@@ -394,9 +394,7 @@ def _redirect(request: Request, path: bytes, with_query: bool = True) -> Respons
     _, mark, query = request.target.partition(b"?")
     location = quote(path, safe=PATH_SAFE) + ((mark + query).decode("latin-1") if with_query else "")
     head = b"Location: %b\r\n" % location.encode("latin-1")
-    if request.method == b"HEAD":
-        return Response(301, b"", HTML_HEAD + head)
-    if request.method != b"GET":
+    if request.method not in (b"GET", b"HEAD"):
         return Response(301, b"", head)
     from html import escape
 

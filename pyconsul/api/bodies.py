@@ -9,6 +9,15 @@ from pyconsul.codec import json
 from pyconsul.codec.fields import Reader, Schema, properties
 from pyconsul.errors import CallerError, DecodeError
 
+REPEATED_NAME_MAX = 64 * 1024 * 1024
+"""The number of a registration's checks times the length of the name that each of them repeats."""
+
+
+def limit_repeated_name(name: str, checks: int) -> None:
+    """Raises CallerError (413) for a registration whose checks would grow with the square of its size."""
+    if len(name) * checks > REPEATED_NAME_MAX:
+        raise CallerError(f"Request too large: {checks} checks would repeat a name of {len(name)} characters", 413)
+
 
 def read_body(call: Call) -> bytes:
     """The request body, for endpoints without a size limit of their own. Raises CallerError (413)."""

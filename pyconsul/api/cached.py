@@ -26,6 +26,7 @@ FILLS_CACHE = b"Fills-Cache"
 """Header of a stale read that should be current if there is a leader. Format 4; older servers ignore it."""
 
 _is_integer = re.compile(r"[+-]?[0-9]+").fullmatch
+_directives = re.compile(r",\s*+((?:max-age|must-revalidate|stale-if-error)[^,]*)").findall
 
 
 class CacheControl(NamedTuple):
@@ -38,7 +39,7 @@ class CacheControl(NamedTuple):
 def parse_cache_control(header: str) -> CacheControl:
     """Raises CallerError for a bad number."""
     max_age, stale_if_error = CacheControl()
-    for directive in header.lower().split(","):
+    for directive in _directives("," + header.lower()):
         name, has_value, number = directive.strip().partition("=")
         if has_value and name in ("max-age", "stale-if-error") and not _is_integer(number):
             raise CallerError("Invalid Cache-Control header.")

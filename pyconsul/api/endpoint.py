@@ -18,11 +18,12 @@ from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
 from pyconsul.api.caller import Caller
 from pyconsul.api.errors import error_response
+from pyconsul.api.forwarding import ALWAYS_SERVED, ORDINARY, Forwarding
 from pyconsul.api.guards import ResourceName, guard_for
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
-from pyconsul.api.request_limits import EXEMPT, EXEMPT_PATHS, READ, WRITE
+from pyconsul.api.request_limits import EXEMPT, READ, WRITE
 from pyconsul.api.state_query import FAILED_READ, StateQuery, run_query
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
@@ -79,6 +80,7 @@ class Endpoint(AccessRules):
     - ``text``: the response may be plain text.
     - ``filters``: the selectors that ``filter`` may use; None: the endpoint has no such parameter.
     - ``namespaced``: rejects a namespace or partition, which others ignore. The default for permissions in NAMESPACED.
+    - ``forwarding``: replaces that of the class.
     """
 
     PARAMETERS = ""
@@ -86,6 +88,9 @@ class Endpoint(AccessRules):
 
     agent_local = False
     """Every agent handles it locally, client agents too."""
+
+    forwarding = ORDINARY
+    """Whether a request can be repeated, may wait long, needs a leader, or is exempt from limits."""
 
     forwarded_to_server = False
     """A client agent forwards the request to a server."""
@@ -133,6 +138,7 @@ class Endpoint(AccessRules):
         filters: Filters | None = None,
         statuses: dict[int, str] | None = None,
         text: bool = False,
+        forwarding: Forwarding | None = None,
     ) -> None:
         self.respond = self._wrap_handler(handler)
         self.summary = summary
@@ -145,6 +151,7 @@ class Endpoint(AccessRules):
         self.body = body
         self.statuses = statuses or {}
         self.text = text
+        self.forwarding = forwarding or self.forwarding
         self._check = check
         self._filters = filters
         self._namespaced = permission.startswith(NAMESPACED) if namespaced is None else namespaced
@@ -336,6 +343,8 @@ class PrimaryEndpoint(Endpoint):
 class GlobalEndpoint(Endpoint):
     """An endpoint whose response does not depend on the datacenter. It works without a leader."""
 
+    forwarding = Forwarding(needs_leader=False)
+
     def datacenter(self, call: Call) -> str:
         return ""
 
@@ -347,6 +356,7 @@ class AgentEndpoint(GlobalEndpoint):
     """An endpoint that every agent handles locally. Datacenter, consistency mode and namespace are ignored."""
 
     agent_local = True
+    forwarding = ALWAYS_SERVED
 
 
 class Write(Endpoint):
@@ -420,7 +430,7 @@ class Route:
         for method, endpoint in endpoints.items():
             endpoint.metric_labels = (method, beginning[1:].replace("/", "_"))
             endpoint.route, endpoint.argument_kind = f"{method} {path}", ARGUMENT_KINDS.get(self.argument, "")
-            if endpoint.agent_local or path.startswith(EXEMPT_PATHS):
+            if endpoint.forwarding.exempt_from_limits:
                 endpoint.request_limit = EXEMPT
             elif isinstance(endpoint, Write) or method in ("PUT", "DELETE"):
                 endpoint.request_limit = WRITE

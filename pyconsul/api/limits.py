@@ -11,6 +11,7 @@ import msgspec
 
 from pyconsul.api.request_settings import RequestSettings
 from pyconsul.codec.duration import HOUR, SECOND
+from pyconsul.codec.ip import parse_ip
 from pyconsul.config.sections import Limits
 
 OTHER_BODY_MAX = 2_097_152
@@ -112,7 +113,5 @@ def may_write(networks: Sequence[Network], address: str) -> bool:
     """Whether a client may send writes. Unix sockets always may; so may everybody if no network is configured."""
     if not networks or not address:
         return True
-    ip = ipaddress.ip_address(address.partition("%")[0])
-    if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
-        ip = ip.ipv4_mapped
+    ip = parse_ip(address.partition("%")[0])
     return any(ip in network for network in networks)

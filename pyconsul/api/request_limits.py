@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import sys
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
@@ -16,9 +17,26 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RATE_LIMIT_EXCEEDED
 
 READ, WRITE, EXEMPT = "read", "write", ""
-EXEMPT_PATHS = ("/v1/operator/", "/v1/status/", "/v1/snapshot", "/v1/agent/")
-"""An operator needs these most when the limits are exhausted, and Connect services ask the last for each connection."""
 BURST_SECONDS = 10
+RESERVE_READS, RESERVE_SECONDS = 1024, 60.0
+
+
+class ReadReserve:
+    """Reads beside ``read_rate``, for each agent and token. It is refilled regularly, and when the data has changed."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._taken: Counter[tuple[str, str]] = Counter()
+        self._index, self._refill_at = 0, 0.0
+
+    def take(self, address: str, accessor_id: str, index: int) -> bool:
+        """``index``: of the data. Returns False if nothing is left."""
+        now = self._clock.monotonic()
+        if index != self._index or now >= self._refill_at:
+            self._taken.clear()
+            self._index, self._refill_at = index, now + RESERVE_SECONDS
+        self._taken[address, accessor_id] += 1
+        return self._taken[address, accessor_id] <= RESERVE_READS
 
 
 class RequestLimits:
@@ -28,6 +46,7 @@ class RequestLimits:
         self.is_on = False
         self.operation_of: Callable[[Any], str] = lambda call: call.access_rules.route
         """Names a ``Call`` in the metric. A server replaces it by one that knows Consul's RPC methods."""
+        self.intentions_reserve = ReadReserve(clock)
         self._clock = clock
         self._metrics = metrics
         self._is_leader = is_leader

@@ -6,8 +6,7 @@ import binascii
 
 from pyconsul.errors import DecodeError
 
-_ALPHABET = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")
-_PAD = ord("=")
+_ALPHABET = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
 
 def decode_base64(text: str) -> bytes:
@@ -22,23 +21,14 @@ def decode_base64(text: str) -> bytes:
 
 def _error_offset(data: bytes) -> int:
     """The offset that Go reports: an invalid byte, a misplaced ``=``, data after the padding, a truncated group."""
-    in_group = 0
-    for at, byte in enumerate(data):
-        if byte in _ALPHABET:
-            in_group = (in_group + 1) % 4
-        elif byte == _PAD and in_group >= 2:
-            return _padding_error_offset(data, at, in_group)
-        elif byte not in b"\r\n":
-            return at
-    return len(data) - in_group
-
-
-def _padding_error_offset(data: bytes, first: int, in_group: int) -> int:
-    rest = [at for at in range(first + 1, len(data)) if data[at] not in b"\r\n"]
-    if in_group == 2:
-        if not rest:
-            return len(data)
-        if data[rest[0]] != _PAD:
-            return rest[0] - 1
-        del rest[0]
-    return rest[0]
+    rest = data.lstrip(_ALPHABET + b"\r\n")
+    in_group = len(data.removesuffix(rest).translate(None, b"\r\n")) % 4
+    if not rest:
+        return len(data) - in_group
+    if rest.startswith(b"=") and in_group >= 2:
+        rest = rest[1:].lstrip(b"\r\n")
+        if in_group == 2 and rest:
+            if not rest.startswith(b"="):
+                return len(data) - len(rest) - 1
+            rest = rest[1:].lstrip(b"\r\n")
+    return len(data) - len(rest)

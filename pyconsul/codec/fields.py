@@ -274,6 +274,16 @@ def _unsigned(value: Any) -> int:
     return value
 
 
+def _bytes(value: Any) -> bytes:
+    """Base64, or an array of numbers."""
+    if not isinstance(value, list):
+        return decode_base64(_text(value))
+    for item in value:
+        if item is not None and (type(item) is not int or not 0 <= item <= 255):
+            raise _wrong_type(item, "uint8")
+    return bytes(item or 0 for item in value)
+
+
 def _number(value: Any) -> float:
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         raise _wrong_type(value, "float64")
@@ -345,7 +355,7 @@ def _msgpack_text(value: Any) -> str:
 def _wrong_type(value: Any, wanted: str) -> WrongTypeError:
     kinds = {dict: "object", list: "array", str: "string", bytes: "string", bool: "bool", type(None): "null"}
     given = kinds.get(type(value), "number")
-    if given == "number" and wanted in ("int", "uint64"):  # a fraction, or out of range
+    if given == "number" and wanted in ("int", "uint8", "uint64"):  # a fraction, or out of range
         given = f"number {value}"
     return WrongTypeError(given, wanted)
 
@@ -368,7 +378,7 @@ DURATION = NANOSECONDS._replace(
 )
 """The same, in JSON as a text."""
 BYTES = Kind(
-    lambda value: decode_base64(_text(value)),
+    _bytes,
     {"type": "string", "contentEncoding": "base64"},
     from_msgpack=binary,
     json_to_msgpack=b64decode,

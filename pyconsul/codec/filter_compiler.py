@@ -44,7 +44,7 @@ class _Compiler:
 
     def _in_object(self, match: Match, at: int, fields: tuple[Field, ...]) -> Predicate:
         """The predicate for an object, selecting its field ``match.path[at]``."""
-        for field in fields:
+        for field in reversed(fields):
             if field.name == match.path[at]:
                 if _can_be_selected(field):
                     return _of_field(field, self._in_value(match, at + 1, field.kind.schema, field.kind.inner))

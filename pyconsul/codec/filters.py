@@ -8,9 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import lru_cache
 
-from pyconsul.codec.fields import Field, Predicate
+from pyconsul.codec.fields import TEXT, Field, Predicate
 
 CACHED_MAX = 32
+
+
+def always_empty(*names: str) -> tuple[Field, ...]:
+    """Selectors for what only cluster peering or Consul Enterprise sets. They replace earlier fields of these names."""
+    return tuple(Field(name, "", TEXT, empty="") for name in names)
 
 
 class Filters:

@@ -19,8 +19,8 @@ DEPTH_MAX = 200
 TOO_DEEP = "exceeded max depth"
 
 _WORDS = {"t": "true", "f": "false", "n": "null"}
-_bracket = re.compile(r'"(?:[^"\\]|\\.)*"|([\[{])|([\]}])', re.DOTALL)
-_constant = re.compile(r'"(?:[^"\\]|\\.)*"|(NaN|-?Infinity)', re.DOTALL)
+_bracket = re.compile(r'"(?:[^"\\]++|\\.)*+"?|([\[{])|([\]}])', re.DOTALL)
+_constant = re.compile(r'"(?:[^"\\]++|\\.)*+"?|(NaN|-?Infinity)', re.DOTALL)
 _no_brackets = re.compile(r"[^\[\]{}]+")
 _number = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _blanks = re.compile(r"[ \t\r\n]*")
@@ -107,10 +107,7 @@ def _after_value(text: str, at: int, where: str) -> tuple[str, int]:
 
 
 def _number_before(text: str, at: int) -> re.Match[str] | None:
-    begin = at
-    while begin and text[begin - 1] in "+-.0123456789eE":
-        begin -= 1
-    return _number.fullmatch(text, begin, at)
+    return _number.fullmatch(text, len(text[:at].rstrip("+-.0123456789eE")), at)
 
 
 def _innermost(text: str, at: int) -> str:

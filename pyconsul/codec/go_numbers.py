@@ -29,6 +29,7 @@ UNITS_NS = {
     "h": 3_600_000_000_000,
 }
 """Nanoseconds per unit of a duration."""
+_DIGITS = "0123456789"
 
 
 class RangeError(ValueError):
@@ -47,7 +48,7 @@ def parse_bool(text: str) -> bool:
 def parse_int(text: str) -> int:
     """``strconv.Atoi``: decimal digits with an optional sign, 64 bits."""
     digits = text[1:] if text[:1] in ("+", "-") else text
-    if not digits or not _all_in(digits, "0123456789"):
+    if not digits or not _all_in(digits, _DIGITS):
         raise ValueError(f"strconv.Atoi: parsing {quote(text)}: invalid syntax")
     value = _bounded(digits, 10)
     limit = INT64_MAX + 1 if text[0] == "-" else INT64_MAX
@@ -58,7 +59,7 @@ def parse_int(text: str) -> int:
 
 def parse_uint(text: str) -> int:
     """``strconv.ParseUint`` with base 10 and 64 bits."""
-    if not text or not _all_in(text, "0123456789"):
+    if not text or not _all_in(text, _DIGITS):
         raise ValueError(f"strconv.ParseUint: parsing {quote(text)}: invalid syntax")
     value = _bounded(text, 10)
     if value > UINT64_MAX:
@@ -99,32 +100,49 @@ def parse_duration(text: str) -> int:
     if not rest:
         raise ValueError(_invalid(text))
     total = 0
-    while rest:
-        whole, rest = _digits(rest)
-        fraction = ""
-        if rest[:1] == ".":
-            fraction, rest = _digits(rest[1:])
-        if not whole and not fraction:
-            raise ValueError(_invalid(text))
-        count = _bounded(whole, 10)
-        if count > INT64_MAX:
-            raise RangeError(_invalid(text))
-        end = 0
-        while end < len(rest) and rest[end] not in ".0123456789":
-            end += 1
-        unit, rest = rest[:end], rest[end:]
-        if not unit:
-            raise ValueError(f"time: missing unit in duration {_quote_time(text)}")
-        if unit not in UNITS_NS:
-            raise ValueError(f"time: unknown unit {_quote_time(unit)} in duration {_quote_time(text)}")
-        total += count * UNITS_NS[unit]
-        # Go drops digits of a fraction that no longer matter; 18 are more than a nanosecond needs.
-        fraction = fraction[:18]
-        if fraction:
-            total += int(fraction) * UNITS_NS[unit] // 10 ** len(fraction)
-        if total > INT64_MAX:
-            raise RangeError(_invalid(text))
+    known: dict[bytes, int] = {}
+    for term in _terms(rest):
+        if (ns := known.get(term)) is None:
+            if total > INT64_MAX:
+                break
+            ns = known[term] = _term_ns(term.decode("utf-8", "surrogatepass"), text)
+        total += ns
+    if total > INT64_MAX:
+        raise RangeError(_invalid(text))
     return -total if text[0] == "-" else total
+
+
+def _terms(duration: str) -> list[bytes]:
+    """Splits where a number follows the last letter of a unit, without a step of Python for each character."""
+    data = duration.encode("utf-8", "surrogatepass")
+    if duration.lstrip(_DIGITS) in UNITS_NS:
+        return [data]
+    for last in filter(data.__contains__, b"hms"):
+        for first in filter(data.__contains__, b".0123456789"):
+            data = data.replace(b"%c%c" % (last, first), b"%c\xff%c" % (last, first))  # UTF-8 never has this byte
+    return data.split(b"\xff")
+
+
+def _term_ns(term: str, duration: str) -> int:
+    """The value of a number with its unit. ``duration``: for messages."""
+    whole, unit = _digits(term)
+    fraction = ""
+    if unit[:1] == ".":
+        fraction, unit = _digits(unit[1:])
+    if not whole and not fraction:
+        raise ValueError(_invalid(duration))
+    count = _bounded(whole, 10)
+    if count > INT64_MAX:
+        raise RangeError(_invalid(duration))
+    if unit not in UNITS_NS:
+        for first in f".{_DIGITS}":
+            unit = unit.partition(first)[0]
+        problem = f"unknown unit {_quote_time(unit)}" if unit else "missing unit"
+        raise ValueError(f"time: {problem} in duration {_quote_time(duration)}")
+    # Go drops digits of a fraction that no longer matter; 18 are more than a nanosecond needs.
+    fraction = fraction[:18]
+    part: int = int(fraction) * UNITS_NS[unit] // 10 ** len(fraction) if fraction else 0
+    return count * UNITS_NS[unit] + part
 
 
 def _invalid(text: str) -> str:
@@ -133,26 +151,19 @@ def _invalid(text: str) -> str:
 
 def _quote_time(text: str) -> str:
     """Quotes as Go's time package does: anything but printable ASCII is written as ``\\x`` and its UTF-8 bytes."""
-    parts = []
-    for letter in text:
-        if letter in '"\\':
-            parts.append("\\" + letter)
-        elif " " <= letter < "\x80":
-            parts.append(letter)
-        else:
-            parts.extend(f"\\x{byte:02x}" for byte in letter.encode("utf-8", "replace"))
-    return '"' + "".join(parts) + '"'
+    data = text.replace("\\", "\\\\").replace('"', '\\"').encode(errors="replace")
+    for control in range(ord(" ")):
+        data = data.replace(b"%c" % control, b"\\x%02x" % control)
+    return '"' + data.decode("latin-1").encode("ascii", "backslashreplace").decode() + '"'
 
 
 def _digits(text: str) -> tuple[str, str]:
-    end = 0
-    while end < len(text) and text[end] in "0123456789":
-        end += 1
-    return text[:end], text[end:]
+    rest = text.lstrip(_DIGITS)
+    return text.removesuffix(rest), rest
 
 
 def _all_in(text: str, alphabet: str) -> bool:
-    return all(char in alphabet for char in text)
+    return not text.lstrip(alphabet)
 
 
 def _bounded(digits: str, base: int) -> int:

@@ -187,11 +187,12 @@ class _Parser:
         operands = []
         while self._peek().kind not in _ENDS_COMMAND:
             operand = self._term(depth)
+            fields = list(operand.fields)
             while self._rest[-1].kind == "field":
-                operand = operand._replace(fields=(*operand.fields, self._rest.pop().text[1:]))
+                fields.append(self._rest.pop().text[1:])
             if self._rest[-1].kind not in ("space", *_ENDS_COMMAND):
                 raise DecodeError(f"unexpected {quote(self._rest[-1].text)}")
-            operands.append(operand)
+            operands.append(operand._replace(fields=tuple(fields)))
         if not operands:
             raise DecodeError("missing value for command")
         return operands

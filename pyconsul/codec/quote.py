@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-_SHORT = {
-    "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v",
-    "\\": "\\\\", '"': '\\"',
+_AS_IN_GO = {
+    r"\'": "'", r"\x07": r"\a", r"\x08": r"\b", r"\x0b": r"\v", r"\x0c": r"\f",
+    **{rf"\x{digit}": rf"\u00{digit}" for digit in "89a"},
+    **{rf"\udc{digit}": rf"\x{digit}" for digit in "89abcdef"},  # bytes that were not UTF-8
 }  # fmt: skip
+"""Where the escapes of ``repr`` differ, in the order in which they are replaced."""
 
 
 def quote(text: str | bytes) -> str:
@@ -14,7 +16,7 @@ def quote(text: str | bytes) -> str:
         text = text.decode("utf-8", "surrogateescape")
     if text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
-    return '"' + "".join(map(_escaped, text)) + '"'
+    return '"' + _escaped(text, r"\\").replace('"', r"\"") + '"'
 
 
 def visible(text: str) -> str:
@@ -23,20 +25,19 @@ def visible(text: str) -> str:
     return text if plain else quote(text)
 
 
+def shortened(name: str, length_max: int = 128) -> str:
+    """For a name that messages may repeat many times, as in the path to each of its values."""
+    return name if len(name) <= length_max else name[:length_max] + "…"
+
+
 def escaped(text: str) -> str:
     """The text with escapes for all that is unprintable, and without quotes around it."""
-    return text if text.isprintable() else "".join(char if char.isprintable() else _escaped(char) for char in text)
+    return text if text.isprintable() else _escaped(text, "\\")
 
 
-def _escaped(char: str) -> str:
-    short = _SHORT.get(char)
-    if short is not None:
-        return short
-    if char.isprintable():
-        return char
-    code = ord(char)
-    if 0xDC80 <= code <= 0xDCFF:  # a byte that was not UTF-8
-        return f"\\x{code - 0xDC00:02x}"
-    if code < 0x80:
-        return f"\\x{code:02x}"
-    return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
+def _escaped(text: str, backslash: str) -> str:
+    """Takes no step of Python for each character: the text may be megabytes from anybody."""
+    found = repr(text)[1:-1].replace(r"\\", "\0")
+    for python, go in _AS_IN_GO.items():
+        found = found.replace(python, go)
+    return found.replace("\0", backslash)

@@ -17,7 +17,9 @@ _SECRET_FLAG = re.compile(r"--?(?:encrypt|hcl|[\w-]*(?:token|secret|password))",
 _WORDS = "key|token|secret|passw"
 _SECRET_NAME = re.compile(rf"{_WORDS}|^(?:encrypt|headers?|body)$", re.I)
 """Field names that hold secrets, including the headers and bodies of HTTP requests."""
-_AFTER_NAME = re.compile(rf"((?:{_WORDS})[^\s=:]*(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*\"|\S)*", re.I)
+_AFTER_NAME = re.compile(
+    rf"((?<![^\s=:])(?=[^\s=:]*?(?:{_WORDS}))[^\s=:]*+(?:=|:\s*))(?:\"(?:\\.|[^\"\\])*+\"|\"\S*|\S)*+", re.I
+)
 """Matches ``X-Consul-Token: …``. It would also hide the word after ``invalid key:``, so it is not for messages."""
 _LOOKUP = re.compile(r"^ *exec *=|(?<!\S)provider *=")
 """An entry of ``retry_join`` that is no address, in a value that may be anything."""

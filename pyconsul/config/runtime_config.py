@@ -289,7 +289,8 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         "cache.entry_fetch_rate",
         None,
         "How many times per second the agent may refresh one entry of its cache. Lower values spare the servers when "
-        "data changes quickly, and give staler results. 0 or unset means no limit.",
+        "data changes quickly, and give staler results. 0 or unset means no limit. The entries for "
+        "`/v1/agent/connect/` have none.",
         live=True,
     )
     cache_entry_fetch_max_burst: int = setting(

@@ -12,6 +12,7 @@ import msgspec
 
 from pyconsul.codec.go_numbers import WHOLE_MAX
 from pyconsul.codec.hcl_values import HclBlocks, Repeated, unwrap_blocks
+from pyconsul.codec.quote import shortened
 from pyconsul.codec.redact import HIDDEN, is_secret, without_secrets
 from pyconsul.errors import ConfigError
 
@@ -233,11 +234,8 @@ def _add(schema: Schema, tree: Tree, name: str, value: Value) -> None:
     several = DEFINITIONS.get(name, "")
     if name not in tree:
         tree[name] = value
-    elif several:
-        earlier = tree.get(several)
-        tree[several] = [*(earlier if isinstance(earlier, list) else []), value]
     else:
-        tree |= merge(schema, {name: tree[name]}, {name: value})
+        _merge_into(schema, tree, {several: [value]} if several else {name: value})
 
 
 def repeated_keys(schema: Schema, value: object, path: str = "") -> Iterator[str]:
@@ -289,7 +287,7 @@ def _items(value: object, name: str) -> Iterator[tuple[str, object, str]]:
     for text, given in _mapping(value, name).items():
         item = given[-1] if isinstance(given, Repeated) else given
         if item is not None:
-            yield text, item, f"{name}[{text}]"
+            yield text, item, f"{name}[{shortened(text)}]"
 
 
 def _strings(value: object, name: str) -> list[object]:
@@ -402,18 +400,30 @@ def put(tree: Tree, path: str, value: object) -> None:
 
 def merge(schema: Schema, below: Tree, above: Tree) -> Tree:
     """Combines two trees. Scalars of ``above`` win, objects and maps are merged by key, lists are appended."""
-    result = dict(below)
+    result = _copied(below)
+    _merge_into(schema, result, above)
+    return result
+
+
+def _copied(tree: Tree) -> Tree:
+    """Shares only the items of lists, which merging does not change."""
+    return {
+        name: _copied(each) if isinstance(each, dict) else list(each) if isinstance(each, list) else each
+        for name, each in tree.items()
+    }
+
+
+def _merge_into(schema: Schema, result: Tree, above: Tree) -> None:
     for name, value in above.items():
         earlier = result.get(name)
         key = schema.find(name)
         if key is None or earlier is None:
             result[name] = value
         elif key.kind == OBJECT and isinstance(earlier, dict) and isinstance(value, dict):
-            result[name] = merge(schema.child(name), earlier, value)
+            _merge_into(schema.child(name), earlier, value)
         elif key.kind in (MAP, DURATIONS, LISTS) and isinstance(earlier, dict) and isinstance(value, dict):
-            result[name] = {**earlier, **value}
+            earlier.update(value)
         elif isinstance(earlier, list) and isinstance(value, list):
-            result[name] = [*earlier, *value]
+            earlier.extend(value)
         else:
             result[name] = value
-    return result

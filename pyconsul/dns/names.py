@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import re
+from functools import lru_cache
 from typing import NamedTuple
 
 NODE, SERVICE, CONNECT, INGRESS, QUERY, ADDRESS, VIRTUAL = (
     "node", "service", "connect", "ingress", "query", "addr", "virtual",
 )  # fmt: skip
 KINDS = frozenset((NODE, SERVICE, CONNECT, INGRESS, QUERY, ADDRESS, VIRTUAL))
+HOST_NAME_MAX = 253
+
+_is_host_label = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)").fullmatch
 
 
 class ParsedName(NamedTuple):
@@ -21,6 +26,13 @@ class ParsedName(NamedTuple):
 
 def in_domain(name: str, domain: str) -> bool:
     return name == domain or name.endswith(f".{domain}")
+
+
+@lru_cache(65_536)
+def is_host_name(name: str) -> bool:
+    """By RFC 1123, but with underscores. Go's resolver fails a whole lookup if one target is anything else."""
+    labels = name.split(".")
+    return len(name) <= HOST_NAME_MAX and all(map(_is_host_label, labels)) and not all(map(str.isdigit, labels))
 
 
 def parse_name(name: str, is_srv: bool) -> ParsedName | None:

@@ -8,13 +8,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 import msgspec
 
 from pyconsul.dns import wire
 from pyconsul.dns.backend import DnsBackend, DnsRequest
-from pyconsul.dns.names import in_domain
+from pyconsul.dns.names import in_domain, is_host_name
 from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.truncation import encode_reply, limits_of
@@ -32,6 +33,12 @@ REVERSE = ("in-addr.arpa", "ip6.arpa")
 EXTERNAL_NAMES_MAX = 16
 """External names that are resolved for one answer, at most."""
 
+WARNED_NAMES_MAX = 100
+MISSING_INSTANCES = (
+    "Not all instances fit into an SRV answer. If the client needs all, raise its EDNS size "
+    "(HAProxy: accepted_payload_size)"
+)
+MISSING_ADDRESSES = "Not all addresses of the targets fit into an SRV answer. The client has to look up the others"
 CACHE_BYTES_MAX = 8 * 1024 * 1024
 
 Send = Callable[[bytes], None]
@@ -57,6 +64,7 @@ class Responder:
         """Answers about nodes, keyed by the question without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
+        self._warned: set[tuple[str, str]] = set()
         self._tasks = Tasks(lambda error: logger.error("a DNS question failed", exc_info=error))
 
     async def stop(self) -> None:
@@ -103,7 +111,12 @@ class Responder:
 
         def encoded(reply: Reply) -> bytes:
             flags = wire.AUTHORITATIVE | (wire.RECURSION_AVAILABLE if settings.recursors else 0)
-            return encode_reply(question, reply, settings, flags, limits)
+            data = encode_reply(
+                question, reply, settings, flags, limits, partial(self._warn_of_missing_addresses, name)
+            )
+            if question.type == wire.SRV and wire.count_answers(data) < len(reply.items) <= limits[0]:
+                self._warn_of_missing_instances(name, reply, limits[1])
+            return data
 
         def done(reply: Reply | PyconsulError) -> None:
             try:
@@ -135,6 +148,20 @@ class Responder:
             )
         except Exception:
             self._fail(question, send)
+
+    def _warn_of_missing_instances(self, name: str, reply: Reply, size: int) -> None:
+        """Once for each name. They may have fitted with 0.4.0's compressed targets, and a load balancer drops them."""
+        if self._may_warn(MISSING_INSTANCES, name) and all(is_host_name(item.record.target) for item in reply.items):
+            self._warned.add((MISSING_INSTANCES, name))
+            self._logger.warning(MISSING_INSTANCES, extra=pairs(name=name, bytes=size))
+
+    def _warn_of_missing_addresses(self, name: str) -> None:
+        if self._may_warn(MISSING_ADDRESSES, name):
+            self._warned.add((MISSING_ADDRESSES, name))
+            self._logger.warning(MISSING_ADDRESSES, extra=pairs(name=name))
+
+    def _may_warn(self, text: str, name: str) -> bool:
+        return (text, name) not in self._warned and len(self._warned) < WARNED_NAMES_MAX
 
     def _start(self, work: Coroutine[Any, Any, None], question: Question, send: Send) -> None:
         """Runs ``work``, which sends the answer. If it raises, the answer is SERVFAIL, and ``_tasks`` logs why."""

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import socket
+from contextlib import suppress
 from typing import Any, Protocol, cast
 
 from pyconsul.dns import wildcard_udp, wire
@@ -30,6 +32,10 @@ PIPELINED_MAX = 64
 """Pipelined questions per connection that await an answer. Beyond that, reading pauses."""
 LARGE_ANSWERS_MAX = 1000
 """Per second and address, over UDP. It limits amplification attacks with spoofed source addresses."""
+LARGE_ANSWER_BYTES = 4096
+"""An answer counts once for each of these that it begins."""
+SEND_BUFFER_BYTES = 1024 * 1024
+"""For a burst of large answers. By default, macOS sends no datagram above 9,216 bytes at all."""
 
 
 class DnsHandler(Protocol):
@@ -102,6 +108,8 @@ class DnsServer(DnsListener):
     async def start_udp(self, host: str, port: int) -> None:
         """Raises OSError."""
         sock = bind_udp(host, port, one_family=True)
+        with suppress(OSError):  # above this system's limit: the default stays
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
         if host in wildcard_udp.ANY and wildcard_udp.IS_SUPPORTED:
             self._transports.append(wildcard_udp.WildcardTransport(sock, _Datagrams(self)))
         else:
@@ -125,10 +133,10 @@ class ResponseRateLimit:
         limit_reached("dns.large_answers", LARGE_ANSWERS_MAX, f"answers to {address} are truncated for this second")
         return wire.PLAIN_MAX
 
-    def count(self, address: str) -> None:
+    def count(self, address: str, size: int) -> None:
         if not self._counts:
             self._second = int(self._clock.monotonic())
-        self._counts[address] = self._counts.get(address, 0) + 1
+        self._counts[address] = self._counts.get(address, 0) + math.ceil(size / LARGE_ANSWER_BYTES)
 
 
 class _Datagrams(asyncio.DatagramProtocol):
@@ -143,7 +151,11 @@ class _Datagrams(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
         def send(answer: bytes) -> None:
             if len(answer) > wire.PLAIN_MAX:
-                self._large.count(addr[0])
+                if len(answer) > LARGE_ANSWER_BYTES and len(answer) > self._large.size_max(addr[0]):
+                    # The limit was reached while the question waited for a server or a recursor.
+                    answer = wire.write_rcode(wire.read_question(data), wire.TRUNCATED)
+                else:
+                    self._large.count(addr[0], len(answer))
             if not self._transport.is_closing():
                 self._transport.sendto(answer, addr)
 
@@ -163,7 +175,7 @@ class _Connection(asyncio.Protocol):
         self._at = 0
         """Where in ``_data`` the next question begins."""
         self._pending = 0
-        self._write_paused = self._yielded = False
+        self._write_paused = self._yielded = self._half_closed = False
         self._address = ""
         self._counted = False
         self._timer: asyncio.TimerHandle
@@ -188,6 +200,12 @@ class _Connection(asyncio.Protocol):
         self._data, self._at = self._data[self._at :] + data, 0
         self._process()
 
+    def eof_received(self) -> bool:
+        """The client half-closed. Its questions still get their answers."""
+        self._half_closed = True
+        self._process()
+        return True
+
     def _process(self) -> None:
         """Answers the complete questions in the buffer, until backpressure or the end of the time slice stops it."""
         time_slices = self._server.time_slices
@@ -197,7 +215,10 @@ class _Connection(asyncio.Protocol):
                 time_slices.later(self._resume_in_slice)
             elif not self._answer_next(end):
                 return
-        if self._pending >= PIPELINED_MAX or self._write_paused or self._yielded:
+        if self._half_closed:
+            if not (self._pending or self._write_paused or self._yielded):
+                self.transport.close()
+        elif self._pending >= PIPELINED_MAX or self._write_paused or self._yielded:
             self.transport.pause_reading()
         else:
             self.transport.resume_reading()
@@ -233,7 +254,7 @@ class _Connection(asyncio.Protocol):
         self._pending -= 1
         if not self.transport.is_closing():
             self.transport.write(len(answer).to_bytes(2, "big") + answer)
-            if was_full:
+            if was_full or self._half_closed:
                 asyncio.get_running_loop().call_soon(self._resume)
 
     def pause_writing(self) -> None:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from pyconsul.codec.ip import parse_ip
 from pyconsul.errors import DecodeError
 
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
@@ -23,16 +24,22 @@ BADVERS = 16
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, AXFR, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 252, 255
 
 RESPONSE, AUTHORITATIVE, TRUNCATED, RECURSION_DESIRED, RECURSION_AVAILABLE = 0x8000, 0x400, 0x200, 0x100, 0x80
-OPCODE = 0x7800
+OPCODE, CHECKING_DISABLED = 0x7800, 0x10
+ECHOED = OPCODE | RECURSION_DESIRED | CHECKING_DISABLED
+"""The header bits that an answer copies from its question."""
 CLASS_IN, CLASS_ANY = 1, 255
 
 HEADER_BYTES = 12
 PLAIN_MAX = 512
 """The UDP message size that every client accepts, without EDNS."""
 MESSAGE_MAX = 65_535
+DATAGRAM_MAX = MESSAGE_MAX - 68
+"""What is left of a packet after the longest IPv4 header and that of UDP."""
+TTL_MAX = 2**31 - 1
 LABEL_MAX = 63
 NAME_MAX = 255
 TEXT_MAX = 255
+WITH_TARGET = frozenset((NS, CNAME, PTR, SRV))
 SUBNET_OPTION = 8
 ADDRESS_BITS = {1: 32, 2: 128}
 """By the address family of a client subnet."""
@@ -127,7 +134,7 @@ def _read_labels(data: bytes, at: int) -> tuple[str, int]:
     """
     labels, begin = [], at
     while length := data[at]:
-        if length > LABEL_MAX or at + length - begin > NAME_MAX:
+        if length > LABEL_MAX or at + length + 2 - begin > NAME_MAX:
             raise DecodeError("invalid name")
         label = data[at + 1 : at + 1 + length]
         if len(label) < length:
@@ -191,7 +198,7 @@ def packed_address(text: str) -> bytes | None:
     with suppress(OSError, ValueError):
         return inet_pton(AF_INET, text)  # the usual case, ten times faster
     try:
-        return ip_address(text).packed
+        return parse_ip(text).packed
     except ValueError:
         return None
 
@@ -238,13 +245,18 @@ class MessageWriter:
         self._pointers: dict[bytes, bytes] = {}
         """Compression pointers to the names written so far."""
         self._counts: list[int] = []
+        self.saved_bytes = 0
+        """How much longer the message would be if pointers led only to the question's name."""
 
     def add(self, records: Iterable[Record]) -> list[int]:
-        """Writes the next section. Returns the size of each record; those with invalid names are skipped."""
+        """Writes the next section. Returns the size of each record; those that DNS cannot express are skipped."""
         own_name = OWN_NAME if self._compress else self._question.raw[:-4]
         written, sizes = self._data, []
         for owner, kind, ttl, data, target in map(msgspec.structs.astuple, records):
             begin = len(written)
+            if len(data) > MESSAGE_MAX or (not target and kind in WITH_TARGET):
+                sizes.append(0)
+                continue
             if not owner and not target:
                 written += own_name + _fixed.pack(kind, 1, ttl, len(data)) + data
                 sizes.append(len(written) - begin)
@@ -261,21 +273,22 @@ class MessageWriter:
             at = len(written)
             written += _fixed.pack(kind, 1, ttl, len(data)) + data
             if target:
-                self._name(full_target)
+                self._name(full_target, in_full=kind == SRV)  # RFC 2782
                 struct.pack_into(">H", written, at + 8, len(written) - at - _fixed.size)
             sizes.append(len(written) - begin)
         self._counts.append(sum(map(bool, sizes)))
         return sizes
 
-    def _name(self, suffixes: tuple[bytes, ...]) -> None:
-        """Writes a name. ``suffixes``: from ``_suffixes``."""
+    def _name(self, suffixes: tuple[bytes, ...], in_full: bool = False) -> None:
+        """Writes a name. ``suffixes``: from ``_suffixes``. Later names may also point to one that is ``in_full``."""
         name, written, pointers = suffixes[0], self._data, self._pointers
         begin = len(written)
         if self._compress:
             for suffix in suffixes:
                 pointer = pointers.get(suffix)
                 if pointer is not None:
-                    written += name[: -len(suffix)] + pointer
+                    written += name if in_full else name[: -len(suffix)] + pointer
+                    self.saved_bytes += begin + len(name) - len(written)
                     return
                 at = begin + len(name) - len(suffix)
                 if at < POINTED_MAX:
@@ -295,11 +308,15 @@ class MessageWriter:
                 family, source, address = question.subnet
                 option = struct.pack(">HBB", family, source, scope) + address
                 self._data[-2:] = struct.pack(">HHH", len(option) + 4, SUBNET_OPTION, len(option)) + option
-        flags = flags & ~BADVERS | RESPONSE | question.flags & RECURSION_DESIRED
+        flags = flags & ~BADVERS | RESPONSE | question.flags & ECHOED
         _header.pack_into(
             self._data, 0, question.id, flags, 1 if question.raw else 0, answers, authorities, additionals
         )
         return bytes(self._data)
+
+
+def count_answers(message: bytes) -> int:
+    return int.from_bytes(message[6:8], "big")
 
 
 def write_rcode(question: Question, flags: int) -> bytes:
@@ -336,7 +353,7 @@ def read_records(data: bytes) -> list[Record]:
             at += _fixed.size
             if kind == CNAME:
                 found.append(Record(owner, kind, ttl, target=_full_name(data, at)))
-            elif kind in (A, AAAA):
+            elif (kind, length) in ((A, 4), (AAAA, 16)):
                 found.append(Record(owner, kind, ttl, data[at : at + length]))
             at += length
             if at > len(data):
@@ -347,14 +364,16 @@ def read_records(data: bytes) -> list[Record]:
 
 
 def _full_name(data: bytes, at: int) -> str:
-    """Decompresses a name. Each pointer must point backwards, and the length is limited, so this terminates."""
-    parts, size = [], 0
+    """Decompresses a name. Its length and the number of its pointers are limited."""
+    parts, size, pointers = [], 0, 0
     while length := data[at]:
         if length >= POINTER >> 8:
             target = (length << 8 | data[at + 1]) & ~POINTER
             if target >= at:
                 raise DecodeError("a name that points forward")
-            at = target
+            at, pointers = target, pointers + 1
+            if pointers > NAME_MAX // 2:
+                raise DecodeError("a name with more pointers than it can have labels")
             continue
         parts.append(data[at + 1 : at + 1 + length])
         at += 1 + length

@@ -6,8 +6,7 @@ The caller still has to resolve external names through the recursors, and to tru
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import islice
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import msgspec
 
@@ -20,6 +19,8 @@ from pyconsul.model.addresses import ANY_FAMILY, IPV4, IPV6, choose_address, wan
 from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, Health, Node, Service
 from pyconsul.server.backend import LookupResult
 from pyconsul.system.clock import Random
+
+T = TypeVar("T")
 
 CNAMES_MAX = 3
 NAME_SERVERS_MAX = 3
@@ -94,6 +95,9 @@ class Zone:
         self._now = int(now)
         self._find = find
         self._most = most
+        self._texts: dict[str, list[Record]] = {}
+        self._text_bytes = 0
+        self._resolved_targets: set[str] = set()
 
     def answer(self, name: str, kind: int) -> Reply:
         """``name``: the full name, as the question spells it. Raises PyconsulError."""
@@ -116,7 +120,9 @@ class Zone:
         if wanted.kind != names.QUERY:
             return self._instances(found, name, kind, self._settings.ttl_of(wanted.name), depth)
         ttl = parse_duration(found.ttl) // SECOND if found.ttl else self._settings.ttl_of(found.service)
-        return msgspec.structs.replace(self._instances(found, name, kind, ttl, depth), is_for_client=True)
+        return msgspec.structs.replace(
+            self._instances(found, name, kind, min(ttl, wire.TTL_MAX), depth), is_for_client=True
+        )
 
     def _translates(self, found: LookupResult) -> bool:
         return bool(self._settings.translate_wan_addrs) and found.datacenter != self._datacenter
@@ -136,7 +142,11 @@ class Zone:
         ttl = self._settings.node_ttl
         servers, addresses = [], []
         nodes = {each.node: catalog.node(each.node) for each in catalog.instances(CONSUL_SERVICE)}
-        found = [node for node in nodes.values() if node is not None and _is_host_name(node.node)]
+        found = [
+            node
+            for node in nodes.values()
+            if node is not None and "_" not in node.node and self._has_host_name(node, self._datacenter)
+        ]
         for node in random.sample(found, min(NAME_SERVERS_MAX, len(found))):
             target = self._name_of(node, self._datacenter)
             servers.append(Record(self._domain, wire.NS, ttl, target=target))
@@ -147,6 +157,10 @@ class Zone:
 
     def _name_of(self, node: Node, datacenter: str) -> str:
         return f"{node.node}.node.{datacenter}.{self._domain}"
+
+    def _has_host_name(self, node: Node, datacenter: str) -> bool:
+        """The characters of the datacenter and the domain do not count: no other name would be without them."""
+        return names.is_host_name(f"{node.node}.node") and len(self._name_of(node, datacenter)) <= names.HOST_NAME_MAX
 
     # Nodes and addresses
 
@@ -181,9 +195,11 @@ class Zone:
     def reverse(self, name: str, catalog: CatalogView) -> Reply:
         """The PTR record for a name below ``arpa``: the first node, or else service, with that address."""
         address = names.reversed_address(name.lower())
-        for node in catalog.nodes_at(address):
+        for node in _regular_first(catalog.nodes_at(address), lambda node: self._has_host_name(node, self._datacenter)):
             return Reply(items=[Item(Record("", wire.PTR, 0, target=self._name_of(node, self._datacenter)))])
-        for service in catalog.services_at(address):
+        for service in _regular_first(
+            catalog.services_at(address), lambda each: names.is_host_name(f"{each.service}.service")
+        ):
             target = f"{service.service}.service.{self._datacenter}.{self._domain}"
             return Reply(items=[Item(Record("", wire.PTR, 0, target=target))])
         return Reply(wire.NXDOMAIN, is_known=False)
@@ -195,9 +211,7 @@ class Zone:
         if not found.instances:
             return self._nxdomain()
         if kind == wire.SRV:
-            wan = self._translates(found)
-            all_items = (self._srv(health, name, found.datacenter, ttl, wan) for health in found.instances)
-            items = list(islice(_unique(all_items), self._most))
+            items = self._srv_items(found, name, ttl)
         else:
             items = self._addresses(found, name, kind, ttl, depth)
         return Reply(items=items, authority=[] if items else [self._soa()], outside_ttl=ttl)
@@ -209,7 +223,7 @@ class Zone:
         )
         limit = min(self._most, self._settings.a_record_limit or self._most)
         records: dict[Record, None] = {}
-        alias, seen = "", set[str]()
+        aliases, seen = [], set[str]()
         families = [FAMILIES[each] for each in wanted or ADDRESS_TYPES]
         for address in (_address(each, name, family, wan) for each in found.instances for family in families):
             if address in seen:  # many instances may be on the same nodes
@@ -217,43 +231,67 @@ class Zone:
             seen.add(address)
             record = wire.address_record(owner, ttl, address)
             if record is None:
-                alias = alias or address
+                aliases.append(address.rstrip("."))
             elif record.type in wanted:
                 records[record] = None
                 if len(records) == limit:
                     break
-        if records or not alias:
+        alias = "" if records else next(_regular_first(filter(None, aliases), names.is_host_name), "")
+        if not alias:
             return list(map(Item, records))
         return list(self._cname(owner, ttl, alias, kind, depth))
 
-    def _srv(self, health: Health, name: str, datacenter: str, ttl: int, wan: bool) -> Item:
+    def _srv_items(self, found: LookupResult, name: str, ttl: int) -> list[Item]:
+        """Instances whose address is neither an IP address nor a host name count only if there are no others."""
+        wan = self._translates(found)
+        regular: dict[Record, Item] = {}
+        odd: dict[Record, Item] = {}
+        for health in found.instances:
+            address = _address(health, name, ANY_FAMILY if wan else (), wan)
+            items = regular if wire.packed_address(address) or names.is_host_name(address.rstrip(".")) else odd
+            if address.rstrip(".") and len(items) < self._most:
+                item = self._srv(health, address, found.datacenter, ttl, wan)
+                items.setdefault(item.record, item)
+                if len(regular) == self._most:
+                    break
+        return list((regular or odd).values())
+
+    def _srv(self, health: Health, address: str, datacenter: str, ttl: int, wan: bool) -> Item:
         node, service, checks = health
         of_node = self._name_of(node, datacenter)
         is_passing = all(check.status == PASSING for check in checks)
         weight = service.weights_passing if is_passing else service.weights_warning
-        address = _address(health, name, ANY_FAMILY if wan else (), wan)
         packed = wire.packed_address(address)
         texts, target = [], of_node
         if packed is None:
             target = address.rstrip(".")
-        elif address != node.address or address == service.address:
+        elif address != node.address or address == service.address or not self._has_host_name(node, datacenter):
             target = f"{packed.hex()}.addr.{datacenter}.{self._domain}"
-        if self._settings.enable_additional_node_meta_txt:
-            texts = [wire.txt_record(of_node, ttl, text) for text in _metadata(node)]
+        if node.meta and self._settings.enable_additional_node_meta_txt:
+            texts = self._additional_texts(node, of_node, ttl)
         port = wan_port(service.port, service.tagged_addresses) if wan else service.port
         record = wire.srv_record("", ttl, weight, port, target)
         if packed is not None:
             return Item(record, _present(wire.address_record(target, ttl, address)), texts)
+        if target in self._resolved_targets:  # an earlier item has its addresses
+            return Item(record, texts=texts)
         inside = self._records_in_zone(target, wire.ANY, 1)
         if inside is None:
             return Item(record, texts=texts, outside=target)
+        self._resolved_targets.add(target)
         return Item(record, [item.record for item in inside], texts)
+
+    def _additional_texts(self, node: Node, owner: str, ttl: int) -> list[Record]:
+        """The node's metadata; none once there is more than a message holds, because then all of it is dropped."""
+        if owner not in self._texts and self._text_bytes <= wire.MESSAGE_MAX:
+            texts = self._texts[owner] = [wire.txt_record(owner, ttl, text) for text in _metadata(node)]
+            self._text_bytes += sum(len(text.data) for text in texts)
+        return self._texts.get(owner, [])
 
     # CNAMEs
 
     def _cname(self, owner: str, ttl: int, target: str, kind: int, depth: int) -> Iterator[Item]:
         """A CNAME and, if its target is in the zone, the target's addresses: of the requested family, or of both."""
-        target = target.rstrip(".")
         record = Record(owner, wire.CNAME, ttl, target=target)
         inside = self._records_in_zone(target, kind if kind in ADDRESS_TYPES else wire.ANY, depth + 1)
         yield Item(record, outside=target if inside is None else "")
@@ -283,21 +321,19 @@ def _address(health: Health, name: str, families: tuple[str, ...], wan: bool) ->
     return choose_address(node.address, node.tagged_addresses, families, wan=wan)
 
 
+def _regular_first(candidates: Iterable[T], is_regular: Callable[[T], bool]) -> Iterator[T]:
+    """Like a stable sort, but lazy."""
+    others = []
+    for each in candidates:
+        if is_regular(each):
+            yield each
+        else:
+            others.append(each)
+    yield from others
+
+
 def _present(record: Record | None) -> list[Record]:
     return [] if record is None else [record]
-
-
-def _unique(items: Iterable[Item]) -> Iterator[Item]:
-    """Drops items with duplicate records."""
-    seen = set()
-    for item in items:
-        if item.record not in seen:
-            seen.add(item.record)
-            yield item
-
-
-def _is_host_name(name: str) -> bool:
-    return all(letter.isascii() and (letter.isalnum() or letter in "-.") for letter in name)
 
 
 def _metadata(node: Node) -> Iterator[str]:

@@ -13,7 +13,7 @@ _URL = re.compile(r"https?://(\[[\w:.%]+\]|[\w.-]+)")
 _WRONG_DATACENTER = re.compile(r"part of wrong datacenter '([\w-]+)'")
 _HTTP = re.compile(r"message type 72 |msgType \(72\)")
 """The H of ``HTTP/1.1``, read as the type of a gossip message."""
-_NO_GOSSIP = re.compile(r"message type \d|msgType|msgpack|EOF|reset by peer|read tcp .* i/o timeout")
+_NO_GOSSIP = re.compile(r"message type \d|msgType|msgpack|EOF|reset by peer|read tcp .{0,200} i/o timeout")
 
 
 class JoinRemedy(NamedTuple):

@@ -15,7 +15,7 @@ from pyconsul.errors import DecodeError
 # A list header makes the decoder allocate room for all its elements before one was read. Long lists are therefore
 # read element by element (serf_messages.py); everything else has short ones.
 LIST_LENGTH_MAX = 1024
-RECORD_MAX = 16 * 1024
+RECORD_MAX = 32 * 1024
 _LENGTH_SIZES = {0xC4: 1, 0xC5: 2, 0xC6: 4, 0xD9: 1, 0xDA: 2, 0xDB: 4}
 """The size of the length field, by string type."""
 
@@ -73,7 +73,7 @@ def raw_at(data: bytes | bytearray, position: int) -> tuple[int, int] | None:
 class StreamingUnpacker:
     """A streaming decoder for maps and raw bytes, up to ``size_max`` bytes in total.
 
-    A map is limited to 16 KiB: a peer can make the decoder build an object per byte, which blocks all other threads.
+    A map is limited to 32 KiB: a peer can make the decoder build an object per byte, which blocks all other threads.
     Methods raise DecodeError on invalid bytes; they return None while more input is needed.
     """
 
@@ -102,11 +102,11 @@ class StreamingUnpacker:
                 value = self._unpacker.unpack()
                 break
             except msgpack.OutOfData:
-                if self._unpacker.tell() - self._map_begin > RECORD_MAX:
+                if self._offered - self._map_begin >= RECORD_MAX:
                     raise DecodeError("record too long") from None
             except _BAD_INPUT as error:
                 raise DecodeError(f"bad msgpack: {error}") from None
-            piece = self._data[self._offered : self._offered + RECORD_MAX]
+            piece = self._data[self._offered : self._map_begin + RECORD_MAX]
             if not piece:
                 return None
             self._unpacker.feed(piece)

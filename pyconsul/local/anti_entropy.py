@@ -1,6 +1,6 @@
 """Anti-entropy: syncs the agent's node, services and checks to the catalog.
 
-What to write is decided in catalog_diff.py. This module schedules the syncs and retries them.
+What to write is decided in catalog_diff.py, the order in sync_plan.py. This module schedules and retries the syncs.
 """
 
 from __future__ import annotations
@@ -8,14 +8,28 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 
-from pyconsul.errors import ApplyError, CallerError, NotFoundError, PyconsulError
-from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, next_command, subject_of
-from pyconsul.local.node_owner import has_other_id, other_owner
+import msgspec
+
+from pyconsul.errors import (
+    ApplyError,
+    CallerError,
+    LeaderRateLimitError,
+    LeadershipLostError,
+    NoLeaderError,
+    NotFoundError,
+    PyconsulError,
+    RateLimitError,
+    RpcError,
+)
+from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, subject_of
+from pyconsul.local.node_owner import has_other_id, may_be_misaddressed, other_owner
 from pyconsul.local.state import LocalState
+from pyconsul.local.sync_plan import SyncPlan
 from pyconsul.local.sync_status import SyncStatus
-from pyconsul.model.catalog import Node
+from pyconsul.model.catalog import Check, Node
+from pyconsul.peer_errors import is_unanswered
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm.commands import Deregister, Register
@@ -33,12 +47,14 @@ SCALE_THRESHOLD = 128
 
 STAGGER_SECONDS = 3.0
 RETRY, EARLY_RETRY = RetryPolicy(30.0, jitter=0.5), RetryPolicy(STAGGER_SECONDS, jitter=0.5)
+OUTAGE_RETRY = RetryPolicy(0.5, STAGGER_SECONDS, jitter=0.5)
+"""While the catalog may be wrong because a server or the leader was lost. Servers that are only busy get ``RETRY``."""
+DOUBT_SECONDS = 60.0
+"""A write without a reply may still be applied, after newer ones. For this long, full syncs look out for that."""
 NODE_SECONDS = 60.0
 """How long after the start the catalog may lack this node because the leader has not registered it yet. After that, it
 is taken to be hidden from the agent's token.
 """
-STEPS_MAX = 100_000
-"""A bound for one round: more changes than any agent can have."""
 READING = ("catalog", "")
 """The subject of a read that is refused."""
 
@@ -48,7 +64,10 @@ class AntiEntropy:
 
     ``cluster_size()``: the number of agents. ``wake`` is set when ``due_at``, or another deadline, has changed.
     ``rivals()``: host:port of other agents with this node name. ``read()`` makes a default read, and returns
-    where it was made.
+    where it was made. ``may_write(secret, name)``: whether a token may write a service; None where writes need none.
+    ``holds_name()``: whether the servers' gossip has this agent's address for its name; None without gossip.
+
+    ``editing`` is held while the state is changed or compared, which may take several steps; never during IO.
     """
 
     def __init__(
@@ -65,6 +84,9 @@ class AntiEntropy:
         self.cluster_size: Callable[[], int] = lambda: 1
         self.rivals: Callable[[], Sequence[str]] = tuple
         self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
+        self.may_write: Callable[[str, str], Awaitable[bool]] | None = None
+        self.holds_name: Callable[[], Awaitable[bool]] | None = None
+        self.editing = asyncio.Lock()
         self.metrics = Metrics()
         self.status = SyncStatus()
         self._is_owner = False
@@ -79,6 +101,13 @@ class AntiEntropy:
         self._logger = logger
         self._wake = wake
         self._syncing = asyncio.Lock()
+        self._has_later_changes = False
+        """Whether a sync was requested since the running one has made its plan."""
+        self._turns: dict[str, None] | None = None
+        """For ``SyncPlan``, from a refusal by a rate limit until a sync is complete."""
+        self._outages = 0
+        """How many syncs in a row have failed for lack of a server or of the leader."""
+        self._doubt_until = -math.inf
         self._node_logged = False
         self._node_until = clock.monotonic() + NODE_SECONDS
 
@@ -98,19 +127,26 @@ class AntiEntropy:
         self.due_at = now + self._interval_seconds()
         if not await self.sync_full():
             self.due_at = self._clock.monotonic() + self._retry_seconds()
+        elif now < self._doubt_until:
+            self.due_at = min(self.due_at, now + self._scale_factor() * EARLY_RETRY.delay(random=self._random))
         return True
 
     async def sync_changes(self) -> bool:
         """A partial sync: writes all pending changes to the catalog. Returns False if some must be retried."""
         self._wake.set()  # deadlines may have changed
-        await self._follow_aliases()
+        async with self.editing:
+            await self._follow_aliases()
+        self._has_later_changes = True
         async with self._syncing:
             try:
                 is_done = await self._write_changes()
             except PyconsulError as error:
                 self._failed("failed to sync changes", error)
+                if isinstance(error, RateLimitError | LeaderRateLimitError):
+                    self._turns = self._turns or {}
                 is_done = False
         if is_done:
+            self._turns = None
             self.status.completed(in_full=False)
         else:
             self.due_at = min(self.due_at, self._clock.monotonic() + self._retry_seconds())
@@ -124,14 +160,14 @@ class AntiEntropy:
             self._failed("failed to sync remote state", error)
             return False
         async with self._syncing:
-            if not self._decide_owner(reader.store.catalog):
+            if not await self._decide_owner(reader.store.catalog):
                 return False
-            await self._follow_aliases()
-            is_all = await mark_differences(self._state, self._node(), reader.store.catalog)
+            is_all = await self._compare(reader.store.catalog)
             self.status.compared()
         if not await self.sync_changes():
             return False
         self.status.completed(in_full=True)
+        self._outages = 0
         if not is_all and not self.status.is_failing:
             self.schedule_full_sync()
         if not self._node_logged:
@@ -149,24 +185,71 @@ class AntiEntropy:
 
     async def _write_changes(self) -> bool:
         """Returns False if the node is another agent's. Raises PyconsulError."""
-        for _ in range(STEPS_MAX):
-            command = next_command(self._state, self._node())
-            if command is None:
-                return True
-            is_settled = self._is_owner and self._known_rivals.issuperset(self.rivals())
-            if not await (self._write(command) if is_settled else self._ask_for_owner()):
+        while self._state.has_changes:
+            if self._is_settled():
+                if await self._write_plan():
+                    break
+                if not self._is_owner:
+                    return False
+            elif not await self._ask_for_owner():
                 return False
-        return False
+        return True
+
+    def _is_settled(self) -> bool:
+        return self._is_owner and self._known_rivals.issuperset(self.rivals())
+
+    async def _write_plan(self) -> bool:
+        """Writes the changes that are marked now. Returns False if it has stopped early. Raises PyconsulError."""
+        async with self.editing:
+            await self._follow_aliases()
+            plan = SyncPlan(self._state, self._node(), self._turns)
+            await plan.make()
+        self._has_later_changes = False
+        async for number, planned in in_steps(enumerate(plan.commands)):
+            if self._has_later_changes and number >= plan.writes_min:
+                return False
+            command = await self._authorized(planned)
+            if not self._is_settled() or plan.is_outdated(command):
+                return False
+            if not plan.skip(command) and not await self._write(command, plan):
+                return False
+        return True
+
+    async def _authorized(self, command: Register | Deregister) -> Register | Deregister:
+        """A write carries only the service's token. So a check stays in it only if its own token allows it, too."""
+        if isinstance(command, Deregister) or command.service is None:
+            return command
+        return msgspec.structs.replace(command, checks=[each for each in command.checks if await self._allows(each)])
+
+    async def _allows(self, record: Check) -> bool:
+        check = self._state.checks.get(record.check_id)
+        if check is None or not check.definition.secret or self.may_write is None:
+            return True
+        return await self.may_write(check.definition.secret, record.service_name)
+
+    async def _compare(self, catalog: Catalog, own_tags: Container[str] = ()) -> bool:
+        """Returns what ``mark_differences`` does."""
+        async with self.editing:
+            await self._follow_aliases()
+            return await mark_differences(self._state, self._node(), catalog, own_tags)
 
     async def _ask_for_owner(self) -> bool:
-        """Runs before the first write, and whenever another agent begins to claim the name."""
+        """Runs before the first write, and whenever another agent begins to claim the name.
+
+        It also compares: the order of writes depends on what an earlier run has left in the catalog.
+        """
         try:
             catalog = (await self._read()).store.catalog
         except CallerError as error:
             if not _is_denied(error):
                 raise
             catalog = Store().catalog  # services may have tokens of their own, which still work
-        return self._decide_owner(catalog)
+        if not await self._decide_owner(catalog):
+            return False
+        is_node_changed = self._state.dirty_node
+        await self._compare(catalog, own_tags=self._state.dirty_services)
+        self._state.dirty_node |= is_node_changed
+        return True
 
     async def _read(self) -> ConsensusApi:
         """Returns the reader whose ``store`` is current. Raises PyconsulError."""
@@ -184,10 +267,12 @@ class AntiEntropy:
         await consensus.read(ReadMode.DEFAULT)
         return consensus
 
-    def _decide_owner(self, catalog: Catalog) -> bool:
+    async def _decide_owner(self, catalog: Catalog) -> bool:
         """Returns whether the node is this agent's. If it still has a former ID, it is written before all else."""
         node, rivals = self._node(), self.rivals()
         other = other_owner(node, catalog, rivals, self._is_owner)
+        if other and self.holds_name and may_be_misaddressed(node, catalog, rivals) and await self.holds_name():
+            other = ""
         self._known_rivals = set(rivals)
         self._takes_over = has_other_id(catalog.node(node.node), node)
         if other:
@@ -203,15 +288,19 @@ class AntiEntropy:
             self._logger.error("Syncing node info failed, so no service or check is synced", extra=pairs(error=why))
         self._is_owner, self.status.conflict = False, why
 
-    async def _write(self, command: Register | Deregister) -> bool:
+    async def _write(self, command: Register | Deregister, plan: SyncPlan) -> bool:
         """Returns False if the node is refused. Raises PyconsulError for what is worth a retry."""
         subject = subject_of(command)
+        self.status.waiting_since = self._clock.monotonic()
         try:
             await self._consensus().write(command)
         except PyconsulError as error:
             if isinstance(command, Deregister) and isinstance(error, NotFoundError):
                 self.status.accepted(subject)  # it was removed with its service, or never existed
+                plan.accepted(command)
             elif not (isinstance(error, ApplyError) or _is_denied(error)):
+                if is_unanswered(error):
+                    self._doubt_until = self._clock.monotonic() + DOUBT_SECONDS
                 raise
             elif subject[0] == "node" and (self._takes_over or isinstance(error, ApplyError)):
                 self._lose_node(str(error))
@@ -221,7 +310,10 @@ class AntiEntropy:
         else:
             self._takes_over &= subject[0] != "node"
             self.status.accepted(subject)
+            plan.accepted(command)
             self._log(command)
+        finally:
+            self.status.waiting_since = None
         mark_synced(self._state, command, self._node())
         return True
 
@@ -237,6 +329,8 @@ class AntiEntropy:
 
     def _failed(self, text: str, error: PyconsulError) -> None:
         self._logger.error(text, extra=pairs(error=error))
+        is_outage = isinstance(error, NoLeaderError | LeadershipLostError | RpcError) or is_unanswered(error)
+        self._outages = self._outages + 1 if is_outage else 0
         self.status.failed(str(error), self._clock.monotonic())
 
     async def _follow_aliases(self) -> None:
@@ -273,6 +367,9 @@ class AntiEntropy:
         return math.ceil(math.log2(max(1, self.cluster_size() / SCALE_THRESHOLD))) + 1
 
     def _retry_seconds(self) -> float:
+        may_differ = self._state.has_changes or not self._is_owner or self._clock.monotonic() < self._doubt_until
+        if self._outages and may_differ and not self.status.conflict:
+            return self._scale_factor() * OUTAGE_RETRY.delay(self._outages, self._random)
         # After a start with another ID or address, the leader is about to register the node anew.
         is_early = self.status.conflict and self._clock.monotonic() < self._node_until
         return (EARLY_RETRY if is_early else RETRY).delay(random=self._random)

@@ -1,4 +1,4 @@
-"""Anti-entropy: computes the commands that make the catalog match this agent's node, services and checks. No IO.
+"""Anti-entropy: marks where the catalog differs from this agent's node, services and checks. No IO.
 
 The agent's version wins, with three exceptions. The leader maintains the node's address, the service ``consul`` and the
 check ``serfHealth``. Tags of services with EnableTagOverride are taken from the catalog. ``node`` is always the desired
@@ -6,6 +6,8 @@ node record.
 """
 
 from __future__ import annotations
+
+from collections.abc import Container
 
 import msgspec
 
@@ -18,34 +20,34 @@ from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.system.time_slices import in_steps
 
 
-async def mark_differences(state: LocalState, node: Node, catalog: Catalog) -> bool:
+async def mark_differences(state: LocalState, node: Node, catalog: Catalog, own_tags: Container[str] = ()) -> bool:
     """Compares everything with the catalog and marks differences as changed or removed. Returns False if it has to be
     repeated after the writes: a lost check stays in the catalog until its stand-in is there.
 
     A node that is missing in the catalog is not marked: the leader registers it together with its serfHealth check.
     Without that check, nobody would remove the node after its agent has left.
+
+    ``own_tags``: the IDs of services that keep their tags in spite of EnableTagOverride.
     """
     registered = catalog.node(state.node)
     state.dirty_node = registered is not None and not _same_node(registered, node)
     remote = {service.id: service for service in catalog.services_of_node(state.node)}
+    state.listed_names.update((id_.lower(), service.service) for id_, service in remote.items())
     async for service_id in in_steps(list(state.services)):
-        service = state.services.get(service_id)
-        if service is None:  # it was just removed
-            continue
+        service = state.services[service_id]
         other = remote.get(service_id)
-        if other is None:
+        if other is None or service_id in state.withheld:
             state.dirty_services.add(service_id)
             continue
-        if service.enable_tag_override and other.tags != service.tags:
+        if service.enable_tag_override and other.tags != service.tags and service_id not in own_tags:
             service = state.services[service_id] = msgspec.structs.replace(service, tags=other.tags)
         if not is_same(other, service):
             state.dirty_services.add(service_id)
     state.removed_services |= {each for each in remote if each not in state.services and each != CONSUL_SERVICE}
     checks = {check.check_id: check for check in catalog.checks_of_node(state.node)}
-    async for check_id in in_steps(list(state.checks)):
-        check, other_check = state.checks.get(check_id), checks.get(check_id)
-        if check is None:
-            continue
+    state.listed_checks.update((id_.lower(), check) for id_, check in checks.items())
+    async for check_id, check in in_steps(list(state.checks.items())):
+        other_check = checks.get(check_id)
         if other_check is None or not _same_check(other_check, check.record, check.output_due is not None):
             state.dirty_checks.add(check_id)
     unknown = {each for each in checks if each not in state.checks and each != SERF_CHECK_ID}
@@ -70,42 +72,6 @@ def _same_check(remote: Check, local: Check, output_may_differ: bool) -> bool:
     return is_same(remote, local)
 
 
-def next_command(state: LocalState, node: Node) -> Register | Deregister | None:
-    """The next command to write; None if nothing is marked. Afterwards, pass it to ``mark_synced``.
-
-    The node comes first: if the catalog refuses it, the services and checks there are another agent's.
-    """
-    if state.dirty_node:
-        return Register(node)
-    if (service_id := _one_of(state.removed_services)) is not None:
-        return Deregister(state.node, service_id=service_id)
-    removed = _one_of(state.removed_checks)
-    if removed is not None and not removed.startswith(STAND_IN_PREFIX):  # a stand-in goes after what replaces it
-        return Deregister(state.node, check_id=removed)
-    if (service_id := _one_of(state.dirty_services)) is not None:
-        checks = [
-            check.record
-            for check in state.checks_of(service_id)
-            if check.record.check_id in state.dirty_checks and not check.definition.secret
-        ]  # fmt: skip
-        return Register(node, state.services[service_id], checks, skip_node_update=True)
-    if (check_id := _one_of(state.dirty_checks)) is not None:
-        check = state.checks[check_id]
-        service = None if check.definition.secret else state.services.get(check.record.service_id)
-        return Register(node, service, [check.record], skip_node_update=True)
-    return None if removed is None else Deregister(state.node, check_id=removed)
-
-
-def _one_of(marked: set[str]) -> str | None:
-    """Any element. A set never shrinks: iterating scans all of its table, while ``pop`` resumes where it stopped."""
-    if not marked:
-        marked.clear()  # shrinks the table
-        return None
-    found = marked.pop()
-    marked.add(found)
-    return found
-
-
 def given_secret(state: LocalState, command: Register) -> str:
     """The secret of the token that registered the command's service or check; empty if there was none."""
     if command.service is not None:
@@ -119,12 +85,15 @@ def mark_synced(state: LocalState, command: Register | Deregister, node: Node) -
     if isinstance(command, Deregister):
         state.removed_services.discard(command.service_id)
         state.removed_checks.discard(command.check_id)
-        return
-    if not command.skip_node_update and command.node == node:
-        state.dirty_node = False
-    if command.service is not None:
-        state.service_synced(command.service)
-    state.checks_synced(command.checks)
+    else:
+        if not command.skip_node_update and command.node == node:
+            state.dirty_node = False
+        if command.service is not None:
+            state.service_synced(command.service)
+        state.checks_synced(command.checks)
+    for marked in (state.dirty_services, state.dirty_checks, state.removed_services, state.removed_checks):
+        if not marked:
+            marked.clear()  # a set keeps its size, and iterating takes as long as when it was full
 
 
 def subject_of(command: Register | Deregister) -> Subject:

@@ -7,16 +7,16 @@ Whether the agent writes depends on the catalog's node:
 
 - It has another ID: only if there is no rival, and ``serfHealth`` is critical or missing.
 - It has this ID or none, and another address: under the same condition, or if there is no rival and this agent was the
-  owner. An agent that has moved waits until the leader has registered its new address.
+  owner. Also if that address is no rival's, and the servers' gossip has this agent's (``may_be_misaddressed``).
 - It has this ID or none, and this address: yes; but with a rival on the same host, only if this agent was the owner.
 - It is missing, or hidden from the agent's token: if there is no rival, or if this agent was the owner.
 """
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Sequence
 
+from pyconsul.codec.ip import parse_ip
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID, Node
 from pyconsul.state.catalog import Catalog
 
@@ -38,12 +38,24 @@ def other_owner(node: Node, catalog: Catalog, rivals: Sequence[str], was_owner: 
             return rivals[0] if rivals else registered.address
     if was_owner:
         return ""
-    return next((rival for rival in rivals if _is_same_host(rival.rpartition(":")[0].strip("[]"), node.address)), "")
+    return next((rival for rival in rivals if _is_at(rival, node.address)), "")
+
+
+def may_be_misaddressed(node: Node, catalog: Catalog, rivals: Sequence[str]) -> bool:
+    """Whether only an address of no known agent speaks against this one. Any registration may have written it."""
+    registered = catalog.node(node.node)
+    if registered is None or has_other_id(registered, node) or _is_same_host(registered.address, node.address):
+        return False
+    return not any(_is_at(rival, registered.address) for rival in rivals)
 
 
 def has_other_id(registered: Node | None, node: Node) -> bool:
     """A node without an ID is anybody's, as in Consul."""
     return registered is not None and registered.id.lower() not in ("", node.id.lower())
+
+
+def _is_at(rival: str, host: str) -> bool:
+    return _is_same_host(rival.rpartition(":")[0].strip("[]"), host)
 
 
 def _is_same_host(one: str, other: str) -> bool:
@@ -52,7 +64,6 @@ def _is_same_host(one: str, other: str) -> bool:
 
 def _packed(host: str) -> bytes | str:
     try:
-        address = ipaddress.ip_address(host)
+        return parse_ip(host).packed
     except ValueError:
         return host
-    return (getattr(address, "ipv4_mapped", None) or address).packed

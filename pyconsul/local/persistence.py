@@ -2,7 +2,7 @@
 
 ``checks/state/`` has the last updates of TTL checks, including those from configuration files. File names are hashes of
 the IDs, which may contain any characters. A file is replaced atomically, so a crash leaves the old or the new one. Only
-the expiry time of an otherwise unchanged TTL update is written in place.
+the expiry time of an otherwise unchanged TTL update is written in place. So no error is final: a write can be repeated.
 
 Files that a Consul agent left count until there are ours for the same IDs. They stay untouched, to allow a rollback,
 except for what is deregistered.
@@ -18,6 +18,7 @@ import hashlib
 import math
 import re
 from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
@@ -31,6 +32,9 @@ from pyconsul.model.catalog import PASSING, Service
 from pyconsul.storage.files import DAMAGED, Files, Guard, amend_file, move_aside, read_all, replace_file
 
 OURS = ".json"
+RESERVE, RESERVE_BYTES = "reserve", 32 << 10
+MANY_CHECKS, PARALLEL_WRITES = 64, 16
+"""The files of so many checks are written in parallel, because concurrent syncs share a flush of the disk."""
 _is_consuls = re.compile("[0-9a-f]{32}|[0-9a-f]{64}").fullmatch
 
 
@@ -42,14 +46,20 @@ class _AnyFormat(msgspec.Struct):
 
 _Saved = TypeVar("_Saved", SavedService, SavedCheck, SavedReport)
 
+FileKey = tuple[type, str]
+"""The type of a file's record, and its ID."""
+FileChanges = dict[FileKey, SavedService | SavedCheck | SavedReport | None]
+"""The new content of files; None removes one."""
+
 
 class LocalFiles:
     """The files below the data directory. Methods that use them block, and raise StorageError.
 
+    ``save_…`` and ``remove_…`` are the steps of ``apply``, which also syncs their folders.
     ``damaged``: the files that loading has skipped and that are not set aside yet, each with what is wrong.
     """
 
-    def __init__(self, data_dir: Path) -> None:
+    def __init__(self, data_dir: Path, files: Files | None = None) -> None:
         self.damaged: dict[Path, str] = {}
         self._services = data_dir / "services"
         self._checks = data_dir / "checks"
@@ -59,8 +69,10 @@ class LocalFiles:
         """Hashes of service IDs by those of check IDs, as in ``checks/owners/``."""
         self._lost: dict[Path, frozenset[str]] = {}
         """By folder: the hashes of the IDs that had only a damaged file when it was loaded."""
-        self._files = Files()
-        self._guard = Guard()
+        self._files = files or Files()
+        self._has_reserve = False
+        self._unsynced: set[Path] = set()
+        """Folders with renames or removals that may not be on the disk yet."""
 
     def load(self) -> tuple[list[Service], list[SavedCheck]]:
         """All stored services and checks."""
@@ -72,6 +84,37 @@ class LocalFiles:
         """All stored TTL updates by check ID, including those of removed checks."""
         return {each.check_id: each for each in self._read_all(self._reports, SavedReport)}
 
+    def apply(self, changes: FileChanges) -> None:
+        """Durable when it returns. In this order, neither a crash nor an error leaves a service without its checks."""
+
+        def saved(kind: type[_Saved]) -> list[_Saved]:
+            return [each for each in changes.values() if isinstance(each, kind)]
+
+        def removed(kind: type) -> list[str]:
+            return [id_ for (of, id_), each in changes.items() if of is kind and each is None]
+
+        for service_id in removed(SavedService):
+            self.remove_service(service_id)
+        self._sync_folders()
+        self._save_checks(saved(SavedCheck))
+        self._sync_folders()
+        for service in saved(SavedService):
+            self.save_service(service.service, service.secret)
+        self._sync_folders()
+        for check_id in removed(SavedCheck):
+            self.remove_check(check_id)
+        for check_id in removed(SavedReport):
+            self.remove_report(check_id)
+        for report in saved(SavedReport):
+            self.save_report(report)
+        self._sync_folders()
+
+    def keep_reserve(self) -> None:
+        """Creates what ``_mark_lost`` needs on a full disk: the folders, and a file to give up for a longer folder."""
+        if not self._has_reserve and RESERVE not in self._names(self._reports):
+            replace_file(self._files, Guard(), self._reports / RESERVE, bytes(RESERVE_BYTES), sync_dir=False)
+        self._has_reserve = True
+
     def save_report(self, report: SavedReport) -> None:
         """Most updates repeat the previous one. Then only the digits of the time are overwritten, without fsync.
 
@@ -80,10 +123,11 @@ class LocalFiles:
         data = msgspec.json.encode(msgspec.structs.replace(report, until=float(math.ceil(report.until))))
         path = self._reports / _name(report.check_id)
         try:
-            if not amend_file(self._files, self._guard, path, data, data.rindex(b'"until":')):
+            if not amend_file(self._files, Guard(), path, data, data.rindex(b'"until":')):
                 self._write(self._reports, report.check_id, data)
         except DiskFullError:
             if report.status != PASSING:
+                self._empty(path)
                 self._mark_lost(path)
             raise
 
@@ -105,6 +149,16 @@ class LocalFiles:
             if check.kind == "maintenance":  # other checks are refused without space
                 self._mark_lost(self._checks / _name(check.id))
             raise
+
+    def _save_checks(self, checks: list[SavedCheck]) -> None:
+        if len(checks) > 1:
+            self._save_owners(check.definition for check in checks)  # with one sync
+        if len(checks) < MANY_CHECKS:
+            for check in checks:
+                self.save_check(check)
+            return
+        with ThreadPoolExecutor(PARALLEL_WRITES, "check_files") as threads:
+            list(threads.map(self.save_check, checks))  # the first error cancels the rest
 
     def remove_service(self, service_id: str) -> None:
         self._remove(self._services, service_id)
@@ -138,7 +192,7 @@ class LocalFiles:
         moved = []
         for path in list(self.damaged):
             if path.suffix == OURS:
-                moved.append(move_aside(self._files, self._guard, path))
+                moved.append(move_aside(self._files, Guard(), path))
             else:
                 self._create_empty([path.with_name(path.name + DAMAGED)])
             del self.damaged[path]
@@ -150,8 +204,13 @@ class LocalFiles:
 
     def _mark_lost(self, path: Path) -> None:
         """An empty file needs no space, and counts as damaged: a restart then does not bring back a better status."""
-        with suppress(StorageError):  # the caller raises the first error
-            self._remove_file(path)
+        try:
+            self._create_empty([path])
+        except DiskFullError:
+            self._has_reserve = False
+            self._remove_file(self._reports / RESERVE)
+            self._unsynced.add(self._reports)
+            self._sync_folders()  # ext4 frees the blocks only then
             self._create_empty([path])
 
     def _save_owners(self, checks: Iterable[CheckDefinition]) -> None:
@@ -164,12 +223,13 @@ class LocalFiles:
 
     def _remove_owner(self, check: str) -> None:
         if check in self._owner_of:
-            self._remove_file(self._owners / f"{check}.{self._owner_of.pop(check)}")
+            self._remove_file(self._owners / f"{check}.{self._owner_of[check]}")
+            del self._owner_of[check]
 
     # Internals
 
     def _names(self, folder: Path) -> list[str]:
-        with self._guard.reading(folder):
+        with Guard().reading(folder):
             try:
                 return self._files.names(folder)
             except FileNotFoundError:
@@ -202,7 +262,7 @@ class LocalFiles:
 
     def _read(self, path: Path, kind: type[_Saved]) -> _Saved:
         """Raises DecodeError if the content is damaged; StorageError if it is newer, or cannot be read."""
-        with self._guard.reading(path):
+        with Guard().reading(path):
             handle = self._files.open_read(path)
             try:
                 data = read_all(self._files, handle, self._files.size(handle))
@@ -220,28 +280,43 @@ class LocalFiles:
 
     def _write(self, folder: Path, id_: str, data: bytes) -> None:
         path = folder / _name(id_)
-        replace_file(self._files, self._guard, path, data)
+        replace_file(self._files, Guard(), path, data, sync_dir=False)
+        self._unsynced.add(folder)
         self.damaged.pop(path, None)
 
     def _create_empty(self, paths: list[Path]) -> None:
         """``paths``: in one folder. Those that exist stay as they are."""
         if not paths:
             return
-        with self._guard.change("write", paths[0]):
+        with Guard().change("write", paths[0]):
             self._files.make_dir(paths[0].parent)
             for path in paths:
                 with suppress(FileExistsError):
                     self._files.close(self._files.create(path))
             self._files.sync_dir(paths[0].parent)
 
+    def _empty(self, path: Path) -> None:
+        with Guard().change("write", path), suppress(FileNotFoundError):
+            handle = self._files.open(path)
+            try:
+                self._files.truncate(handle, 0)
+                self._files.sync(handle)
+            finally:
+                self._files.close(handle)
+
     def _remove(self, folder: Path, id_: str) -> None:
-        removed = [self._remove_file(folder / name) for name in (_name(id_), *hashes_of(id_))]
-        if any(removed):
-            with self._guard.change("remove", folder):
+        for name in (_name(id_), *hashes_of(id_)):
+            if self._remove_file(folder / name):
+                self._unsynced.add(folder)
+
+    def _sync_folders(self) -> None:
+        for folder in sorted(self._unsynced):
+            with Guard().change("sync", folder), suppress(FileNotFoundError):
                 self._files.sync_dir(folder)
+            self._unsynced.remove(folder)
 
     def _remove_file(self, path: Path) -> bool:
-        with self._guard.change("remove", path):
+        with Guard().change("remove", path):
             try:
                 self._files.remove(path)
             except FileNotFoundError:

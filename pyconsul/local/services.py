@@ -1,7 +1,7 @@
 """Manages the agent's services, checks and node record: in memory, on disk, and in the catalog.
 
-A change is applied in memory, then saved to disk, then written to the catalog, before the request returns. If there is
-no leader, anti-entropy retries the last step. The agent's version always wins over the catalog's.
+A change is applied in memory. Then the disk and the catalog get it independently, and the request waits for both. Only
+what is new goes to the disk first, which may refuse it. Both retry. The agent's version always wins over the catalog's.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import AsyncIterator, Callable, Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from functools import partial
 
 import msgspec
@@ -23,10 +23,12 @@ from pyconsul.local.check_runner import CheckRunner, Probe, must_be_runnable, pr
 from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
+from pyconsul.local.file_writer import FileWriter, Write, written
 from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
-from pyconsul.local.persistence import LocalFiles
-from pyconsul.local.saved import SavedCheck, SavedReport
+from pyconsul.local.persistence import FileChanges, LocalFiles
+from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
 from pyconsul.local.state import LocalState, maintenance_id
+from pyconsul.local.sync_plan import severity
 from pyconsul.model.catalog import CRITICAL, Node, Service
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.server.backend import ConsensusApi, ReadMode
@@ -39,6 +41,9 @@ from pyconsul.system.tasks import Tasks, errors_logged
 from pyconsul.system.time_slices import in_steps
 
 REAP_SECONDS = 30.0
+REPAIR_SECONDS = 30.0
+FLUSH_SECONDS = 2.0
+"""How long a stop waits for results that are not on the disk yet."""
 LOST_REPORT = "The last update was lost: its file was damaged"
 
 
@@ -77,14 +82,13 @@ class LocalServices:
         """TTL updates from before the restart, until ``configure`` has determined which checks exist."""
         self._orphan_checks: list[CheckDefinition] = []
         """Checks from configuration files whose service was lost with its file, until it is registered again."""
-        self._unsaved: set[str] = set()
-        """IDs of checks that the disk has not taken, or has not given up. That is retried."""
+        self.writer = FileWriter(files, clock, logger)
         self.tls = CheckTls()
         probes = {**probes_with(self.tls), "alias": Probe(self.run_alias)}
         self._runner = CheckRunner(self._report, random, logger, probes)
-        self._changing = asyncio.Lock()
         self._wake = asyncio.Event()
         self.sync = AntiEntropy(state, consensus, node, clock, random, logger, self._wake)
+        self.sync.status.disk_problem = self.writer.problem
         self._reap_at = clock.monotonic() + REAP_SECONDS
         self._tasks = Tasks(reported_as("anti-entropy"))
         self._task: asyncio.Task[None] | None = None
@@ -142,7 +146,7 @@ class LocalServices:
         Checks that still exist keep their status and output. What was registered over HTTP stays, unless a file uses
         the same ID. Raises CallerError, with nothing changed, for a check of an unknown service; StorageError.
         """
-        async with self._change(sync=self._task is not None):
+        async with self.sync.editing:
             service_ids = {service.id for service, _ in services}
             old = self._configured_services - service_ids
             known = (self.state.services.keys() - old) | service_ids
@@ -162,6 +166,7 @@ class LocalServices:
                 self.state.secrets[service.id] = (secrets or {}).get(service.id, "")
                 self._warn_of(service)
                 self.state.add_service(service, (), now)
+                self.state.withheld.discard(service.id)
             await self._restore_checks(now)
             new = check_ids - self.state.checks.keys()
             async for check in in_steps(every):
@@ -176,7 +181,12 @@ class LocalServices:
             self._configured_services, self._configured_checks = service_ids, check_ids
             await self._update_runners(check_ids)
             await self._replace_damaged(now)
-            await self._save((), (), list(added_or_removed), gone_checks | self._drop_stale())
+            write = await self._save(added_or_removed, gone_checks | self._drop_stale())
+        if self._task is None:
+            await self.repair_files()
+        else:
+            await self.sync.sync_changes()
+        await written(write)
 
     def _drop_stale(self) -> set[str]:
         """Forgets what was loaded and has found no check or service. Returns the IDs of these checks."""
@@ -193,15 +203,16 @@ class LocalServices:
         """Adds stand-ins for the checks that ``load`` has skipped, and removes those whose checks are back."""
         if self._files is None:
             return
+        changed = []
         if self._task is None and (damaged := self._files.damaged_checks()):
             made = await run_in_file_queue(partial(stand_ins, damaged, list(self.state.services)))
             async for definition in in_steps(made):
                 self.state.restore_status(self.state.add_check(definition, now), CRITICAL, definition.notes)
-                self._unsaved.add(definition.check_id)
+                changed.append(definition.check_id)
         if are_stand_ins(self.state.checks.values()):
             async for check_id, check in in_steps(list(self.state.checks.items())):
-                self._unsaved.update(self._remove_stand_ins(check_id, check.record.service_id))
-        await self._save_unsaved()
+                changed.extend(self._remove_stand_ins(check_id, check.record.service_id))
+        await self._save((), changed)
 
     def _remove_stand_ins(self, check_id: str, service_id: str) -> list[str]:
         """Returns the IDs of those that stood in for this check."""
@@ -225,10 +236,17 @@ class LocalServices:
         """Starts the timers and anti-entropy."""
         self.sync.due_at = self._clock.monotonic()
         self._task = self._tasks.supervise("anti-entropy", self._run, self._logger)
+        if self._files is not None:
+            self._tasks.supervise("repair of files", self._keep_repairing, self._logger)
 
     async def stop(self) -> None:
         await self._tasks.stop()
         await self._runner.close()
+        try:
+            async with asyncio.timeout(FLUSH_SECONDS):
+                await self.writer.flush()
+        except TimeoutError:
+            self._logger.warning("Stopping before the last changes of services and checks are on the disk")
 
     # Changes: each returns when the catalog has it, or when the sync had to be deferred
 
@@ -236,8 +254,21 @@ class LocalServices:
         self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool = False, secret: str = ""
     ) -> None:
         """``secret``: of the token that registers it. Raises StorageError; a new service is then rolled back."""
-        async with self._change():
+        try:
+            await self._register_service(service, checks, replace_checks, secret)
+        finally:  # also if the caller has hung up
+            if service.id in self.state.withheld and self.state.services[service.id] is service:
+                self.state.withheld.remove(service.id)
+                self._wake.set()
+
+    async def _register_service(
+        self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool, secret: str
+    ) -> None:
+        async with self.sync.editing:
             new, now = service.id not in self.state.services, self._clock.monotonic()
+            if new and service.id not in self.state.removed_services:
+                self.state.withheld.add(service.id)
+            is_unsaved = new or service.id in self.state.withheld
             self.state.secrets[service.id] = secret
             self._warn_of(service)
             restored = self._restore_lost_service(service, now) if new else []
@@ -245,12 +276,21 @@ class LocalServices:
             gone += [each for each in are_stand_ins(self.state.checks_of(service.id)) if self.state.remove_check(each)]
             self._configured_services.discard(service.id)
             self._configured_checks.difference_update(each.check_id for each in checks)
-            try:
-                await self._save([service], {*restored, *(each.check_id for each in checks)}, (), gone)
-            except StorageError:
-                if new:
-                    await self._roll_back([service.id], self.state.remove_service(service.id) or ())
-                raise
+            write = await self._save([service.id], [*restored, *(each.check_id for each in checks), *gone])
+        await (self._finish_new_service(service, write) if is_unsaved else self._finish(write))
+
+    async def _finish_new_service(self, service: Service, write: Write | None) -> None:
+        try:
+            await written(write)
+        except StorageError:
+            async with self.sync.editing:
+                if self.state.services.get(service.id) is not service:  # a later change decides
+                    raise
+                undo = await self._save([service.id], self.state.remove_service(service.id) or ())
+            await self._finish(undo)
+            raise
+        self.state.withheld.discard(service.id)
+        await self.sync.sync_changes()
 
     def _warn_of(self, service: Service) -> None:
         warn_of_names(service, self._logger)
@@ -274,70 +314,79 @@ class LocalServices:
         """Returns False if there is no such service."""
         if service_id not in self.state.services:
             return False
-        async with self._change():
+        await self._finish(await self._remove_service(service_id))
+        return True
+
+    async def _remove_service(self, service_id: str) -> Write | None:
+        async with self.sync.editing:
             services = self.state.with_sidecar(service_id)
             gone = [check_id for each in services for check_id in self.state.remove_service(each) or ()]
-            await self._save((), (), services, gone)
-        return True
+            return await self._save(services, gone)
 
     async def register_check(self, definition: CheckDefinition) -> None:
         """Raises CallerError (404) if its service does not exist, and StorageError; a new check is then rolled back."""
-        async with self._change():
-            new = definition.check_id not in self.state.checks
-            self.state.add_check(definition, self._clock.monotonic())
-            self._configured_checks.discard(definition.check_id)
-            try:
-                await self._save((), [definition.check_id], (), ())
-            except StorageError:
-                if new:
-                    self.state.remove_check(definition.check_id)
-                    await self._roll_back((), [definition.check_id])
-                raise
-            if gone := self._remove_stand_ins(definition.check_id, definition.service_id):
-                await self._save((), (), (), gone)
+        check_id = definition.check_id
+        async with self.sync.editing:
+            new = check_id not in self.state.checks
+            check = self.state.add_check(definition, self._clock.monotonic())
+            self._configured_checks.discard(check_id)
+            write = await self._save((), [check_id])
+        try:
+            await (written(write) if new else self._finish(write))
+        except StorageError:
+            if new and self.state.checks.get(check_id) is check:
+                await self.deregister_check(check_id)
+            raise
+        async with self.sync.editing:
+            gone = self._remove_stand_ins(check_id, definition.service_id)
+            write = await self._save((), gone)
+        if new or gone:
+            await self._finish(write)
 
     async def deregister_check(self, check_id: str) -> bool:
         """Returns False if there is no such check."""
         if check_id not in self.state.checks:
             return False
-        async with self._change():
+        async with self.sync.editing:
             self.state.remove_check(check_id)
-            await self._save((), (), (), [check_id])
+            write = await self._save((), [check_id])
+        await self._finish(write)
         return True
 
     async def update_ttl(self, check_id: str, status: str, output: str) -> None:
         """Raises CallerError if there is no such check (404), or if it is not a TTL check (500). Raises StorageError
-        after the update has taken effect.
+        after the update has taken effect. Its wait for the disk is limited, or the caller would miss the next one.
         """
-        changed = False
-        try:
-            async with self._changing:
-                before = self.state.checks.get(check_id)
-                old = None if before is None else before.record
-                check = self.state.update_ttl(check_id, status, output, self._clock.monotonic())
-                changed = check.record is not old
-                if self._files is not None:
-                    until = self._clock.wall() + check.definition.ttl_ns / SECOND
-                    report = SavedReport(check_id, check.record.status, check.record.output, until)
-                    await run_in_file_queue(partial(self._files.save_report, report))
-        except StorageError:
-            if changed:
-                await self.sync.sync_changes()
-            raise
-        if changed:
+        write = None
+        async with self.sync.editing:
+            before = self.state.checks.get(check_id)
+            old = None if before is None else before.record
+            check = self.state.update_ttl(check_id, status, output, self._clock.monotonic())
+            until = self._clock.wall() + check.definition.ttl_ns / SECOND
+            report = SavedReport(check_id, check.record.status, check.record.output, until)
+            is_worse = old is not None and severity(check.record) > severity(old)
+            if self.writer.patience_seconds(is_worse):
+                write = self.writer.write({(SavedReport, check_id): report})
+            else:
+                self.writer.defer({(SavedReport, check_id): report})
+        if check.record is not old:
             await self.sync.sync_changes()
+        if write is not None:
+            await self.writer.wait_patiently(write, is_worse)
 
     async def set_maintenance(self, service_id: str, enable: bool, reason: str) -> None:
         """Switches maintenance of a service, or of the node (empty ID), on or off. It needs no space on the disk."""
-        async with self._change():
+        async with self.sync.editing:
             verb = "entered" if enable else "left"
             if service_id:
                 self._logger.info(f"Service {verb} maintenance mode", extra=pairs(service=service_id))
             else:
                 self._logger.info(f"Node {verb} maintenance mode")
             check_id = maintenance_id(service_id)
-            changed = self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
-            await self._save_when_possible([check_id] * changed + self._remove_stand_ins(check_id, service_id))
+            self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
+            write = await self._save((), [check_id, *self._remove_stand_ins(check_id, service_id)])
+        with contextlib.suppress(DiskFullError):  # the writer reports and retries it
+            await self._finish(write)
 
     async def node_changed(self) -> None:
         """Writes the node's record again, because the configuration was reloaded."""
@@ -346,7 +395,7 @@ class LocalServices:
 
     async def _report(self, check_id: str, status: str, output: str) -> None:
         """Handles a result from the CheckRunner."""
-        async with self._changing:
+        async with self.sync.editing:
             check = self.state.checks.get(check_id)
             if check is None:
                 return
@@ -355,7 +404,7 @@ class LocalServices:
             if old.status != status:
                 if status == CRITICAL:
                     self._logger.warning("Check is now critical", extra=pairs(check=check_id))
-                await self._save_status([check_id])
+                self._save_status(check)
         if check.record is not old:
             await self.sync.sync_changes()
 
@@ -384,23 +433,15 @@ class LocalServices:
 
     # Internals
 
-    @contextlib.asynccontextmanager
-    async def _change(self, sync: bool = True) -> AsyncIterator[None]:
-        """One change at a time. What it has done in memory goes to the catalog, also if the disk has refused it."""
-        try:
-            async with self._changing:
-                yield
-        except StorageError:
-            if sync:
-                await self.sync.sync_changes()
-            raise
-        if sync:
-            await self.sync.sync_changes()
+    async def _finish(self, write: Write | None) -> None:
+        """Syncs a change, whatever the disk does, and then waits for its files. Raises StorageError."""
+        await self.sync.sync_changes()
+        await written(write)
 
     async def _update_runners(self, check_ids: Iterable[str]) -> None:
         """Once the agent runs: starts, restarts or stops the runners of these checks to match their definitions."""
         if self._task is not None:
-            async for check_id in in_steps(check_ids):
+            async for check_id in in_steps(sorted(check_ids)):
                 check = self.state.checks.get(check_id)
                 self._runner.follow(check_id, None if check is None else self.state.limited(check.definition))
 
@@ -420,84 +461,55 @@ class LocalServices:
 
     async def catch_up(self) -> None:
         """Does what is due: expires TTL checks, deregisters services that were critical for too long, and syncs."""
-        now = self._clock.monotonic()
-        expired = self.state.expire(now)
-        if expired:
-            for check in expired:
+        async with self.sync.editing:
+            now = self._clock.monotonic()
+            expired = self.state.expire(now)
+            async for check in in_steps(expired):
                 self._logger.warning("Check missed TTL, is now critical", extra=pairs(check=check.record.check_id))
-            async with self._changing:
-                await self._save_status([check.record.check_id for check in expired])
+                self._save_status(check)
         if now >= self._reap_at:
             self._reap_at = now + REAP_SECONDS
-            async with self._changing:
-                await self._save_unsaved()
-            for service_id in self.state.overdue_services(now):
+            async for service_id in in_steps(self.state.overdue_services(now)):
                 self._logger.info("deregistered service, it was critical for too long", extra=pairs(service=service_id))
-                with errors_logged(self._logger, "failed to remove a service from the disk"):
-                    await self.deregister_service(service_id)
+                await self._remove_service(service_id)
         if not await self.sync.sync_full_if_due() and (expired or self.state.has_changes):
             await self.sync.sync_changes()
 
-    async def _roll_back(self, services: Sequence[str], checks: Sequence[str]) -> None:
-        """Rolls back a registration that was only partly persisted, on disk and in the catalog."""
-        with errors_logged(self._logger, "failed to remove a refused registration"):
-            await self._save((), (), services, checks)
+    async def _save(self, service_ids: Iterable[str], check_ids: Collection[str]) -> Write | None:
+        """Makes the runners and the files of these IDs match the state, without waiting for the disk."""
+        state, changes = self.state, FileChanges()
+        for id_ in sorted(service_ids):
+            service = None if id_ in self._configured_services else state.services.get(id_)
+            secret = state.secrets.get(id_, "")
+            changes[SavedService, id_] = None if service is None else SavedService(service, secret=secret)
+        for id_ in sorted(check_ids):
+            check = state.checks.get(id_)
+            changes[SavedCheck, id_] = None if check is None or id_ in self._configured_checks else _saved(check)
+            if check is None:
+                changes[SavedReport, id_] = None
+        write = self.writer.write(changes)
+        await self._update_runners(check_ids)
+        return write
 
-    async def _save(
-        self, services: Sequence[Service], checks: Iterable[str], gone_services: Sequence[str],
-        gone_checks: Iterable[str],
-    ) -> None:  # fmt: skip
-        checks, gone_checks = list(checks), list(gone_checks)
-        await self._update_runners([*checks, *gone_checks])
-        files = self._files
-        if files is None:
+    def _save_status(self, check: LocalCheck) -> None:
+        if check.record.check_id not in self._configured_checks:
+            self.writer.defer({(SavedCheck, check.record.check_id): _saved(check)})
+
+    async def _keep_repairing(self) -> None:
+        while True:
+            await asyncio.sleep(REPAIR_SECONDS)
+            await self.repair_files()
+
+    async def repair_files(self) -> None:
+        """Retries failed writes. Damaged files are moved last: until their stand-ins are saved, they are the only
+        record of the loss.
+        """
+        if self._files is None or not await self.writer.retry():
             return
-        persisted = [
-            self.state.checks[check_id]
-            for check_id in checks
-            if check_id in self.state.checks and check_id not in self._configured_checks
-        ]
-        without_report = [check_id for check_id in gone_checks if check_id not in self.state.checks]
-
-        secrets = {service.id: self.state.secrets.get(service.id, "") for service in services}
-
-        def work() -> None:
-            for check in persisted:  # first: a crash must not leave a service without its checks
-                files.save_check(_saved(check))
-            for service in services:
-                files.save_service(service, secrets[service.id])
-            for service_id in gone_services:
-                files.remove_service(service_id)
-            for check_id in gone_checks:
-                files.remove_check(check_id)
-            for check_id in without_report:
-                files.remove_report(check_id)
-
-        await run_in_file_queue(work)
-
-    async def _save_when_possible(self, check_ids: Collection[str]) -> None:
-        """Saves checks, or their removal, that hold without the disk. Raises StorageError, except for a full disk."""
-        self._unsaved.update(check_ids)
-        try:
-            await self._save((), check_ids, (), [each for each in check_ids if each not in self.state.checks])
-        except DiskFullError as error:
-            self._logger.error("failed to save checks, which is retried", extra=pairs(error=error))
-        else:
-            self._unsaved.difference_update(check_ids)
-
-    async def _save_unsaved(self) -> None:
-        """Damaged files are moved last: until their stand-ins are saved, they are the only record of the loss."""
         with errors_logged(self._logger, "failed to update the files of checks"):
-            if self._unsaved:
-                await self._save_when_possible(list(self._unsaved))
-            if self._files is not None and self._files.damaged and not self._unsaved:
-                async for path in in_steps(await run_in_file_queue(self._files.set_aside)):
-                    self._logger.warning("Moved a damaged file aside", extra=pairs(file=path))
-
-    async def _save_status(self, checks: Iterable[str]) -> None:
-        """Persists a status that changed without a request. A disk error can only be logged."""
-        with errors_logged(self._logger, "failed to keep the status of checks"):
-            await self._save((), checks, (), ())
+            async for path in in_steps(await run_in_file_queue(self._files.set_aside)):
+                self._logger.warning("Moved a damaged file aside", extra=pairs(file=path))
+            await run_in_file_queue(self._files.keep_reserve)
 
 
 def reject_orphan_checks(checks: Iterable[CheckDefinition], services: Container[str], files: LocalFiles | None) -> None:

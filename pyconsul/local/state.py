@@ -23,6 +23,7 @@ from pyconsul.local.definitions import (
     LocalCheck,
     cut_output,
 )
+from pyconsul.local.spellings import Spellings
 from pyconsul.local.timers import TimerHeap
 from pyconsul.model.catalog import CRITICAL, NODE_MAINTENANCE, PASSING, SERVICE_MAINTENANCE, Check, Service
 from pyconsul.state.watch import Handle, Wake, Watches
@@ -51,6 +52,7 @@ class LocalState:
         self.services: dict[str, Service] = {}
         self.checks: dict[str, LocalCheck] = {}
         """To be changed by ``add_check`` and ``remove_check`` only."""
+        self.service_spellings, self.check_spellings = Spellings(), Spellings()
         self._by_service: defaultdict[str, dict[str, LocalCheck]] = defaultdict(dict)
         self._aliases = AliasTracker()
         self._timers = TimerHeap()
@@ -65,6 +67,11 @@ class LocalState:
         self.dirty_checks: set[str] = set()
         self.removed_services: set[str] = set()
         self.removed_checks: set[str] = set()
+        self.withheld: set[str] = set()
+        """New services that are not synced yet, because the disk may still refuse them."""
+        self.listed_names: dict[str, str] = {}
+        self.listed_checks: dict[str, Check] = {}
+        """The names of services, and the checks, as the catalog was last known to have them; by ID in lower case."""
         self._random = random
         self._check_update_interval_seconds = check_update_interval_seconds
         self._output_bytes_max = output_bytes_max
@@ -82,6 +89,7 @@ class LocalState:
         """
         old = self.services.get(service.id)
         self.services[service.id] = service
+        self.service_spellings.add(service.id)
         self.removed_services.discard(service.id)
         if old != service:
             self._aliases.changed(service.id)
@@ -112,6 +120,8 @@ class LocalState:
         for check_id in gone:
             self.remove_check(check_id)
         self._aliases.changed(service_id)
+        self.service_spellings.remove(service_id)
+        self.withheld.discard(service_id)
         self.secrets.pop(service_id, None)
         self.dirty_services.discard(service_id)
         self.removed_services.add(service_id)
@@ -168,6 +178,7 @@ class LocalState:
         if old is not None and old.record.service_id != record.service_id:
             self._unindex(old)
         self.checks[check_id] = self._by_service[record.service_id][check_id] = check
+        self.check_spellings.add(check_id)
         if definition.aliases_here:
             self._aliases.add(check_id, definition.alias_service)
         else:
@@ -185,6 +196,7 @@ class LocalState:
         """Removes a check from all indexes."""
         check_id, service_id = check.record.check_id, check.record.service_id
         del self.checks[check_id]
+        self.check_spellings.remove(check_id)
         del self._by_service[service_id][check_id]
         if not self._by_service[service_id]:
             del self._by_service[service_id]

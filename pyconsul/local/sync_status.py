@@ -18,6 +18,9 @@ class SyncStatus:
         self.conflict = ""
         """Says which other agent owns the node; empty if none does."""
         self.on_refused: Callable[[bool], None] = lambda is_refused: None
+        self.disk_problem: Callable[[], str] = str
+        self.waiting_since: float | None = None
+        """When the write to the catalog began that is now waiting for its result."""
         self._refusals: dict[Subject, str] = {}
         self._doubted: set[Subject] = set()
         self._failure = ""
@@ -33,8 +36,10 @@ class SyncStatus:
             return self.conflict
         if self._failure and now - self._failing_since >= LASTING_SECONDS:
             return self._failure
+        if self.waiting_since is not None and now - self.waiting_since >= LASTING_SECONDS:
+            return "a write to the catalog gets no reply"
         more = f" (and {len(self._refusals) - 1} more)" if len(self._refusals) > 1 else ""
-        return next(iter(self._refusals.values()), "") + more
+        return next(iter(self._refusals.values()), "") + more or self.disk_problem()
 
     def failed(self, text: str, now: float) -> None:
         """A sync has ended early, and is retried."""

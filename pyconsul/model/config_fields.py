@@ -12,10 +12,10 @@ from math import isfinite
 from typing import Any
 
 from pyconsul.codec.duration import format_duration, parse_duration
-from pyconsul.codec.fields import a_map
+from pyconsul.codec.fields import FLAG, INTEGER, OBJECT, TEXT, TEXT_MAP, TEXTS, Field, Kind, a_map, list_of, nested
 from pyconsul.codec.go_numbers import WHOLE_MAX, parse_bool, parse_int_literal
 from pyconsul.codec.hcl_values import unwrap_blocks
-from pyconsul.codec.quote import quote, visible
+from pyconsul.codec.quote import quote, shortened, visible
 from pyconsul.codec.times import format_time, pack_time, parse_time, unpack_time
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import DecodeError
@@ -215,6 +215,19 @@ _FIELDS = {
 KINDS = tuple(_KINDS)
 
 
+def selectors(part: str) -> list[Field]:
+    """The fields by which filters select serialized entries of a kind, or their parts."""
+    plain = {"text": TEXT, "[text]": TEXTS, "{text}": TEXT_MAP, "flag": FLAG}
+    plain |= dict.fromkeys(("integer", "count", "nanoseconds"), INTEGER)
+
+    def kind_of(type_: str) -> Kind:
+        if (inner := type_.strip("[]")) not in _FIELDS:
+            return plain.get(type_.rstrip("!"), OBJECT)
+        return nested(*selectors(inner)) if inner == type_ else list_of(kind_of(inner))
+
+    return [Field(name, name, kind_of(type_)) for name, type_ in _FIELDS[part].values()]
+
+
 def check_kind(kind: str) -> None:
     """Raises DecodeError."""
     if kind not in _KINDS:
@@ -321,7 +334,7 @@ class _Decoder:
             if isinstance(given, list) and all(isinstance(item, dict) for item in given):  # several blocks
                 given = {name: item for block in given for name, item in block.items()}
             named = _named(given, where)
-            return a_map({name: self._value(type_[1:-1], item, f"{where}[{name}]") for name, item in named})
+            return a_map({name: self._value(type_[1:-1], item, f"{where}[{shortened(name)}]") for name, item in named})
         if type_ in _FIELDS:
             return self.fields(type_, given, where)
         read, serialize = _PLAIN[type_]

@@ -10,6 +10,9 @@ NO_LEADER, BEHIND, OUT_OF_SERVICE = "no-leader", "behind", "out-of-service"
 DISK_FULL, DISK_STALLED, STARVED = "disk-full", "disk-stalled", "starved"
 """The kinds of problems with storing entries. A starved server gets almost no processor time."""
 
+SLOWNESS = (BEHIND, DISK_STALLED, STARVED)
+"""The kinds of problems with which a server may still do all its work, only late."""
+
 
 class Problem(msgspec.Struct, array_like=True, frozen=True):
     """``reason``: a clause in lower case, which names no node and no data. ``since_ns``: by the server's wall clock."""

@@ -4,13 +4,16 @@ import msgspec
 
 AGREES, DIFFERS, UNVERIFIED = "agrees", "differs", "unverified"
 
+REPAIR_COPY, DISPUTE_COPY = "state", "disputed"
+"""How the file names of ``ServerVerdict.copies`` begin."""
+
 
 class ServerVerdict(msgspec.Struct, array_like=True, frozen=True):
     """What was found out about one server.
 
     ``status``: AGREES, DIFFERS, or UNVERIFIED if it was not compared. ``tables``: those that differ.
     ``detail``: why it was not compared, or what is done about the difference. ``in_service``: whether it serves.
-    ``copies``: files on that server, each with the state that it had before a repair.
+    ``copies``: files on that server, each with the state that it had before a repair, or in a dispute.
     """
 
     id: str

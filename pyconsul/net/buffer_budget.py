@@ -15,17 +15,21 @@ BYTES_MAX = 128 * 1024 * 1024
 """The budget of all connections together: two frames of the largest size."""
 
 SECONDS_MAX = 30.0
-"""A connection that buffers one message for longer is closed."""
+"""A connection that buffers one message for longer, without progress, is closed."""
+
+PROGRESS_BYTES = 16 * 1024
+"""So much of a message must move to count as progress: a trickle does not keep its memory."""
 
 OUR_TURN = -1
 """In place of a frame's number: its bytes count, but its time does not, because the peer has sent all of it."""
 
 
 class _Buffer:
-    __slots__ = ("began", "number", "size")
+    __slots__ = ("began", "moved", "number", "size")
 
     def __init__(self, number: int, size: int, began: float) -> None:
         self.number, self.size, self.began = number, size, began
+        self.moved = 0
 
 
 class BufferBudget(Generic[C]):
@@ -58,6 +62,14 @@ class BufferBudget(Generic[C]):
         while self.bytes > self._bytes_max:
             self._evict(next(iter(self._buffers)), f"too many bytes of {self._what}")
 
+    def note_progress(self, connection: C, size: int, now: float) -> None:
+        """The peer has sent or read ``size`` more bytes of what is buffered. Enough of them restart its time."""
+        buffer = self._buffers.get(connection)
+        if buffer is not None and size > 0:
+            buffer.moved += size
+            if buffer.moved >= PROGRESS_BYTES:
+                buffer.began, buffer.moved = now, 0
+
     def forget(self, connection: C) -> None:
         """The connection was closed, or uses no memory any more."""
         buffer = self._buffers.pop(connection, None)
@@ -67,9 +79,7 @@ class BufferBudget(Generic[C]):
     def expire(self, now: float) -> None:
         """Closes connections that take too long."""
         for connection, buffer in list(self._buffers.items()):
-            if now - buffer.began < SECONDS_MAX:
-                break
-            if buffer.number != OUR_TURN:
+            if now - buffer.began >= SECONDS_MAX and buffer.number != OUR_TURN:
                 self._evict(connection, f"{self._what} for too long")
 
     def _evict(self, connection: C, why: str) -> None:

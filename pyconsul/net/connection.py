@@ -12,7 +12,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.admission import address_of, peer_of
 from pyconsul.net.frames import FrameReader
 from pyconsul.net.keepalive import set_user_timeout
-from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff
+from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff, undelivered_bytes
 from pyconsul.system.failures import INTERNAL
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
@@ -47,6 +47,9 @@ def configure_socket(transport: asyncio.BaseTransport) -> asyncio.Transport:
 
 class OutboundProtocol(asyncio.Protocol):
     """The client side of a connection to a server port. It sends its protocol byte itself."""
+
+    below_tls: asyncio.Transport | None = None
+    """The TCP transport, whose write buffer a TLS transport does not count."""
 
     @property
     def closed(self) -> bool:
@@ -96,6 +99,10 @@ class FrameConnection(OutboundProtocol):
         self.unread_changed: Callable[[int, int], None] = lambda number, size: None
         """Never called: the write buffer is the only buffer here."""
         self.peer = self.address = ""
+        self.sent_bytes = self.received_bytes = 0
+        """In total. ``sent_bytes`` includes what is still queued."""
+        self.confirmed_bytes = 0
+        """Of ``sent_bytes``, those before the last health poll that was answered: the peer's process has read them."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport = configure_socket(transport)
@@ -113,6 +120,7 @@ class FrameConnection(OutboundProtocol):
         return self.time_slices
 
     def data_received(self, data: bytes) -> None:
+        self.received_bytes += len(data)
         try:
             payloads = self._reader.feed(data)
         except DecodeError as error:
@@ -187,6 +195,14 @@ class FrameConnection(OutboundProtocol):
         return self._outgoing_bytes + (self._transport.get_write_buffer_size() if self._transport is not None else 0)
 
     @property
+    def delivered_bytes(self) -> int:
+        """Of ``sent_bytes``, about so many have reached the peer's host, or a queue that cannot be seen from here."""
+        if self._transport is None or (self.below_tls or self._transport).is_closing():
+            return 0
+        encrypted = 0 if self.below_tls is None else self.below_tls.get_write_buffer_size()
+        return self.sent_bytes - self._outgoing_bytes - encrypted - undelivered_bytes(self._transport)
+
+    @property
     def in_flight(self) -> InFlight | None:
         """What the kernel has taken, and the peer's host has not acknowledged."""
         sock = self._transport.get_extra_info("socket") if self._transport is not None else None
@@ -199,9 +215,11 @@ class FrameConnection(OutboundProtocol):
         if self.unsent_bytes > UNSENT_BYTES_MAX:
             limit_reached("rpc.unsent_bytes", UNSENT_BYTES_MAX, f"no more is sent to {self.peer} until it reads")
             return False
-        self._outgoing.append(len(payload).to_bytes(4, "big"))
+        size = len(payload)
+        self._outgoing.append(size.to_bytes(4, "big"))
         self._outgoing.append(payload)
-        self._outgoing_bytes += len(payload) + 4
+        self._outgoing_bytes += size + 4
+        self.sent_bytes += size + 4
         self._flush_soon()
         if self._outgoing_bytes > WRITE_BYTES:
             self._fall_behind()

@@ -115,4 +115,5 @@ class Dialer:
             raise
         if secure is None:
             raise ConnectionResetError(errno.ECONNRESET, "closed during the TLS handshake")
+        connection.below_tls = plain
         connection.connection_made(secure)

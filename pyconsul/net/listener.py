@@ -15,6 +15,7 @@ from pyconsul.net.admission import NO_DESCRIPTORS, ClientLimit, RefusalLog, acce
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import CERTIFICATE_PROTOCOL, CERTIFY_PROTOCOL, RAFT_PROTOCOL, RPC_PROTOCOL, TLS_PROTOCOL
+from pyconsul.net.retransmission import undelivered_bytes
 from pyconsul.net.rpc import REDIAL
 from pyconsul.net.sliced import QueuedBytes, SlicedConnection
 from pyconsul.net.stream import bind_tcp
@@ -85,6 +86,8 @@ class _Accepted(asyncio.Protocol):
         self._frames: InboundProtocol | None = None
         self._timer: FairTicker | None = None
         self._full = False
+        self._unfinished_bytes = self._undelivered_bytes = 0
+        """As of the last ``count_progress``."""
         self._inner_protocol: int | None = None
         """The protocol inside TLS, if the byte before the handshake implies it."""
 
@@ -151,6 +154,17 @@ class _Accepted(asyncio.Protocol):
     def count_unfinished(self) -> None:
         if self._frames is not None:
             self._listener.partial_frames.update(self, *self._frames.unfinished, self._listener.now)
+
+    def count_progress(self) -> None:
+        """Credits the peer with what it has sent of an unfinished message, and read from the socket."""
+        if self._frames is None:
+            return
+        listener, unfinished = self._listener, self._frames.unfinished[1]
+        undelivered = undelivered_bytes(self.transport)
+        sent, read = unfinished - self._unfinished_bytes, self._undelivered_bytes - undelivered
+        listener.partial_frames.note_progress(self, read if self._full else sent, listener.now)  # full: reading pauses
+        listener.unread.note_progress(self, read, listener.now)
+        self._unfinished_bytes, self._undelivered_bytes = unfinished, undelivered
 
     def eof_received(self) -> bool | None:
         if self._tls is not None:
@@ -364,6 +378,8 @@ class Listener:
         self.now += SWEEP_SECONDS
         for connection in list(self.partial_frames):
             connection.count_unfinished()  # what waited for a time slice has been handled since
+        for connection in {*self.partial_frames, *self.unread}:
+            connection.count_progress()
         self.partial_frames.expire(self.now)
         self.unread.expire(self.now)
 

@@ -21,14 +21,16 @@ class Method(Generic[A, R]):
     sent as they are, and None as no bytes.
 
     ``since``: the format (formats.py) that introduced it. It is not sent to agents of older versions.
+    ``repeatable``: a call is sent again, to another server, although one may have executed it.
 
     Once released, a method never changes. Another argument or result needs a new method with a new name; only the
     records in them may get new fields at their end. Design: docs/design/formats.md.
     """
 
-    def __init__(self, name: str, since: int) -> None:
+    def __init__(self, name: str, since: int, *, repeatable: bool = False) -> None:
         self.name = name
         self.since = since
+        self.repeatable = repeatable
 
     def __repr__(self) -> str:
         return f"Method({self.name})"

@@ -8,8 +8,10 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
+from ipaddress import IPv4Address, IPv6Address, ip_network
 from urllib.parse import urlsplit
+
+from pyconsul.codec.ip import parse_ip
 
 PORTS = {"http": 80, "https": 443}
 METADATA_HOSTS = (
@@ -27,8 +29,7 @@ def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
         return None
     address = None
     with suppress(ValueError):
-        address = ip_address(host)
-        address = getattr(address, "ipv4_mapped", None) or address
+        address = parse_ip(host)
     if (address is not None and address.is_loopback) or str(address or host) in METADATA_HOSTS:
         return None
     excluded = _variable("no_proxy", environ)

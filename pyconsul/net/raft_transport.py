@@ -86,6 +86,8 @@ class _Peer:
             return
         waited = min(flight.silent_seconds, self._loop.time() - busy_since)
         is_small = flight.size + connection.unsent_bytes <= STALLED_BYTES_MAX
+        if not is_small and flight.silent_seconds < STALL_SECONDS:
+            self._transport.on_progress(self.address)
         if is_small and waited >= STALL_SECONDS + 2 * flight.round_trip_seconds:
             self._add_dial()
         else:
@@ -159,7 +161,8 @@ class RaftTransport:
     Without payloads, that call says that more of a large one has arrived.
 
     ``on_lost(address)``: a connection broke, was replaced or could not be made, so messages in flight are probably
-    lost. ``on_lossy(address)``: a connection was replaced, and its link is lossy.
+    lost. ``on_lossy(address)``: a connection was replaced, and its link is lossy. ``on_progress(address)``: large
+    messages are on their way, and the peer's host has just acknowledged a part.
     """
 
     def __init__(
@@ -173,6 +176,7 @@ class RaftTransport:
         self._hosts: set[str] = set()
         self._closed = False
         self.on_lost: Callable[[str], None] = _ignore
+        self.on_progress: Callable[[str], None] = _ignore
         self.on_lossy: Callable[[str], None] = _ignore
 
     def send(self, address: str, payload: bytes) -> None:

@@ -5,6 +5,7 @@ Only Linux has the means for it. Elsewhere no limit is set, and no connection is
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import struct
 import sys
@@ -45,13 +46,28 @@ def limit_backoff(connection: socket.socket) -> None:
 def in_flight(connection: socket.socket) -> InFlight | None:
     """None if all that was transmitted is acknowledged, as by the host of a peer that does not read, or if unknown."""
     if sys.platform == "linux":
-        import fcntl
-        import termios
-
         with suppress(OSError, ValueError, struct.error):  # closed just now, or a kernel that tells less
             info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
             segments, silent_ms, round_trip_us = _TCP_INFO.unpack(info)
             if segments:
-                (size,) = struct.unpack("i", fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4)))
-                return InFlight(size, silent_ms / 1e3, round_trip_us / 1e6)
+                return InFlight(_send_queue_bytes(connection), silent_ms / 1e3, round_trip_us / 1e6)
     return None
+
+
+def undelivered_bytes(transport: asyncio.WriteTransport) -> int:
+    """What was written and has not reached the peer's host. It falls as the peer reads.
+
+    The transport's buffer alone stands still until the kernel has room for a megabyte or more.
+    """
+    sock = transport.get_extra_info("socket")
+    return transport.get_write_buffer_size() + (0 if sock is None else _send_queue_bytes(sock))
+
+
+def _send_queue_bytes(connection: socket.socket) -> int:
+    if sys.platform == "linux":
+        import fcntl
+        import termios
+
+        with suppress(OSError, ValueError):  # closed just now
+            return int.from_bytes(fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+    return 0

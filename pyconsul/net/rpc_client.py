@@ -24,6 +24,9 @@ R = TypeVar("R")
 
 OnRpcResult = Callable[[RpcFailure | RpcError | None, bytes], None]
 
+LARGE_CALL_BYTES = 64 << 10
+"""The time of a larger call tells the speed of the link."""
+
 _encode = msgspec.msgpack.Encoder().encode
 _decode_reply = msgspec.msgpack.Decoder(RpcReply).decode
 
@@ -64,8 +67,11 @@ class RpcClient:
         """The number of chunked replies in progress: they need this connection for their next chunk."""
         self._number = 0
         self._finishing = False
+        self.dial_has_failed = False
         self.on_redial: Callable[[], None] = self.finish
         """Called when the server wants another connection."""
+        self.on_large_call: Callable[[int, float], None] = lambda size, seconds: None
+        """Called when one has succeeded. Its time does not include the dial."""
 
     def call(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> int:
         """Returns the number of the request, for ``forget``.
@@ -105,6 +111,10 @@ class RpcClient:
         self._close_if_finished()
 
     @property
+    def connection(self) -> FrameConnection | None:
+        return self._connection
+
+    @property
     def is_open(self) -> bool:
         """Whether it is connected or dialing."""
         return self._connection is not None or self._dialling is not None
@@ -137,7 +147,7 @@ class RpcClient:
         try:
             connection = await self._connected()
         except Exception as error:
-            self._dialling = None
+            self._dialling, self.dial_has_failed = None, True
             self._fail_queued(dial_failure(self.address, error))
             return
         self._dialling = None
@@ -177,6 +187,19 @@ class RpcClient:
         if not connection.send(_encode(RpcRequest(number, name, argument))):
             error = RpcError(f"{self.address} does not keep up", sent=False)
             asyncio.get_running_loop().call_soon(self.complete, number, error, b"")
+        elif len(argument) > LARGE_CALL_BYTES and number in self.waiting:
+            self.waiting[number] = self._timed(len(argument), self.waiting[number])
+
+    def _timed(self, size: int, done: OnRpcResult) -> OnRpcResult:
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+
+        def timed(failure: RpcFailure | RpcError | None, result: bytes) -> None:
+            if failure is None:
+                self.on_large_call(size, loop.time() - began)
+            done(failure, result)
+
+        return timed
 
     def send_legacy(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> None:
         """Sends a request in the layout of an older server, for ``LegacyAdapter``."""

@@ -184,9 +184,17 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self.close()
 
     def eof_received(self) -> bool | None:
+        if self._step_queued and self._steps is self._server.later_steps:  # a request may wait behind the handshake
+            self._steps.later(self._close_at_eof)
+            return True
         if self._above is not None:
             self._above.eof_received()
         return False  # TLS has no half-close
+
+    def _close_at_eof(self) -> None:
+        if not self._ended:
+            self.eof_received()
+            self.close()
 
     def pause_writing(self) -> None:
         if self._above is not None:

@@ -42,6 +42,7 @@ from pyconsul.raft.messages import (
     VoteReply,
     VoteRequest,
 )
+from pyconsul.raft.pending import Transfer
 from pyconsul.raft.role import LEADER, RaftRole
 from pyconsul.raft.state import RaftState
 from pyconsul.system.invariant import invariant
@@ -71,7 +72,9 @@ class Raft(RaftState):
         self.contact_elapsed += 1
         self.election_elapsed += 1
         on_read.retry(self)
-        if self.election_elapsed >= self.election_timeout and on_config.may_campaign(self):
+        if self.unsaved_votes and not self.leader_id:
+            self.election_elapsed = 1  # the others cannot answer what this server has not sent yet
+        elif self.election_elapsed >= self.election_timeout and on_config.may_campaign(self):
             on_vote.campaign(self, pre_vote=self.config.pre_vote)
 
     def _tick_leader(self) -> None:
@@ -79,6 +82,8 @@ class Raft(RaftState):
             self.become_follower(self.term, "")
             return
         on_config.tick_transfer(self)
+        if self.role is not LEADER:
+            return
         on_config.drop_removed_peers(self)
         on_snapshot.tick_chunks(self)
         self.heartbeat_elapsed += 1
@@ -112,6 +117,8 @@ class Raft(RaftState):
         self.heartbeat_elapsed += ticks
         for peer in self.peers.values():
             peer.last_contact += ticks
+        if self.transfer is not None:
+            self.transfer.deadline += ticks
 
     def leader_is_sending(self) -> bool:
         """A part of a large message has arrived. Only leaders send those, and heartbeats wait behind them.
@@ -122,6 +129,14 @@ class Raft(RaftState):
         if follows:
             self.election_elapsed = 0
         return follows
+
+    def follower_is_receiving(self, server_id: str) -> None:
+        """A part of a large message was delivered. The follower cannot reply yet: heartbeats wait behind the rest.
+
+        So a leader on a slow link does not step down, nor repeat a snapshot's chunk. This confirms no round or lease.
+        """
+        if (peer := self.peers.get(server_id)) is not None:
+            peer.last_contact = peer.chunk_tick = self.ticks
 
     def step(self, message: AnyMessage) -> None:
         """Handles a message. Raises PeerError if it violates the protocol; then nothing has changed.
@@ -205,7 +220,7 @@ class Raft(RaftState):
         """Appends a configuration that differs by one server. It is in force at once. Returns its index.
 
         Raises NotLeaderError; RetryError while another change is not committed yet, no entry of this term is committed,
-        or leadership is being transferred; CallerError if no voter would be left.
+        or leadership is being transferred; CallerError if no voter would be left; the errors of ``check_remaining``.
         """
         if self.role is not LEADER:
             raise NotLeaderError()
@@ -244,13 +259,22 @@ class Raft(RaftState):
         self.election_timeout = sum(voter <= self.id for voter in self.voters)
 
     def transfer_leadership(self, to: str | None) -> None:
-        """Transfers leadership to a voter (None: the most up-to-date one) as soon as it has the whole log.
+        """Transfers leadership to a voter (None: the most up-to-date one) once it and a quorum have the whole log.
 
-        Gives up after an election timeout. Raises NotLeaderError, or CallerError if there is no such voter.
+        Waits an election timeout for that, and another for the target's election. Raises NotLeaderError, or CallerError
+        if there is no such voter.
         """
         if self.role is not LEADER:
             raise NotLeaderError()
         on_config.start_transfer(self, to)
+
+    def stand_for_next_term(self) -> None:
+        """Transfers leadership to this leader itself: only a new term brings back a lease that was given up.
+
+        Raises like ``propose``.
+        """
+        self._check_may_propose()
+        self.transfer = Transfer(self.id, self.ticks + self.config.election_ticks)
 
     def campaign(self) -> None:
         """Starts an election now. No effect on leaders and non-voters."""

@@ -23,18 +23,21 @@ def committed(raft: RaftState) -> None:
     """Follows each advance of the commit index. A leader steps down once its removal is committed (section 4.2.2)."""
     if not raft.is_voter and raft.configurations.index <= raft.log.commit:
         raft.leaving = True
-    if raft.transfer is not None:
+    if raft.transfer is not None and raft.transfer.to != raft.id:
         target_advanced(raft, raft.peers[raft.transfer.to])
 
 
 def target_advanced(raft: RaftState, peer: Progress) -> None:
     """Lets the target start its election once it has the whole log, so that it wins.
 
-    For half of the time, it also waits until the log is committed: a deposed leader cannot tell the outcome of writes.
+    The log must be committed, too. A deposed leader cannot tell the outcome of writes, and a quorum that does not store
+    entries would not store votes.
     """
     transfer, log = raft.transfer, raft.log
     if transfer is None or transfer.to != peer.id or peer.match != log.last_index or transfer.sent_tick == raft.ticks:
         return
-    if log.commit == log.last_index or 2 * (transfer.deadline - raft.ticks) <= raft.config.election_ticks:
+    if log.commit == log.last_index and raft.is_in_contact(peer):
+        if transfer.sent_tick < 0:
+            transfer.deadline = raft.ticks + raft.config.election_ticks
         raft.lease_given_up, transfer.sent_tick = True, raft.ticks
         raft.messages.append(TimeoutNow(raft.id, peer.id, raft.term))

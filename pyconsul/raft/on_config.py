@@ -59,6 +59,9 @@ def propose(raft: RaftState, change: MembershipChange) -> int:
     configuration = changed(raft.configuration, change)
     if not isinstance(change, AddVoter) and not _keeps_quorum(raft, configuration):
         raise RetryError(f"without the vote of {change.id}, a majority needs servers that do not follow the log yet")
+    voters = [server.id for server in configuration.servers if server.voter]
+    if len(voters) < len(raft.voters):
+        raft.check_remaining(voters)
     index = raft.log.last_index + 1
     raft.log.append([Entry(raft.term, index, CONFIG, encode_configuration(configuration))])
     raft.configurations.append(index, configuration)
@@ -114,7 +117,7 @@ def _most_up_to_date_voter(raft: RaftState) -> str | None:
     candidates = [raft.peers[voter] for voter in raft.voters if voter != raft.id]
     if not candidates:
         return None
-    return max(candidates, key=lambda peer: (peer.match, peer.last_contact, peer.id)).id
+    return max(candidates, key=lambda peer: (raft.is_in_contact(peer), peer.match, peer.last_contact, peer.id)).id
 
 
 def start_transfer(raft: RaftState, to: str | None) -> None:
@@ -137,8 +140,11 @@ def tick_transfer(raft: RaftState) -> None:
         return
     if raft.ticks >= transfer.deadline:
         raft.transfer = None
-    else:
+    elif transfer.to != raft.id:
         on_commit.target_advanced(raft, raft.peers[transfer.to])
+    elif raft.is_voter and raft.log.applied == raft.log.stable == raft.log.last_index:
+        raft.become_follower(raft.term, "")
+        on_vote.campaign(raft, pre_vote=False, transfer=True)
 
 
 def on_timeout_now(raft: RaftState, message: TimeoutNow) -> None:

@@ -7,7 +7,7 @@ nobody else can have been the leader when round r began. Heartbeats and pending 
 from __future__ import annotations
 
 from pyconsul.raft.messages import ReadIndexReply, ReadIndexRequest, ReadState
-from pyconsul.raft.pending import SentRequest
+from pyconsul.raft.pending import SentRequest, SharedRound
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.role import RaftRole
 from pyconsul.raft.state import RaftState
@@ -45,7 +45,7 @@ def start_round(raft: RaftState) -> None:
 
 
 def share_round(raft: RaftState) -> None:
-    """Starts a round for all waiting requests, unless one is in progress.
+    """Starts a round for all waiting requests, unless one that began in this tick is in progress.
 
     Until an entry of this term is committed, the leader does not know the commit index, and requests must wait.
     """
@@ -54,10 +54,11 @@ def share_round(raft: RaftState) -> None:
         # The lease was not confirmed in time for these, so they need a round.
         reads.waiting += reads.leased
         reads.leased = []
-    if reads.waiting and not reads.sharing and raft.log.commit >= raft.noop_index:
-        reads.sharing, reads.waiting = reads.waiting, []
-        reads.index = raft.log.commit
-        reads.round = raft.rounds.newest + 1
+    if reads.sharing and reads.sharing[-1].tick == raft.ticks:
+        return
+    if reads.waiting and raft.log.commit >= raft.noop_index:
+        reads.sharing.append(SharedRound(raft.rounds.newest + 1, raft.ticks, raft.log.commit, reads.waiting))
+        reads.waiting = []
         start_round(raft)
 
 
@@ -74,11 +75,11 @@ def count_round(raft: RaftState) -> None:
     confirmed = raft.majority_of(lambda peer: peer.acked_round, rounds.newest)
     if confirmed > rounds.confirmed:
         rounds.confirm(confirmed)
-    reads = raft.reads
-    if reads.sharing and rounds.confirmed >= reads.round:
-        for requester, context in reads.sharing:
-            raft.answer_read(requester, context, reads.index)
-        reads.sharing = []
+    sharing = raft.reads.sharing
+    while sharing and rounds.confirmed >= sharing[0].number:
+        shared = sharing.popleft()
+        for requester, context in shared.requests:
+            raft.answer_read(requester, context, shared.read_index)
 
 
 def on_read_index_request(raft: RaftState, message: ReadIndexRequest) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pyconsul.raft import on_read
 from pyconsul.raft.messages import ANYTHING, NOTHING, PreVoteReply, PreVoteRequest, VoteReply, VoteRequest
+from pyconsul.raft.pending import Candidacy
 from pyconsul.raft.quorum import VoteOutcome, outcome
 from pyconsul.raft.role import RaftRole
 from pyconsul.raft.state import RaftState
@@ -11,18 +12,25 @@ from pyconsul.raft.state import RaftState
 BOOTSTRAP_TERM = 1
 """The term of the first configuration, which is written without an election."""
 
+DOUBLINGS_MAX = 2
+"""How often failed elections double the timeout that follows a vote."""
+
+CANDIDACY_TIMEOUTS = 16
+"""For how many election timeouts votes count. Candidate and voter may each need two syncs."""
+
 
 def campaign(raft: RaftState, *, pre_vote: bool, transfer: bool = False) -> None:
     """Asks all voters for their vote; with ``pre_vote``, whether they would give it."""
     raft.reset_election_timer()
     raft.set_leader("")
+    raft.votes = {raft.id: True}
     if pre_vote:
         raft.role = RaftRole.PRECANDIDATE
     else:
         raft.role = RaftRole.CANDIDATE
         raft.term += 1
-        raft.vote = raft.id
-    raft.votes = {raft.id: True}
+        raft.candidacy = Candidacy(raft.votes, raft.ticks + CANDIDACY_TIMEOUTS * raft.config.election_ticks)
+        _cast_vote(raft, raft.id)
     log = raft.log
     for voter in raft.voters:
         if voter == raft.id:
@@ -37,6 +45,13 @@ def campaign(raft: RaftState, *, pre_vote: bool, transfer: bool = False) -> None
     _tally(raft)
 
 
+def _cast_vote(raft: RaftState, candidate: str) -> None:
+    """Votes, and lengthens the timeout that was just drawn if earlier votes gave no leader."""
+    raft.vote = candidate
+    raft.election_timeout <<= min(raft.votes_cast, DOUBLINGS_MAX)
+    raft.votes_cast += 1
+
+
 def _tally(raft: RaftState) -> None:
     result = outcome(raft.voters, raft.votes)
     if result is VoteOutcome.LOST:
@@ -45,8 +60,12 @@ def _tally(raft: RaftState) -> None:
         if raft.role is RaftRole.PRECANDIDATE:
             campaign(raft, pre_vote=False)
         else:
-            raft.become_leader()
-            on_read.start_round(raft)
+            _take_office(raft)
+
+
+def _take_office(raft: RaftState) -> None:
+    raft.become_leader()
+    on_read.start_round(raft)
 
 
 def _may_lead(raft: RaftState, message: PreVoteRequest | VoteRequest) -> bool:
@@ -66,7 +85,10 @@ def _may_lead(raft: RaftState, message: PreVoteRequest | VoteRequest) -> bool:
 def on_pre_vote_request(raft: RaftState, message: PreVoteRequest) -> None:
     if raft.protects_leader():
         return
-    granted = message.term > raft.term and _may_lead(raft, message)
+    # A new term would void the vote that is on its way to the disk, and the next one would take as long.
+    granted = message.term > raft.term and _may_lead(raft, message) and not raft.unsaved_votes
+    if granted and raft.role is RaftRole.PRECANDIDATE and message.sender < raft.id:
+        raft.become_follower(raft.term, "")  # on long links pre-votes often cross, and would split the vote
     # A grant echoes the proposed term, a rejection has this server's own. It is not binding, so it needs no sync.
     term = message.term if granted else raft.term
     raft.messages.append(PreVoteReply(raft.id, message.sender, term, granted))
@@ -84,18 +106,24 @@ def on_vote_request(raft: RaftState, message: VoteRequest) -> None:
 
     It does not matter whether this server is a voter in its own log: it may be one in the candidate's (section 4.2.2).
     """
-    free = raft.vote == message.sender or (raft.vote == "" and raft.leader_id == "" and raft.role is RaftRole.FOLLOWER)
+    free = raft.vote == message.sender or (raft.vote == "" and raft.leader_id == "")
     granted = free and _may_lead(raft, message)
-    if granted:
-        raft.vote = message.sender
+    if granted and not raft.vote:
+        raft.become_follower(raft.term, "")
+        _cast_vote(raft, message.sender)
         if raft.forgotten == ANYTHING:
             raft.forgotten = NOTHING  # a bootstrap vote: this cluster begins with it
-        raft.reset_election_timer()
     raft.messages_after_sync.append(VoteReply(raft.id, message.sender, raft.term, granted))
 
 
 def on_vote_reply(raft: RaftState, message: VoteReply) -> None:
-    if raft.role is not RaftRole.CANDIDATE:
+    """Counts a vote, also after the election has timed out, as long as the term has not changed and has no leader."""
+    candidacy = raft.candidacy
+    if candidacy is None or raft.ticks >= candidacy.deadline:
         return
-    raft.votes[message.sender] = message.granted
-    _tally(raft)
+    candidacy.votes[message.sender] = message.granted
+    result = outcome(raft.voters, candidacy.votes)
+    if result is VoteOutcome.WON:
+        _take_office(raft)
+    elif result is VoteOutcome.LOST and raft.role is RaftRole.CANDIDATE:
+        raft.become_follower(raft.term, "")

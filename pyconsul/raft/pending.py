@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from typing import NamedTuple
 
 from pyconsul.errors import OverloadedError
 from pyconsul.raft.messages import SnapshotChunk
@@ -57,31 +58,40 @@ class Rounds:
             self.confirmed_tick = begun.popleft()[1]
 
 
+class SharedRound(NamedTuple):
+    """Read requests that get ``read_index`` once the round ``number`` is confirmed. It began at ``tick``."""
+
+    number: int
+    tick: int
+    read_index: int
+    requests: list[tuple[str, int]]
+
+
 class LeaderReads:
     """Read requests at the leader, each as (requesting server, or empty for this one; context).
 
-    ``waiting`` ones have no round yet. ``sharing`` ones share ``round`` and the read index ``index``. ``leased`` ones
-    accept the lease as proof.
+    ``waiting`` ones have no round yet, ``sharing`` ones have. ``leased`` ones accept the lease as proof.
     """
 
-    __slots__ = ("index", "leased", "round", "sharing", "waiting")
+    __slots__ = ("leased", "sharing", "waiting")
 
     def __init__(self) -> None:
         self.leased: list[tuple[str, int]] = []
         self.waiting: list[tuple[str, int]] = []
-        self.sharing: list[tuple[str, int]] = []
-        self.round = 0
-        self.index = 0
+        self.sharing: deque[SharedRound] = deque()
 
     def __len__(self) -> int:
-        return len(self.leased) + len(self.waiting) + len(self.sharing)
+        count = len(self.leased) + len(self.waiting)
+        for shared in self.sharing:
+            count += len(shared.requests)
+        return count
 
     def take_all(self) -> list[tuple[str, int]]:
         """Removes and returns all requests."""
-        taken = self.sharing + self.waiting + self.leased
+        taken = [request for shared in self.sharing for request in shared.requests] + self.waiting + self.leased
         self.leased = []
         self.waiting = []
-        self.sharing = []
+        self.sharing.clear()
         return taken
 
 
@@ -126,8 +136,21 @@ class FollowerReads:
         return taken
 
 
+class Candidacy:
+    """The votes for this server in its current term, and the tick until which they count."""
+
+    __slots__ = ("deadline", "votes")
+
+    def __init__(self, votes: dict[str, bool], deadline: int) -> None:
+        self.votes = votes
+        self.deadline = deadline
+
+
 class Transfer:
-    """The target, the tick at which the transfer is aborted, and that of the last TimeoutNow."""
+    """The target, the tick at which the transfer is aborted, and that of the last TimeoutNow.
+
+    The target is the leader itself while it prepares to stand for the next term.
+    """
 
     __slots__ = ("deadline", "sent_tick", "to")
 

@@ -30,7 +30,7 @@ class Progress:
     - ``lost_round``: answers to requests up to this round may speak of a log that it has lost since.
     - ``waiting`` (PROBE): a probe, sent in round ``probe_round``, is unanswered.
     - ``inflight`` (REPLICATE): last index and size of each unanswered append. ``inflight_bytes``: their total size.
-    - ``last_contact``: the leader's tick count at its last reply.
+    - ``last_contact``: the leader's tick count at its last reply, or when it last received a part of a large message.
     - ``acked_round``: the newest round it replied to. ``sent_round``, ``sent_commit``: the newest ones it was sent.
     - ``leave_at``: the tick at which a removed server is forgotten at the latest; 0 for a member.
     - ``snapshot_index``, ``snapshot_offset``, ``chunk_tick`` (SNAPSHOT): which snapshot, the next offset, and when that

@@ -6,7 +6,9 @@ The transitions, with the sections of the Raft dissertation:
 - Precandidate to candidate: a majority would vote for it. It increases the term, and votes for itself.
 - Follower to candidate: the leader has sent TimeoutNow (3.10).
 - Candidate to leader: a majority has voted for it. It appends a no-op entry of its term (3.6.2, 6.4).
-- Precandidate or candidate to follower: a majority refuses, or this term has a leader.
+  Late votes also elect a former candidate that is still in that term.
+- Leader to candidate: it wants back the lease that it gave up for a failed transfer.
+- Precandidate or candidate to follower: a majority refuses, this term has a leader, or it supports a rival.
 - Leader to follower: no majority replied for ``election_ticks`` (6.2), or its own removal is committed (4.2.2).
 - Any role to follower: a message has a later term, unless it requests a vote while a leader is alive (4.2.3).
 """

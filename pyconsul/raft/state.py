@@ -33,7 +33,16 @@ from pyconsul.raft.messages import (
     SnapshotMeta,
     SoftState,
 )
-from pyconsul.raft.pending import Backoff, FollowerReads, Incoming, LeaderReads, Rounds, Transfer, Uncommitted
+from pyconsul.raft.pending import (
+    Backoff,
+    Candidacy,
+    FollowerReads,
+    Incoming,
+    LeaderReads,
+    Rounds,
+    Transfer,
+    Uncommitted,
+)
 from pyconsul.raft.progress import Progress
 from pyconsul.raft.quorum import majority, reached
 from pyconsul.raft.role import LEADER, RaftRole
@@ -77,6 +86,8 @@ class RaftState:
         self.is_alone = False
         """Whether it is the only voter: it is a majority by itself."""
         self.read_members()
+        self.check_remaining: Callable[[Sequence[str]], None] = lambda voters: None
+        """Gets the voters that a removal or a demotion would leave, and raises to refuse it."""
 
         self.ticks = 0
         # Ticks since the last message of a leader. Starting at 0 protects, for one election timeout, a lease that this
@@ -86,6 +97,11 @@ class RaftState:
         self.election_elapsed = 0
         self.election_timeout = 0
         self.votes: dict[str, bool] = {}
+        self.candidacy: Candidacy | None = None
+        self.votes_cast = 0
+        """In how many terms this server has voted since it last knew a leader."""
+        self.unsaved_votes = 0
+        """How many saves of a new term or vote wait for the disk. The driver counts them; safety does not need it."""
         self.reset_election_timer()
 
         # As leader. See on_append.py, on_read.py, on_config.py.
@@ -169,7 +185,7 @@ class RaftState:
     def progress(self) -> dict[str, Progress]:
         """The leader's view of the other servers; empty if this server is not the leader. Do not keep or change it.
 
-        ``ticks - last_contact`` is the time since a server's last reply, in ticks.
+        ``ticks - last_contact`` is the time since the last contact with a server, in ticks.
         """
         return dict(self.peers)
 
@@ -189,6 +205,17 @@ class RaftState:
             return False
         start = self.rounds.confirmed_tick
         return start is not None and self.ticks - start < self.config.lease_ticks
+
+    def is_confirmed(self) -> bool:
+        """Whether a quorum has confirmed this leader recently enough for a lease, even if it has given that up."""
+        if self.role is not LEADER or self.log.commit < self.noop_index:
+            return False
+        start = self.rounds.confirmed_tick
+        return self.is_alone or (start is not None and self.ticks - start < self.config.lease_ticks)
+
+    def is_in_contact(self, peer: Progress) -> bool:
+        """Whether this leader has heard from a follower within an election timeout."""
+        return self.ticks - peer.last_contact < self.config.election_ticks
 
     def snapshot_meta(self, index: int) -> SnapshotMeta:
         """The metadata for a snapshot of the state machine at an applied index."""
@@ -217,6 +244,10 @@ class RaftState:
     def set_leader(self, leader: str) -> None:
         if leader != self.leader_id:
             self.leader_id = leader
+            if leader:
+                if self.election_timeout >= 2 * self.config.election_ticks:
+                    self.reset_election_timer()  # the next failover must not inherit the length of a slow election
+                self.candidacy, self.votes_cast = None, 0
             for context in self.follower_reads.take_all():
                 self.answer_read("", context, 0)
 
@@ -225,6 +256,7 @@ class RaftState:
         if term > self.term:
             self.term = term
             self.vote = ""
+            self.candidacy = None
         if self.role is LEADER:
             self._clear_leader_state()
         self.role = RaftRole.FOLLOWER

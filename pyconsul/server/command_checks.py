@@ -15,9 +15,13 @@ from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.state_stream import decode_rows
 from pyconsul.state.store import CHECK_CHANGES, HISTORY, SERVICE_LOSSES, Store
 from pyconsul.state.table import Part
+from pyconsul.storage.segment import MAX_PAYLOAD_BYTES
 
 KEY_WRITES = frozenset({c.KVSet, c.KVCas, c.KVLock, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree})
 """The commands that need no checks: their fields are bytes, strings and numbers that the API has parsed."""
+
+COMMAND_BYTES_MAX = MAX_PAYLOAD_BYTES - 1024
+"""Leaves room for the message that carries the entry to a follower."""
 
 RESTORED_INDEX_MAX = 2**63 - 1
 """Later indexes count on from that of a restored snapshot, and must fit into 64 bits."""
@@ -37,6 +41,8 @@ def as_logged(data: bytes) -> Any:
     The leader must apply the result, as its followers do: the object that was encoded may differ from it, by an integer
     for a float or a tuple for a list, or share a dict that changes later.
     """
+    if len(data) > COMMAND_BYTES_MAX:
+        raise _refused(f"with {len(data)} bytes it is too large for an entry of the Raft log")
     try:
         command = c.decode(data)
     except DecodeError as error:

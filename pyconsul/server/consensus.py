@@ -109,9 +109,10 @@ class Consensus:
         return [server.address for server in self.raft.core.configuration.servers]
 
     def read_now(self, mode: ReadMode) -> ReadMeta | None:
-        if mode is DEFAULT or (mode is CONSISTENT and self.raft.core.is_alone):
-            return self._default_meta if self.raft.lease_is_valid else None
-        if mode is STALE and self.raft.heard_from_leader and not self.raft.out_of_service:
+        raft = self.raft
+        if mode is DEFAULT or (mode is CONSISTENT and raft.core.is_alone):
+            return self._default_meta if raft.lease_is_valid else None
+        if mode is STALE and raft.heard_from_leader and raft.has_state and not raft.out_of_service:
             return self._stale_meta()
         return None
 
@@ -142,6 +143,11 @@ class Consensus:
         if self.raft.out_of_service:
             raise self.health.error()
         return self.raft.machine.store
+
+    def check_has_state(self) -> None:
+        """Raises NoLeaderError while this server has joined a cluster, and has not received its state."""
+        if self.raft.heard_from_leader and not self.raft.has_state:
+            raise self.health.error()
 
     def confirmed_meta(self) -> ReadMeta:
         """The metadata of a read that was just confirmed by a quorum."""
@@ -202,7 +208,7 @@ class Consensus:
         async def here() -> Session | None:
             return await result_of(lambda done: self.renew_here(session_id, done))
 
-        return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here, repeatable=True)
+        return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here)
 
     def renew_here(self, session_id: str, done: Callable[[Session | PyconsulError | None], None]) -> None:
         """Renews a session at this server. Fails with NotLeaderError if it is not the leader.
@@ -229,18 +235,12 @@ class Consensus:
         rows, index = await (here() if stale else self.at_leader(rpc_methods.RAFT_CONFIGURATION, None, here))
         return [RaftPeer(*row) for row in rows], index
 
-    async def at_leader(
-        self,
-        method: Method[A, T],
-        argument: A,
-        here: Callable[[], Awaitable[T]],
-        repeatable: bool = False,
-    ) -> T:
+    async def at_leader(self, method: Method[A, T], argument: A, here: Callable[[], Awaitable[T]]) -> T:
         """Runs ``here()`` if this server is the leader; otherwise forwards the request to the leader.
 
         ``here`` raises NotLeaderError if it did nothing because leadership was lost; then the next leader is tried.
         Raises the leader's errors, NoLeaderError after the hold timeout, and RpcError if the connection to the leader
-        was lost, unless the request is ``repeatable``.
+        was lost, unless the method is ``repeatable``.
         """
         deadline, refusals = self.held_requests.deadline(), 0
         while True:
@@ -251,7 +251,7 @@ class Consensus:
                 if address:
                     return await self._call(address, method, argument)
             except RpcError as error:
-                if error.sent and not repeatable:
+                if error.sent and not method.repeatable:
                     raise
             except LeaderRateLimitError:
                 refusals += 1
@@ -405,7 +405,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             except NotYetError as error:
                 asyncio.get_running_loop().call_soon(self._done, error)
                 return
-        consensus.pool.client(address).call(rpc_methods.APPLY, data, self._forwarded)
+        consensus.pool.client(address, len(data)).call(rpc_methods.APPLY, data, self._forwarded)
 
     def _proposed(self, result: R | PyconsulError) -> None:
         """Called with the result if this server is the leader."""

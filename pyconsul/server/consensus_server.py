@@ -49,6 +49,7 @@ from pyconsul.server.secondary.own_data_duties import SECONDARY, is_founding
 from pyconsul.server.secondary.primary import Primary
 from pyconsul.server.secondary.replication import SecondaryReplication
 from pyconsul.server.tags import ServerInfo
+from pyconsul.server.verification.dispute import Dispute
 from pyconsul.server.verification.repair import Repair
 from pyconsul.server.verification.verifier import Verifier
 from pyconsul.state.effects import RestoreAborted, StateReplaced
@@ -102,6 +103,8 @@ class ConsensusServer:
         self._peer_health: PeerHealth
         self._sick_leader: SickLeader
         self._kept_own_data = False
+        self._paused_ttls: tuple[int, dict[str, float]] = 0, {}
+        """The term for which this leader stands, and its sessions' times. If it wins, nobody else has renewed them."""
         self._tasks = Tasks(lambda error: self.raft.fail(error))
 
     # Lifecycle
@@ -138,7 +141,10 @@ class ConsensusServer:
             raft, self.health, self._expiry, pool, clock, self._random, config.rpc_hold_seconds, self._describe_peer
         )
         self._peer_health = peers = PeerHealth(raft, self.health, pool, consensus.format_gate.format_of, clock, logger)
-        self._sick_leader = SickLeader(raft, self.health, peers, config.data_dir, clock, self._tasks, self._raft_logger)
+        self._sick_leader = SickLeader(
+            raft, self.health, peers, lambda: self._expiry.restarted_until, config.data_dir, clock, self._tasks,
+            self._raft_logger,
+        )  # fmt: skip
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (
             CertificateAuthority(*ca_arguments)
@@ -165,17 +171,22 @@ class ConsensusServer:
         peers.autopilot_state = self.duties.last_autopilot_state
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
-        raft.on_tick = self.health.tick
+        raft.on_tick = self._raft_ticked
         handlers = ConsensusHandlers(consensus, self._expiry)
         for part in (handlers, self.operators, self.verifier, self.ca, peers):
             part.register(self.connections.rpc)
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
         files = QuarantineFiles(self._storage.path, self._storage.files)
-        repair = Repair(self.raft, self.snapshots, files, self.connections.pool, self._clock, self._tasks, logger)
-        repair.on_service, repair.healthy_voters = self._service_changed, self._peer_health.healthy_voters
+        config, pool, peers = self.config, self.connections.pool, self._peer_health
+        dispute = Dispute(files, pool, logger)
+        await dispute.open(config.node_id, config.node_name)
+        repair = Repair(self.raft, self.snapshots, files, dispute, pool, self._clock, self._tasks, logger)
+        repair.on_service, repair.healthy_voters = self._service_changed, peers.healthy_voters
         await repair.open()
-        return Verifier(self.consensus, repair, self.config.raft_verification, self._clock, logger)
+        return Verifier(
+            self.consensus, repair, dispute, peers.is_in_service, config.raft_verification, self._clock, logger
+        )
 
     async def start(self, discover: Discover | None = None) -> None:
         """Opens the server port and starts consensus. Raises ConfigError if the port is not available."""
@@ -255,11 +266,17 @@ class ConsensusServer:
             self.health.notify()  # the leader may have been unknown to gossip
             self.bootstrap.check()
 
+    def _raft_ticked(self) -> None:
+        self.health.tick()
+        self._sick_leader.tick()
+
     def _role_changed(self, soft: SoftState) -> None:
         core = self.raft.core
         log_role(soft.role, soft.leader, core.term, self.connections.own_address, self._raft_logger)
         if soft.role is not RaftRole.LEADER and self._expiry.active:
             self._logger.info("cluster leadership lost")
+            if soft.role is RaftRole.CANDIDATE:
+                self._paused_ttls = core.term, self._expiry.session_times()
             self.duties.end()
         self._leader_changes.changed(soft.leader)
         self.consensus.format_gate.refresh()
@@ -301,6 +318,9 @@ class ConsensusServer:
         if raft.leads_and_caught_up and not self._expiry.active:
             readers.refresh()
             self.duties.begin()
+            (term, remaining), self._paused_ttls = self._paused_ttls, (0, {})
+            if term == raft.core.term:
+                self._expiry.timers.resume(remaining, self._clock.monotonic())
         self.duties.restart_if_primary_changed()
 
     async def _tick_loop(self) -> None:

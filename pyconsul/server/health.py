@@ -52,11 +52,12 @@ STALLED_TICKS = 40
 
 STARVED_TICKS, STARVED_SHARE = 30, 0.05
 """A server is starved when it has missed so many more ticks than it has run, while it had at most this share of a
-processor. A busy one has more. One gap counts for at most a third, so that a pause is no starvation.
+processor. A busy one has more. One gap counts for at most a third, so that a pause is no starvation. Gaps that cost no
+heartbeat do not count: an idle server on a crowded host uses little of the time that it could have.
 """
 
 RECOVERY_TICKS = 60
-"""A problem that has a threshold lasts until the server has stayed below half of that for this long."""
+"""A problem that has a threshold lasts until the server has stayed below that for this long."""
 
 UNKNOWN_AGE_SECONDS = 365 * 86400.0
 """The staleness of a server that has not been up to date since its start. DNS allows more by default."""
@@ -68,6 +69,7 @@ REASONS = {
     DISK_STALLED: "this server's disk is stalled: writes to the log take seconds",
     STARVED: "this server gets almost no processor time",
 }
+NO_STATE = "this server has not received the cluster's state yet"
 NO_DESCRIPTORS = "this server has no file descriptor left for its log"
 WARNINGS = {
     BEHIND: "this server is behind the leader, and forwards requests to it",
@@ -84,7 +86,7 @@ CUT_OFF = "still no leader: blocking queries and streams end unless they allow s
 
 
 class Threshold:
-    """Hysteresis: it is exceeded when a delay reaches ``limit``, and until delays have been short for a while."""
+    """Hysteresis: it is exceeded when a delay reaches ``limit``, and until delays have been shorter for a while."""
 
     __slots__ = ("_good_ticks", "_limit", "is_exceeded")
 
@@ -94,7 +96,7 @@ class Threshold:
         self._good_ticks = 0
 
     def tick(self, delay: int) -> None:
-        self._good_ticks = 0 if 2 * delay >= self._limit else self._good_ticks + 1
+        self._good_ticks = 0 if delay >= self._limit else self._good_ticks + 1
         self.is_exceeded = delay >= self._limit or (self.is_exceeded and self._good_ticks < RECOVERY_TICKS)
 
 
@@ -161,6 +163,11 @@ class ServerHealth:
             return now - self._current_at
         return 0.0 if raft.is_leader else now - raft.last_contact
 
+    @property
+    def saving_ticks(self) -> int:
+        """For how long the disk has had work without completing a save."""
+        return self._ticks - self._save_tick
+
     def error(self) -> NoLeaderError:
         """The error for a request that was not served. Clients retry by its first words, so the cause follows them."""
         raft, error = self._raft, NoLeaderError()
@@ -169,6 +176,8 @@ class ServerHealth:
             return NoLeaderError(f"{error}: {raft.out_of_service}")
         if problem is not None and problem.kind != NO_LEADER:
             return NoLeaderError(f"{error}: {problem.reason}")
+        if raft.heard_from_leader and not raft.has_state:
+            return NoLeaderError(f"{error}: {NO_STATE}")
         if raft.core.leader_id and not raft.is_leader:
             return NoLeaderError(f"{error}: the leader does not answer this server")
         return error
@@ -182,12 +191,12 @@ class ServerHealth:
             self._contact, self._contact_tick = raft.last_contact, now
         if raft.saves_done != self._saves_done or raft.saves_done == raft.saves_begun or raft.disk_full:
             self._saves_done, self._save_tick = raft.saves_done, now
-        self._stalled.tick(now - self._save_tick)
+        self._stalled.tick(self.saving_ticks)
         self._starved.tick(self._count_missed_ticks())
         catches_up = raft.reads.are_behind or raft.last_large_part == raft.last_contact
         self._far_behind.tick(now - self._confirmed_tick if catches_up else 0)
         if raft.is_leader:
-            self._confirmed(now, raft.last_contact, raft.leads_and_caught_up and raft.core.has_lease())
+            self._confirmed(now, raft.last_contact, raft.leads_and_caught_up and raft.core.is_confirmed())
         elif raft.core.leader_id:
             if self._unconfirmed_tick is None:
                 self._behind.tick(0)
@@ -246,7 +255,7 @@ class ServerHealth:
         (began, cpu_began), (now, cpu) = self._last_tick, (self._clock.monotonic(), self._clock.cpu())
         self._last_tick = now, cpu
         missed = round((now - began) / self._raft.tick_seconds) - 1
-        is_starved = missed > 0 and cpu - cpu_began <= STARVED_SHARE * (now - began)
+        is_starved = missed >= HEARTBEAT_TICKS and cpu - cpu_began <= STARVED_SHARE * (now - began)
         change = min(missed, STARVED_TICKS // 3) if is_starved else -1
         self._missed_ticks = max(0, min(STARVED_TICKS, self._missed_ticks + change))
         return self._missed_ticks

@@ -114,7 +114,7 @@ class Operators:
         return await self._verifier.verify()
 
     def last_verification(self) -> Verification | None:
-        return None if self._verifier.last is None else self._verifier.last.verification
+        return self._verifier.verification
 
     # RPC handlers
 

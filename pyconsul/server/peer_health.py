@@ -13,7 +13,16 @@ from contextlib import suppress
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary
-from pyconsul.model.server_health import BEHIND, DISK_FULL, NO_LEADER, STARVED, HealthReport, Problem
+from pyconsul.model.server_health import (
+    BEHIND,
+    DISK_FULL,
+    NO_LEADER,
+    OUT_OF_SERVICE,
+    SLOWNESS,
+    STARVED,
+    HealthReport,
+    Problem,
+)
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.raft.progress import Progress
@@ -117,27 +126,38 @@ class PeerHealth:
         }
         return {id_: problems for id_, problems in found.items() if problems}
 
-    def healthy_voters(self, only: str = "") -> list[Progress]:
-        """The other voters that are in contact and have reported no problem, those with the longest log first.
+    def kinds_of(self, server_id: str) -> set[str]:
+        """The kinds of a server's ``problems``."""
+        return {each.kind for each in self.problems().get(server_id, ())}
 
-        ``only``: instead, those that have reported this kind of problem and no other.
-        """
-        problems, voters, wanted = self.problems(), self._raft.core.voters, [only] if only else []
-        healthy = [
+    def healthy_voters(self) -> list[Progress]:
+        """Those of the ``successors`` that have reported no problem."""
+        return [peer for peer in self.successors() if not self.kinds_of(peer.id)]
+
+    def is_in_service(self, server_id: str) -> bool | None:
+        """Whether another server is free of a quarantine. None while it has not told this leader."""
+        report = self._reports.get(server_id)
+        if report is None or (report.reads is not None and report.reads.reason == LATE):
+            return True if self._format_of(server_id) < EXCHANGE_HEALTH.since else None
+        return report.reads is None or report.reads.kind != OUT_OF_SERVICE
+
+    def successors(self) -> list[Progress]:
+        """The other voters that could lead, even if slowly: healthy ones first, then those with the longest log."""
+        problems, voters = self.problems(), self._raft.core.voters
+        able = [
             peer
             for peer in self._in_contact().values()
-            if peer.id in voters and [each.kind for each in problems.get(peer.id, ())] == wanted
+            if peer.id in voters and all(each.kind in SLOWNESS for each in problems.get(peer.id, ()))
         ]
-        return sorted(healthy, key=lambda peer: (-peer.match, -peer.last_contact))
+        return sorted(able, key=lambda peer: (peer.id in problems, -peer.match, -peer.last_contact))
 
     def successor(self) -> str | None:
-        """The best target for a transfer of leadership. None if no voter is healthy; then Raft chooses."""
-        return next((peer.id for peer in self.healthy_voters()), None)
+        """The best target for a transfer of leadership. None if no voter could lead; then Raft chooses."""
+        return next((peer.id for peer in self.successors()), None)
 
     def _in_contact(self) -> dict[str, Progress]:
         core = self._raft.core
-        peers = core.progress()
-        return {id_: peer for id_, peer in peers.items() if core.ticks - peer.last_contact < core.config.election_ticks}
+        return {id_: peer for id_, peer in core.progress().items() if core.is_in_contact(peer)}
 
     async def _ask(self, server: Server) -> bool:
         client, began = self._pool.client(server.address), self._clock.monotonic()

@@ -17,8 +17,10 @@ from pyconsul.server import rpc_methods
 if TYPE_CHECKING:  # client agents do not load it
     from pyconsul.server.consensus_server import ConsensusServer
 
-CONFIRM_SECONDS_MAX = 0.5
-"""For the leader's confirmation. Kubernetes gives a probe one second by default."""
+CONFIRM_SECONDS_MAX = 0.7
+"""For the leader's confirmation: two round trips of 300 ms. Kubernetes gives a probe one second by default."""
+DIAL_ROUND_TRIPS = 4
+"""What a new connection to the leader may take besides."""
 STALLED_SECONDS = 5.0
 
 NO_LEADER = "There is no leader."
@@ -42,8 +44,7 @@ async def why_not_ready(server: ConsensusServer, node: str) -> str:
     if reason := _known_reason(server):
         return reason
     try:
-        async with asyncio.timeout(CONFIRM_SECONDS_MAX):
-            reason = await _ask_leader(server)
+        reason = await _ask_leader(server)
     except (TimeoutError, PyconsulError):
         reason = _unconfirmed(server)
     return _known_reason(server) or reason or _missing_state(server, node)
@@ -76,16 +77,19 @@ def _behind(server: ConsensusServer) -> str:
 
 
 async def _ask_leader(server: ConsensusServer) -> str:
-    """Does what a consistent read does. A follower then tries the connection by which it forwards writes."""
-    consensus = server.consensus
-    confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-    server.raft.read_index(lambda result: None if confirmed.done() else confirmed.set_result(result), lease=False)
-    if not await confirmed:
-        return _unconfirmed(server)
+    """The leader asks a quorum. A follower does a default read, and tries the connection that forwards its writes."""
+    consensus, loop = server.consensus, asyncio.get_running_loop()
+    confirmed: asyncio.Future[bool] = loop.create_future()
+    began, lease = loop.time(), not consensus.is_leader
+    server.raft.read_index(lambda result: None if confirmed.done() else confirmed.set_result(result), lease)
+    async with asyncio.timeout(CONFIRM_SECONDS_MAX):
+        if not await confirmed:
+            return _unconfirmed(server)
     address = consensus.leader_address()
     if consensus.is_leader or not address:
         return ""
-    has_space = await consensus.pool.client(address).invoke(rpc_methods.HAS_DISK_SPACE, None, CONFIRM_SECONDS_MAX)
+    seconds_max = CONFIRM_SECONDS_MAX + DIAL_ROUND_TRIPS * (loop.time() - began)
+    has_space = await consensus.pool.client(address).invoke(rpc_methods.HAS_DISK_SPACE, None, seconds_max)
     return "" if has_space else LEADER_DISK_FULL
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Literal
@@ -26,10 +27,11 @@ from pyconsul.model.ca import Certificate
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.server_health import HealthReport
 from pyconsul.model.session import Session
+from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
-from pyconsul.net.rpc_client import LegacyAdapter, RpcClient
+from pyconsul.net.rpc_client import LARGE_CALL_BYTES, LegacyAdapter, RpcClient
 from pyconsul.peer_errors import FORWARDED_PREFIX, error_with_text
 
 
@@ -43,7 +45,7 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
 APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 """Argument: an encoded command. Result: its result (state/fsm/commands.py)."""
 
-RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1)
+RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
 """Argument: the session's id."""
 
 STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
@@ -136,8 +138,16 @@ def rpc_error(error: RpcError) -> RpcError:
     return RpcError(prefix + str(error), error.sent)
 
 
+BULK_SECONDS = 1.5
+"""A call holds up all later ones, at each hop. If it does so for longer, a dial costs less, even on a long link."""
+THIN_BYTES_PER_SECOND = 125_000
+"""The speed that is assumed until a large call has been timed."""
+BULK_RETRY_SECONDS = 60.0
+BULK_IDLE_SECONDS = 1.0
+
+
 class RpcPool:
-    """One RPC client for each server address. ``older``: as for ``RpcClient``."""
+    """One RPC client for each server address, and a second one for slow calls. ``older``: as for ``RpcClient``."""
 
     def __init__(
         self, dialer: Dialer | None = None, older: Mapping[int, Callable[[RpcClient], LegacyAdapter]] | None = None
@@ -145,37 +155,68 @@ class RpcPool:
         self._dialler = dialer or Dialer()
         self._older = older
         self._clients: dict[str, RpcClient] = {}
+        self._bulk_clients: dict[str, RpcClient] = {}
+        self._seconds_per_byte = 1 / THIN_BYTES_PER_SECOND
 
-    def client(self, address: str) -> RpcClient:
-        client = self._clients.get(address)
-        if client is None:
-            client = self._clients[address] = RpcClient(address, self._dialler, older=self._older)
-            client.on_redial = partial(self._replace, client)
+    def client(self, address: str, size: int = 0) -> RpcClient:
+        """For a call of ``size`` bytes. A server that has lately refused a second connection gets all on the first."""
+        client = self._clients.get(address) or self._add(self._clients, address)
+        if size > LARGE_CALL_BYTES and size * self._seconds_per_byte > BULK_SECONDS:
+            if (bulk := self._bulk_clients.get(address)) is None:
+                bulk = self._add(self._bulk_clients, address)
+                self._close_when_idle(bulk, 0)
+            if not bulk.dial_has_failed:
+                return bulk
         return client
 
-    def _replace(self, client: RpcClient) -> None:
+    def _close_when_idle(self, bulk: RpcClient, last_number: int) -> None:
+        """A server limits the connections from one address, which agents behind a NAT share."""
+        if bulk.waiting or bulk.fetching or bulk.next_number != last_number:
+            asyncio.get_running_loop().call_later(BULK_IDLE_SECONDS, self._close_when_idle, bulk, bulk.next_number)
+        elif bulk.dial_has_failed:
+            asyncio.get_running_loop().call_later(BULK_RETRY_SECONDS, self._replace, self._bulk_clients, bulk)
+        else:
+            self._replace(self._bulk_clients, bulk)
+
+    def connections(self, address: str) -> list[FrameConnection]:
+        clients = self._clients.get(address), self._bulk_clients.get(address)
+        return [each.connection for each in clients if each is not None and each.connection is not None]
+
+    def _add(self, clients: dict[str, RpcClient], address: str) -> RpcClient:
+        client = clients[address] = RpcClient(address, self._dialler, older=self._older)
+        client.on_redial = partial(self._replace, clients, client)
+        client.on_large_call = self._note_speed
+        return client
+
+    def _note_speed(self, size: int, seconds: float) -> None:
+        self._seconds_per_byte = seconds / size
+
+    @staticmethod
+    def _replace(clients: dict[str, RpcClient], client: RpcClient) -> None:
         """Later requests get a new connection. The old one is drained."""
-        if self._clients.get(client.address) is client:
-            del self._clients[client.address]
+        if clients.get(client.address) is client:
+            del clients[client.address]
         client.finish()
 
     def keep_only(self, address: str) -> None:
         """Closes all other connections. Requests in progress on them fail with RpcError."""
-        for other in [each for each in self._clients if each != address]:
-            self._clients.pop(other).close("the leader has changed")
+        for other in self._clients | self._bulk_clients:
+            if other != address:
+                self.drop(other, "the leader has changed")
 
     def drop(self, address: str, reason: str = "closed") -> None:
-        """Closes the connection to a dead server. Requests in progress on it fail with RpcError."""
-        client = self._clients.pop(address, None)
-        if client is not None:
-            client.close(reason)
+        """Closes the connections to a dead server. Requests in progress on them fail with RpcError."""
+        for client in self._clients.pop(address, None), self._bulk_clients.pop(address, None):
+            if client is not None:
+                client.close(reason)
 
     def redial(self) -> None:
         """Replaces all connections."""
-        for client in list(self._clients.values()):
-            self._replace(client)
+        for client in [*self._clients.values(), *self._bulk_clients.values()]:
+            client.on_redial()
 
     def close(self) -> None:
-        for client in self._clients.values():
-            client.close()
-        self._clients.clear()
+        for clients in self._clients, self._bulk_clients:
+            for client in clients.values():
+                client.close()
+            clients.clear()

@@ -58,7 +58,10 @@ def forwarded_secret(resolver: Resolver, secret: str) -> str:
 
 
 class TokenResolver:
-    """A ``Resolver``. ``default``: whether the default policy is allow."""
+    """A ``Resolver``. ``default``: whether the default policy is allow.
+
+    ``check_has_state``: raises while the store cannot tell which secrets are valid.
+    """
 
     prefetch: Prefetch | None = None
 
@@ -70,7 +73,9 @@ class TokenResolver:
         *,
         default: bool,
         metrics: Metrics | None = None,
+        check_has_state: Callable[[], None] | None = None,
     ) -> None:
+        self._check_has_state = check_has_state
         self._store = store
         self._now = clock.wall
         self._monotonic = clock.monotonic
@@ -118,6 +123,8 @@ class TokenResolver:
         """
         if secret in _RESERVED:
             raise CallerError("Cannot resolve root ACL", 500)
+        if secret and self._check_has_state is not None:
+            self._check_has_state()
         acl = self._store().acl
         token = acl.tokens.get(secret or ANONYMOUS_SECRET)
         if token is None:

@@ -29,6 +29,9 @@ POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES = (
 )  # fmt: skip
 """The names of the tables, for watches and ``index``."""
 
+LINKED_TABLES = {TOKENS: (ROLES, POLICIES), ROLES: (POLICIES,)}
+"""The tables that a table's records link to. Reads show the current names of the targets, and omit deleted ones."""
+
 BOOTSTRAP = "acl-token-bootstrap"
 _EXPIRY_STEP_NS = 60 * SECOND
 
@@ -43,6 +46,8 @@ class AclTables:
         self._watches = watches
         self._index_table = index_table
         self.pins_repeated_links = True
+        self._read_indexes: dict[str, tuple[list[int], int]] = {}
+        """Caches ``read_index`` by table, with the indexes of the tables that it was derived from."""
         self.policies: Table[str, Policy] = Table(journal, Policy, _id, name=_name)
         self.roles: Table[str, Role] = Table(journal, Role, _id, name=_name, policy=lambda role: role.policies)
         self.tokens: Table[str, Token] = Table(
@@ -70,6 +75,18 @@ class AclTables:
     def index(self, table: str) -> int:
         """The index of the last change of a table; at least 1."""
         return self._index_table.get(table) or 1
+
+    def read_index(self, table: str) -> int:
+        """The index of reads of a table: that of its last change, or of the last change of what it links to."""
+        indexes = [self.index(name) for name in (table, *LINKED_TABLES.get(table, ()))]
+        if indexes[0] == max(indexes):
+            return indexes[0]
+        cached = self._read_indexes.get(table)
+        if cached is None or cached[0] != indexes:
+            roles = self.tokens.values_in("role") if table == TOKENS else []
+            linked = self._links_index(roles, self.tables[table].values_in("policy"))
+            cached = self._read_indexes[table] = indexes, max(indexes[0], linked)
+        return cached[1]
 
     @property
     def bootstrap_index(self) -> int:
@@ -103,9 +120,13 @@ class AclTables:
         token = self.tokens.get(secret or ANONYMOUS_SECRET)
         if token is None:
             return self.index(TOKENS)
-        policies = [*token.policies, *(key for role in _existing(self.roles, token.roles) for key in role.policies)]
-        index = token.modify_index
-        for name, keys in ((ROLES, token.roles), (POLICIES, policies)):
+        return max(token.modify_index, self._links_index(token.roles, token.policies))
+
+    def _links_index(self, roles: list[str], policies: list[str]) -> int:
+        """An index since which these roles, their policies and these policies are unchanged, or deleted."""
+        policies = [*policies, *(key for role in _existing(self.roles, roles) for key in role.policies)]
+        index = 0
+        for name, keys in ((ROLES, roles), (POLICIES, policies)):
             for record in map(self.tables[name].get, keys):
                 index = max(index, self.index(name) if record is None else record.modify_index)
         return index

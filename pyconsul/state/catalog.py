@@ -9,11 +9,11 @@ from __future__ import annotations
 import re
 from collections.abc import Hashable, Iterable
 from functools import partial
-from ipaddress import ip_address
 from typing import TypeVar
 
 import msgspec
 
+from pyconsul.codec.ip import parse_ip
 from pyconsul.model.catalog import Check, Coordinate, Health, Node, Service
 from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.changed_rows import ChangedRows
@@ -48,6 +48,11 @@ def _connect_values(service: Service) -> Iterable[Hashable]:
     return () if name is None else (name,)
 
 
+def may_be_node_id(text: str) -> bool:
+    """Whether the text can be the ID of a node, or a prefix of one."""
+    return _ID_PREFIX.fullmatch(text.lower()) is not None
+
+
 def _id_digits(node_id: str) -> str:
     return node_id.lower().replace("-", "")
 
@@ -56,7 +61,7 @@ def _canonical_address(host: str) -> str:
     """The address in lower case; an IPv6 address in its canonical, shortest form."""
     if ":" in host:
         try:
-            return str(ip_address(host))
+            return str(parse_ip(host))
         except ValueError:
             pass  # not an IP address
     return host.lower()
@@ -140,10 +145,9 @@ class Catalog:
         node = self.node(text) or self.node_by_id(text)
         if node is not None:
             return node
-        lower = text.lower()
-        digits = _id_digits(lower)
+        digits = _id_digits(text)
         digits = digits[: len(digits) & ~1]
-        if not digits or not _ID_PREFIX.fullmatch(lower):
+        if not digits or not may_be_node_id(text):
             return None
         found = [node for node in self.node_table.values() if node.id and _id_digits(node.id).startswith(digits)]
         return found[0] if len(found) == 1 else None
@@ -298,6 +302,8 @@ class Catalog:
     def node_changed(self, node: str, index: int) -> None:
         self.changed_rows.add(index, (NODES, node, "", ""))
         self.row_changed(NODES, index, node)
+        for check in self.checks_of_node(node):
+            self._watches.touch("nodes_of_checks", check.service_name.lower())
 
     def node_case_changes(self, node: str, index: int) -> None:
         """Call before the row is written. ACL rules tell cases apart, so other tokens may read the node's rows then."""

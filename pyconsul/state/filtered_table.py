@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import TypeVar
 
-from pyconsul.state.table import Table
+from pyconsul.state.table import Rows, Table
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
@@ -34,6 +34,9 @@ class FilteredTable(Table[K, V]):
 
     def unsorted_values(self) -> list[V]:
         return self._filtered(self._table.unsorted_values())
+
+    def freeze(self) -> Rows:
+        return self.values()
 
     def range(self, low: K, high: K) -> Iterator[V]:
         return iter(self._filtered(self._table.range(low, high)))

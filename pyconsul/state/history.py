@@ -17,7 +17,6 @@ from pyconsul.model.kv import KVEntry
 from pyconsul.state import history_rows
 from pyconsul.state.history_pages import (
     PAGE_BYTES,
-    VALUE_MAX,
     DeletedTree,
     HistorySegment,
     Page,
@@ -51,8 +50,6 @@ PAGES_AT_ONCE = 4
 """Pages that are compressed or purged in one step, one to three milliseconds each."""
 SKIPPED_AT_ONCE = 500
 """Pages whose summary a sweep looks at in one step."""
-COALESCED_KEYS_MAX = 16_384
-"""The keys for which ``keeps`` knows exactly which values were coalesced away."""
 
 
 class TreeDelete:
@@ -110,10 +107,6 @@ class History:
         """The current command has added to ``pages``."""
         self._closed_bytes = 0
         self._open_bytes = 0
-        self._coalesced: dict[bytes, int] = {}
-        """By key, the modify index of the last value that was coalesced away; the newest last. It is not saved."""
-        self._coalesced_up_to = 0
-        """The same for all keys that had to leave ``_coalesced``."""
 
     @property
     def size(self) -> int:
@@ -130,19 +123,6 @@ class History:
         self.clear()
         self.on, self.since, self.since_at, self.now = True, index, at, at
         self.exclude(index, at, excluded)
-
-    def keeps(self, entry: KVEntry) -> bool:
-        """Whether it is certain to have the value of an entry that was written since ``load``, and replaced since.
-
-        It reads no page, so that a resuming stream can ask it about every change that it replays.
-        """
-        key, index = entry.key, entry.modify_index
-        return (
-            self.on
-            and len(entry.value) <= VALUE_MAX
-            and index > max(self.since, self.forgotten_up_to, self._coalesced.get(key, self._coalesced_up_to))
-            and not any(index <= gap.up_to and key.startswith(gap.prefix) for gap in self.gaps)
-        )
 
     # Changes
 
@@ -173,7 +153,6 @@ class History:
             if last is not None:
                 if last.index == index:  # a transaction has changed it twice
                     last.gone = new is None
-                    self._note_coalesced(old)
                     continue
                 is_rapid = -self.rewind_ms_max < at - last.at < QUICK_MS
                 if (
@@ -187,7 +166,6 @@ class History:
                     last.by = by
                     last.count += 1
                     last.gone = new is None
-                    self._note_coalesced(old)
                     if new is None and last.size < 0 and last.pace == LOCK_PACE:
                         self._remove_open(last)  # a lock key that was created and deleted again
                     continue
@@ -197,15 +175,6 @@ class History:
         if self._is_sealed:
             self._is_sealed = False
             self._pack()
-
-    def _note_coalesced(self, old: KVEntry | None) -> None:
-        if old is not None and old.value:
-            coalesced = self._coalesced
-            coalesced.pop(old.key, None)
-            coalesced[old.key] = old.modify_index
-            if len(coalesced) > COALESCED_KEYS_MAX:
-                oldest = list(islice(coalesced, len(coalesced) // 4))
-                self._coalesced_up_to = max(self._coalesced_up_to, *map(coalesced.pop, oldest))
 
     def _add(self, key: bytes, last: Change | None, change: Change) -> None:
         if last is not None:

@@ -25,6 +25,7 @@ Entries = list[KVEntry]
 Names = list[bytes]
 KeySet = set[bytes]
 _modify_index = attrgetter("modify_index")
+_NO_INDEX = 2**64
 
 
 class KVTable:
@@ -45,6 +46,8 @@ class KVTable:
         self._held: dict[str, set[bytes]] = {}
         self._removed: deque[Slice[KVEntry]] = deque()
         self._index = 0
+        self._cleared_up_to = 0
+        """No delete of all keys, which leaves no tombstone, has a larger index. It is not saved."""
         self.tombstones = Tombstones(journal)
 
     # Reads
@@ -98,7 +101,11 @@ class KVTable:
         """The index for a list of this prefix, including deletes."""
         if not prefix:
             return self.index
-        return self.tombstones.largest_under(prefix, self._rows.newest_under(prefix)) or self.index
+        newest = self._rows.newest_under(prefix)
+        index = self.tombstones.largest_under(prefix, newest)
+        if index and not newest:  # the delete of a shorter prefix may have taken its last keys
+            return self.tombstones.largest_over(prefix, max(index, self._cleared_up_to))
+        return index or self.index
 
     # Writes
 
@@ -176,12 +183,14 @@ class KVTable:
             return 0
         self._touch(index)
         if self._journal.record:
-            self._journal.add(self._undo_tree, prefix, removed)
+            self._journal.add(self._undo_tree, self._cleared_up_to, removed)
         if self._history.on:
             self._history.note_removed(prefix, Slice(list(removed.blocks)))
         self._removed.append(removed)
         if prefix:
             self._add_tombstone(index, prefix)
+        else:
+            self._cleared_up_to = index
         self._watches.touch_tree(index, prefix, removed)
         return len(removed)
 
@@ -288,7 +297,8 @@ class KVTable:
     def _undo_held(self, session: str, held: KeySet) -> None:
         self._held.setdefault(session, set()).update(held)
 
-    def _undo_tree(self, _: object, removed: Slice[KVEntry]) -> None:
+    def _undo_tree(self, cleared_up_to: int, removed: Slice[KVEntry]) -> None:
+        self._cleared_up_to = cleared_up_to
         self._removed.pop()
         self._rows.restore(removed)
 
@@ -306,9 +316,12 @@ class KVTable:
         self._rows = SortedMap(_modify_index, ((entry.key, entry) for entry in rows))
         self._held = {}
         self._removed.clear()
+        oldest = _NO_INDEX
         for entry in self._rows.under(b""):
+            oldest = entry.create_index if entry.create_index < oldest else oldest
             if entry.session:
                 self._hold(entry)
+        self._cleared_up_to = oldest  # that key would not have survived a later delete
 
     def extend(self, rows: Iterable[KVEntry]) -> None:
         for entry in rows:
@@ -328,7 +341,7 @@ class KVTable:
 
     @stored_index.setter
     def stored_index(self, index: int) -> None:
-        self._index = index
+        self._index, self._cleared_up_to = index, min(self._cleared_up_to, index)
 
     def dismantle(self) -> Iterator[None]:
         """Empties a table that is not needed any more, about a thousand entries per step."""

@@ -192,7 +192,7 @@ class Store:
     def freeze(self) -> Contents:
         """A consistent view of the state at ``applied_index``, unaffected by later changes.
 
-        Small tables are copied. Keys are a copy-on-write slice: copying a million would block the event loop.
+        Tables and keys are copy-on-write: copying a million rows would block the event loop.
         """
         rows = {kind: part.freeze() for kind, part in self.parts.items()}
         return Contents(self.applied_index, self.kv.stored_index, rows, self.format)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Any, Generic, Protocol, TypeVar
+from weakref import ref
 
 from sortedcontainers import SortedDict
 
@@ -38,6 +39,25 @@ class Part(Protocol):
         """Adds rows to a state that is being built, outside of transactions. Of tombstones, the oldest come first."""
 
 
+class FrozenTable(Generic[K, V]):
+    """The rows that a table had, sorted by key. Only the keys are copied: to look up all rows takes ten times as long.
+
+    ``replaced``: the table saves a row here before it first changes it, so any thread may iterate.
+    """
+
+    def __init__(self, rows: dict[K, V]) -> None:
+        self._rows = rows
+        self._keys = list(rows)
+        self.replaced: dict[K, V] = {}
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+    def __iter__(self) -> Iterator[Any]:
+        for key in self._keys:  # a generator keeps this object alive, and so the table goes on saving rows
+            yield self.replaced.get(key, self._rows.get(key))
+
+
 class Table(Generic[K, V]):
     """Rows sorted by primary key.
 
@@ -58,6 +78,7 @@ class Table(Generic[K, V]):
         self._index_functions = indexes
         self._rows: SortedDict[K, V] = SortedDict()
         self._indexes: dict[str, dict[Hashable, set[K]]] = {name: {} for name in indexes}
+        self._frozen: set[ref[FrozenTable[K, V]]] = set()
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -132,12 +153,14 @@ class Table(Generic[K, V]):
             self._set(key, old, None)
         return old
 
-    def freeze(self) -> list[V]:
-        return self.values()
+    def freeze(self) -> Rows:
+        frozen = FrozenTable(self._rows)
+        self._frozen.add(ref(frozen, self._frozen.discard))
+        return frozen
 
     def load(self, rows: Iterable[V]) -> None:
         invariant(not self._journal.record, "a table is loaded inside a transaction")
-        self._rows.clear()
+        self._rows, self._frozen = SortedDict(), set()  # frozen tables keep the old rows
         for index in self._indexes.values():
             index.clear()
         self.extend(rows)
@@ -151,6 +174,10 @@ class Table(Generic[K, V]):
         self._set(key, self._rows.get(key), old)
 
     def _set(self, key: K, old: V | None, new: V | None) -> None:
+        if self._frozen and old is not None:
+            for reference in self._frozen.copy():
+                if (frozen := reference()) is not None:
+                    frozen.replaced.setdefault(key, old)
         for name, function in self._index_functions.items():
             index = self._indexes[name]
             if old is not None:

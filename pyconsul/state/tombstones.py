@@ -12,6 +12,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from pyconsul.state.journal import Journal
 from pyconsul.state.sorted_map import SortedMap
 
+SEARCHED_BYTES_MAX = 1024
+"""``largest_over`` needs a lookup for each byte. For a longer name, it takes the newest of all tombstones."""
+
 
 class TombstoneView:
     """A consistent view of all tombstones: (name, index), newest first."""
@@ -75,6 +78,12 @@ class Tombstones:
         if self.newest <= above:
             return above
         return max(above, self._index_of.newest_under(prefix))
+
+    def largest_over(self, name: bytes, above: int) -> int:
+        """The largest index of the tombstones that are a prefix of the name, or ``above`` if that is larger."""
+        if self.newest <= above or len(name) > SEARCHED_BYTES_MAX:
+            return max(above, self.newest)
+        return max([above, *(self._index_of.get(name[:length]) or 0 for length in range(1, len(name)))])
 
     def index_at(self, count: int) -> int:
         """The index of the ``count``-th oldest tombstone; 0 if there are fewer."""

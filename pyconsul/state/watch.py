@@ -169,6 +169,10 @@ class Watches:
         """Fires when a check of the service's instances changes."""
         return self._topics.add(("checks", service.lower()), wake)
 
+    def nodes_of_checks(self, service: str, wake: Wake) -> Handle:
+        """Fires when a node that has a check of the service is written."""
+        return self._topics.add(("nodes_of_checks", service.lower()), wake)
+
     def service(self, name: str, wake: Wake) -> Handle:
         """Fires when the index for reads of this service changes (Catalog.service_index)."""
         return self._topics.add(("service", name.lower()), wake)

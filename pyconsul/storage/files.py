@@ -225,10 +225,11 @@ def _current_user() -> str:
         return f"user {number}"
 
 
-def replace_file(files: Files, guard: Guard, path: Path, data: bytes) -> None:
+def replace_file(files: Files, guard: Guard, path: Path, data: bytes, sync_dir: bool = True) -> None:
     """Replaces a file atomically through a temporary one, so that a crash leaves the old or the new content.
 
     Creates the directory if necessary. Raises StorageError or DiskFullError; the old content is kept then.
+    Without ``sync_dir``, the caller syncs the directory, once for many files.
     """
     temporary = path.with_name(path.name + ".tmp")
     with guard.change("write", path):
@@ -249,7 +250,8 @@ def replace_file(files: Files, guard: Guard, path: Path, data: bytes) -> None:
                 files.remove(temporary)
             raise
         files.rename(temporary, path)
-        files.sync_dir(path.parent)
+        if sync_dir:
+            files.sync_dir(path.parent)
 
 
 def amend_file(files: Files, guard: Guard, path: Path, data: bytes, same: int) -> bool:

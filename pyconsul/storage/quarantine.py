@@ -1,4 +1,4 @@
-"""The files of a server whose state differs from the majority's: a marker until its repair, and copies of the state.
+"""The files of a server whose state differs from others: the marker of a quarantine, a dispute, copies of the state.
 
 No error of these files stops the server. All methods block, and raise StorageError.
 """
@@ -8,13 +8,16 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from pyconsul.storage.files import Files, Guard, replace_file, write_all
+from pyconsul.model.verification import DISPUTE_COPY, REPAIR_COPY
+from pyconsul.storage.files import Files, Guard, read_part, replace_file, write_all
 from pyconsul.storage.large_files import SYNC_BYTES
 
 MARKER = "quarantine"
 MARKER_TEXT = b"This server's state differs from the majority's. It serves nothing until this is resolved.\n"
+DISPUTE = "dispute"
+DISPUTE_BYTES_MAX = 1 << 20
 COPIES = "diverged"
-COPY = re.compile(r"state-(\d+)\.snap")
+COPY = re.compile(rf"(?:{REPAIR_COPY}|{DISPUTE_COPY})-(\d+)\.snap")
 PARTIAL = "state.tmp"
 COPIES_MAX = 3
 
@@ -31,10 +34,22 @@ class QuarantineFiles:
         return MARKER in self._names(self._directory)
 
     def set_marked(self, marked: bool) -> None:
-        path = self._directory / MARKER
-        if marked:
-            replace_file(self._files, Guard(), path, MARKER_TEXT)
-        elif self.is_marked():
+        self._set(MARKER, MARKER_TEXT if marked else None)
+
+    def dispute(self) -> bytes | None:
+        if DISPUTE not in self._names(self._directory):
+            return None
+        with Guard().reading(self._directory / DISPUTE):
+            return read_part(self._files, self._directory / DISPUTE, DISPUTE_BYTES_MAX)
+
+    def set_dispute(self, data: bytes | None) -> None:
+        self._set(DISPUTE, data)
+
+    def _set(self, name: str, data: bytes | None) -> None:
+        path = self._directory / name
+        if data is not None:
+            replace_file(self._files, Guard(), path, data)
+        elif name in self._names(self._directory):
             with Guard().change("remove", path):
                 self._files.remove(path)
                 self._files.sync_dir(self._directory)
@@ -45,6 +60,9 @@ class QuarantineFiles:
         found = sorted((int(match[1]), name) for name in names if (match := COPY.fullmatch(name)))
         return [self._copies / name for _, name in found]
 
+    def copy_path(self, kind: str, index: int) -> Path:
+        return self._copies / f"{kind}-{index}.snap"
+
     def begin_copy(self) -> CopyWriter:
         path = self._copies / PARTIAL
         with Guard().change("create", path):
@@ -53,14 +71,12 @@ class QuarantineFiles:
                 self._files.remove(path)
             return CopyWriter(self._files, path)
 
-    def keep_copy(self, writer: CopyWriter, index: int) -> Path:
-        """Completes the copy of the state at ``index``. Of the earlier ones, the first and the newest stay."""
-        path = self._copies / f"state-{index}.snap"
+    def keep_copy(self, writer: CopyWriter, path: Path) -> None:
+        """Completes a copy at a ``copy_path``. Of the earlier ones, the first and the newest stay."""
         writer.commit(path)
         for old in self.copies()[1 : 1 - COPIES_MAX]:
             with Guard().change("remove", old):
                 self._files.remove(old)
-        return path
 
     def _names(self, path: Path) -> list[str]:
         with Guard().reading(path):

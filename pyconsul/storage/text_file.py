@@ -15,18 +15,17 @@ TEXT_BYTES_MAX = 4096
 
 
 class TextFile:
-    """A crash leaves the old or the new text. The directory is created if necessary."""
+    """A crash leaves the old or the new text. The directory is created if necessary. No error is final."""
 
     def __init__(self, path: Path, files: Files | None = None) -> None:
         self._path = path
         self._files = files or Files()
-        self._guard = Guard()
 
     def read(self) -> str | None:
         """The text, stripped of whitespace; None if there is no file. Raises StorageError; CorruptionError if it is no
         short text.
         """
-        with self._guard.reading(self._path):
+        with Guard().reading(self._path):
             try:
                 data = read_part(self._files, self._path, TEXT_BYTES_MAX + 1)
             except FileNotFoundError:
@@ -42,16 +41,16 @@ class TextFile:
 
     def write(self, text: str) -> None:
         """Durable when it returns. Raises StorageError or DiskFullError; the old text is kept then."""
-        replace_file(self._files, self._guard, self._path, text.encode())
+        replace_file(self._files, Guard(), self._path, text.encode())
 
     def move_aside(self) -> Path:
         """For damaged content. Returns the new path. Raises StorageError."""
-        return move_aside(self._files, self._guard, self._path)
+        return move_aside(self._files, Guard(), self._path)
 
     def moved_aside(self) -> Path | None:
         """Where an earlier, damaged file is; None if there is none. Raises StorageError."""
         aside = self._path.with_name(self._path.name + DAMAGED)
-        with self._guard.reading(aside):
+        with Guard().reading(aside):
             try:
                 return aside if aside.name in self._files.names(aside.parent) else None
             except FileNotFoundError:
@@ -59,7 +58,7 @@ class TextFile:
 
     def remove(self) -> None:
         """Does nothing if there is no file. Raises StorageError."""
-        with self._guard.change("remove", self._path):
+        with Guard().change("remove", self._path):
             if self._path.name in self._files.names(self._path.parent):
                 self._files.remove(self._path)
                 self._files.sync_dir(self._path.parent)

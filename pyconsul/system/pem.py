@@ -21,7 +21,8 @@ from pyconsul.errors import ConfigError
 from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_data
 
-_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
+_BEGIN = re.compile("-(?=----BEGIN ([A-Z0-9 ]+)-----)")
+_END = re.compile("-(?=----END ([A-Z0-9 ]+)-----)")
 _CERTIFICATES = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 _WIDTH = 64
 
@@ -72,8 +73,17 @@ def blocks(data: bytes) -> list[PemBlock]:
 
 def blocks_in(text: str) -> list[PemBlock]:
     """The same for text, such as a field of an HTTP request."""
-    found = _BLOCK.findall(text.encode("ascii", "ignore").decode("ascii"))
-    return [PemBlock(label, _normalize(label, body)) for label, body in found]
+    text = text.encode("ascii", "ignore").decode("ascii")
+    last_ends = {end[1]: end.start() for end in _END.finditer(text)}  # so that no search for an end is in vain
+    found, done = [], 0
+    for begin in _BEGIN.finditer(text):
+        label, body_at = begin[1], begin.end(1) + len("-----")
+        if begin.start() >= done and last_ends.get(label, 0) >= body_at:
+            end_line = f"-----END {label}-----"
+            end_at = text.index(end_line, body_at)
+            found.append(PemBlock(label, _normalize(label, text[body_at:end_at])))
+            done = end_at + len(end_line)
+    return found
 
 
 def _normalize(label: str, body: str) -> str:

@@ -341,8 +341,8 @@ ACL_RESOLVE = _sample(
 )
 SYNC_FAILING = _gauge(
     "agent.sync.failing",
-    "1 while this agent cannot sync a change of its node, services or checks to the catalog; otherwise 0. The cause "
-    "is a refused ACL token, another agent with its node name, or an unreachable leader.",
+    "1 while this agent cannot sync a change of its node, services or checks, or save it; otherwise 0. The cause "
+    "is a refused ACL token, another agent with its node name, an unreachable leader, or a stalled or failing disk.",
 )
 ACL_BLOCKED = {
     (what, action): _counter(

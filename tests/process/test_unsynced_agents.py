@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -34,6 +35,53 @@ def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path
         wait_for("the conflict is over", lambda: "have the same" not in doctor(server))
         [after] = server.request("GET", "/v1/health/service/web?passing").json()
         assert after["Service"] == before[0]["Service"]
+    cluster.assert_no_tracebacks()
+
+
+def test_with_a_foreign_address_in_the_catalog_the_member_syncs_and_its_clone_does_not(tmp_path: Path) -> None:
+    with Cluster(tmp_path, size=1) as cluster:
+        cluster.start()
+        server, live = cluster.agents[0], cluster.new_client(2, name="app")
+        live.start()
+        wait_for("the client is in the catalog", lambda: live.name in server.synced_nodes())
+        clone = cluster.new_client(3, ["-node", "app", "-node-id", (live.data_dir / "node-id").read_text()])
+        misaddress = partial(server.request, "PUT", "/v1/catalog/register", b'{"Node": "app", "Address": "127.0.0.1"}')
+        misaddress()
+        live.kill9()
+        live.start()
+        live.request("PUT", "/v1/agent/service/register", WEB)
+        wait_for("web is listed", lambda: misaddress() and server.request("GET", "/v1/catalog/service/web").json())
+        misaddress()
+        clone.start()
+        wait_for_log(clone, "belongs to the agent at")
+        clone.request("PUT", "/v1/agent/service/register", b'{"Name": "cloned"}')
+        assert set(server.request("GET", "/v1/catalog/node/app").json()["Services"]) == {"web"}
+    cluster.assert_no_tracebacks()
+
+
+@pytest.mark.access_control
+def test_checks_need_their_own_tokens_and_a_failing_disk_is_reported(tmp_path: Path) -> None:
+    checks = [
+        {"id": name, "name": name, "service_id": "web", "ttl": "1h", "token": token}
+        for name, token in (("allowed", MANAGEMENT), ("denied", "anonymous"), ("unknown", "no such token"))
+    ]
+    config = tmp_path / "web.json"
+    config.write_text(json.dumps({"service": {"name": "web", "token": MANAGEMENT}, "checks": checks}))
+    with Cluster(tmp_path, size=1, extra=[*acl_flags(), "-hcl", PROMETHEUS], token=MANAGEMENT) as cluster:
+        cluster.start()
+        server, client = cluster.agents[0], cluster.new_client(2, ["-config-file", str(config)])
+        client.start()
+        [web] = wait_for("web is listed", lambda: server.request("GET", "/v1/health/service/web").json())
+        created = {each["CheckID"]: each["CreateIndex"] for each in web["Checks"] if each["ServiceID"]}
+        assert created == {"allowed": web["Service"]["CreateIndex"]}
+
+        (server.data_dir / "checks" / "owners").touch()
+        assert server.request("PUT", "/v1/agent/maintenance?enable=true").status == 500
+        assert "a restart may lose changes: cannot write" in doctor(server)
+        assert b"consul_agent_sync_failing 1" in server.request("GET", "/v1/agent/metrics?format=prometheus").body
+        (server.data_dir / "checks" / "owners").unlink()
+        assert server.request("PUT", "/v1/agent/maintenance?enable=true").status == 200
+        assert "a restart may lose changes" not in doctor(server)
     cluster.assert_no_tracebacks()
 
 

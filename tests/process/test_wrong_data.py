@@ -148,7 +148,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
         wait_for_log(follower, "snapshot complete", count=2)  # a snapshot has the wrong state
         assert follower.request("GET", "/v1/kv/lost/0?consistent", token=token["SecretID"]).status == 404
 
-        for agent in cluster.agents:
+        for agent in sorted(cluster.agents, key=lambda each: each is follower):  # last, or a dispute could begin
             agent.command = [*PYCONSUL, "agent"]
             agent.restart()
             cluster.wait_until_whole()
@@ -212,4 +212,65 @@ def test_a_quarantined_server_forwards_and_serves_its_own_state_by_no_route(tmp_
             assert request.result().status == 500 and DIFFERS in request.result().body
         refused = follower.request("GET", "/v1/stream?kv=k&stale").body
         assert refused.startswith(b"event: end\n") and b"differs" in refused
+    cluster.assert_no_tracebacks()
+
+
+def test_a_dispute_outlasts_a_wrong_majority_and_a_downgrade_and_ends_by_the_steps_of_the_runbook(
+    tmp_path: Path,
+) -> None:
+    """A server that returns with the same wrong state must not help to outvote and overwrite the only right replica."""
+    settings = 'raft_snapshot_threshold = 5 raft_snapshot_interval = "1ms"'
+    with Cluster(tmp_path, extra=(*PATIENT, "-hcl", settings)) as cluster:
+        for agent in cluster.agents:
+            with_bugs(agent)
+        cluster.start()
+        right, [wrong, copy] = cluster.leader(), cluster.followers()
+        for agent in (wrong, copy):
+            forgetful(agent).touch()
+        right.kv_put("precious", b"1")
+        for agent in (wrong, copy):
+            taken = agent.log().count("snapshot complete")
+            while agent.log().count("snapshot complete") < taken + 2:  # the first may have begun before the write
+                catch_up(cluster, agent)
+            forgetful(agent).unlink()
+        copy.kill9()
+        assert "no majority" in verify(right)[1]
+
+        for agent in (right, wrong):
+            agent.kill9()
+        start(cluster.agents)
+        cluster.wait_until_whole()
+        assert "no majority" in run_command("doctor", address=right.address).stdout
+        code, said = verify(copy)
+        assert code == 2 and said.count("until an operator decides") == 3
+
+        release = next(each for each in RELEASES if each.version == "0.4.0")
+        for program in (release.program(tmp_path / "release"), PYCONSUL):
+            wrong.command = [*program, "agent"]
+            wrong.restart()
+            cluster.wait_until_whole()
+            assert verify(right)[0] == 2
+
+        exports = {each: run_command("kv", "export", "-stale", address=each.address).stdout for each in cluster.agents}
+        assert [each for each, keys in exports.items() if "precious" in keys] == [right]
+        file = str(tmp_path / "right.snap")
+        assert run_command("snapshot", "save", "-stale", file, address=right.address).returncode == 0
+
+        if cluster.leader() is not right:
+            id_ = (right.data_dir / "node-id").read_text().strip()
+            assert (
+                run_command("operator", "raft", "transfer-leader", f"-id={id_}", address=right.address).returncode == 0
+            )
+        copy.kill9()
+        shutil.rmtree(copy.data_dir / "raft")
+        start([copy], "-retry-join", right.address)
+        wait_for("the rebuilt server has the key", lambda: copy.kv_get("precious") == b"1")
+        cluster.wait_until_whole()
+        assert verify(right)[0] == 2
+
+        assert run_command("snapshot", "restore", file, address=right.address).returncode == 0
+        wait_for("all servers agree", lambda: verify(copy)[0] == 0)
+        for agent in cluster.agents:
+            assert agent.kv_get("precious", "stale") == b"1"
+            assert not (agent.data_dir / "raft" / "dispute").exists()
     cluster.assert_no_tracebacks()

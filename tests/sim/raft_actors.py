@@ -63,7 +63,10 @@ class Actors:
         ]  # fmt: skip
         change = self.cluster.random.choice(changes)
         try:
-            if change is None:
+            if change is None and (leader.core.lease_given_up or target == leader.core.id):
+                leader.core.stand_for_next_term()
+                self.cluster.log(leader, "stands for the next term")
+            elif change is None:
                 leader.core.transfer_leadership(self.cluster.random.choice([None, target]))
                 self.cluster.log(leader, "hands leadership over", to=target)
                 self.checker.count(self.checker.operations, "transfer")

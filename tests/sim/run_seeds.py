@@ -2,8 +2,9 @@
 
 python -m tests.sim.run_seeds COUNT [--first N] [--processes N] [--only KIND] [--seconds N] [--gossip KIND]
 
-``agents``: the whole product; ``servers``: whole servers, of which one seed in four has no real gossip; ``cores``: the
-consensus core alone. What was run so far is printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
+``agents``: the whole product; ``slow``: the same with all servers slow; ``discovery``: the same with services;
+``servers``: whole servers, of which one seed in four has no real gossip; ``cores``: the consensus core alone. What was
+run so far is printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
 """
 
 from __future__ import annotations
@@ -19,14 +20,15 @@ from contextlib import contextmanager
 from functools import partial
 from multiprocessing import get_context
 
-from tests.sim import agent_cluster, raft_cluster, server_cluster
+from tests.sim import agent_cluster, discovery_cluster, raft_cluster, server_cluster, slow_cluster
 from tests.sim.runtime import Violation
 from tests.sim.servers.fault_model import HEARSAY, MEMBERS, SECONDS
 
 Job = tuple[str, int]
 Outcome = tuple[str, int, float, dict[str, int], str]
 """What kind, which seed, seconds of processor time, how often what happened, how it failed."""
-KINDS = ["agents", "servers", "cores"]
+WHOLE_AGENTS = {"agents": agent_cluster, "slow": slow_cluster, "discovery": discovery_cluster}
+KINDS = [*WHOLE_AGENTS, "servers", "cores"]
 REPORT_SECONDS = 60.0
 
 
@@ -42,9 +44,9 @@ def run_job(job: Job, seconds: float, gossip: str | None) -> Outcome:
             counts = {**checker.faults, **checker.operations}
         except Violation as error:
             failure = str(error)
-    elif kind == "agents":
+    elif kind in WHOLE_AGENTS:
         try:
-            counts = agent_cluster.run_seed(seed).counts
+            counts = WHOLE_AGENTS[kind].run_seed(seed).counts
         except Violation as error:
             failure = str(error)
     else:

@@ -117,7 +117,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         self, callback: Any, *args: Any, context: contextvars.Context | None = None
     ) -> Any:
         handle = SimHandle(callback, args, context, 0.0)
-        self.process.runtime.push(0.0, SOON, handle.run, self.process)
+        self.process.runtime.push(self.process.syncing_seconds, SOON, handle.run, self.process)
         return handle
 
     call_soon_threadsafe = call_soon  # type: ignore[assignment]
@@ -316,6 +316,10 @@ class Process:
         self.due: list[tuple[int, str, Callable[[], None]]] = []
         self.first_due: int | None = None
         self.step_seconds = 0.0
+        self.syncing_seconds = 0.0
+        """How long the syncs of a thread's current step have taken. The event loop hears of it that much later."""
+        self.cpu_share = 1.0
+        """Of the time. By default, a process is late only because it is busy."""
         self.wall_offset = 0.0
         self.on_crash: Callable[[bool], None] = _ignore_crash
         self._offset = runtime.random.uniform(0, 1000)
@@ -329,7 +333,7 @@ class Process:
         return 1_700_000_000 + self.wall_offset + self.runtime.now
 
     def cpu(self) -> float:
-        return self.monotonic()  # a simulated process is late only because it is busy or paused
+        return self.monotonic() * self.cpu_share
 
     def spawn(self, function: Callable[[], Coroutine[Any, Any, Any]]) -> None:
         """A task of this process, begun in its next turn."""
@@ -460,6 +464,7 @@ class Runtime:
         except Crash as crash:
             process.crashing = crash.power
         finally:
+            process.syncing_seconds = 0.0
             _stepping.pop()
             asyncio._set_running_loop(None)
         if process.dead:

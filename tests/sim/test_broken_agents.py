@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.api.subscription_health import SubscriptionHealth
-from pyconsul.formats import FORMAT_5
+from pyconsul.formats import FORMAT
 from pyconsul.raft import on_read
 from pyconsul.rpc.forwarding import client_side, to_leader
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
@@ -67,7 +67,7 @@ def streams_stay_at_a_stalled_follower(patch: Patch) -> None:
 
 def _leader_is_too_old_for_forwarding(patch: Patch) -> None:
     """No bug, but then a follower depends on ReadIndex."""
-    patch.setattr(to_leader, "LEADER_FORMAT_MIN", FORMAT_5 + 1)
+    patch.setattr(to_leader, "LEADER_FORMAT_MIN", FORMAT + 1)
 
 
 @bug("late:follower", r"no read at s\d")
@@ -78,7 +78,7 @@ def a_late_reply_to_read_index_is_ignored(patch: Patch) -> None:
 
 @bug("hung-disk:leader", "still leads")
 def a_leader_with_a_hung_disk_stays(patch: Patch) -> None:
-    patch.setattr(SickLeader, "_problem", lambda self: None)
+    patch.setattr(SickLeader, "_causes", lambda self: [])
 
 
 # Safety

@@ -329,18 +329,19 @@ SEEDS_MAX = 300
 
 
 SHOWN_BY = {
+    "a_follower_commits_beyond_what_was_compared": 3,
     "a_read_does_not_wait_for_the_first_commit": 13,
     "a_read_is_not_confirmed": 8,
-    "a_server_without_its_disk_stands_for_election": 64,
-    "a_server_without_its_disk_votes_for_anybody": 4,
-    "a_shorter_log_gets_votes": 1,
+    "a_server_without_its_disk_stands_for_election": 44,
+    "a_server_without_its_disk_votes_for_anybody": 9,
     "a_snapshot_forgets_the_configuration": 6,
-    "candidates_ask_before_their_own_vote_is_stored": 37,
-    "conflicting_entries_are_kept": 1,
+    "an_installed_snapshot_keeps_the_old_log": 1,
+    "candidates_ask_before_their_own_vote_is_stored": 5,
+    "conflicting_entries_are_kept": 4,
     "logs_are_compared_by_length_alone": 117,
     "older_terms_are_committed_by_counting": 2,
-    "the_entry_before_is_not_compared": 32,
-    "the_lease_begins_with_the_answer": 18,
+    "the_entry_before_is_not_compared": 58,
+    "the_lease_begins_with_the_answer": 6,
     "the_lease_forgets_a_standstill": 2,
     "the_lease_never_ends": 2,
 }

@@ -87,13 +87,15 @@ def entries_count_as_stored_before_they_are(patch: Patch) -> None:
     save = fakes.SimDiskWriter.save
 
     def hasty(self: Any, batch: PendingSave) -> None:
-        self._loop.call_soon(batch.done)
-        save(self, PendingSave(batch.hard_state, batch.entries, lambda: None))
+        if batch.entries and batch.entries[0].index > 1:  # the first comes with a vote, which is another bug
+            self._loop.call_soon(batch.done)
+            batch = PendingSave(batch.hard_state, batch.entries, lambda: None)
+        save(self, batch)
 
     patch.setattr(fakes.SimDiskWriter, "save", hasty)
 
 
-@bug(NOT_DURABLE)
+@bug(f"{NOT_DURABLE}|{FORGOTTEN_VOTE}")
 def messages_do_not_wait_for_the_disk(patch: Patch) -> None:
     handle = RaftLoop._handle
 
@@ -210,6 +212,7 @@ def renewals_are_promised_too_easily(patch: Patch) -> None:
 @bug("cannot renew sessions")
 def sessions_are_renewed_by_the_lease_alone(patch: Patch) -> None:
     """A leader has no lease after a failed leadership transfer, so all locks with a TTL are lost."""
+    patch.setattr(Raft, "stand_for_next_term", lambda self: None)  # as on slow disks: the lease stays lost
     patch.setattr(RaftLoop, "confirm_leadership", lambda self, done: done(self.lease_is_valid))
 
 
@@ -461,29 +464,30 @@ def run_with(name: str, seed: int) -> None:
 
 
 SHOWN_BY = {
-    "a_damaged_snapshot_ends_its_receiver": 27,
+    "a_damaged_snapshot_ends_its_receiver": 9,
     "a_follower_answers_before_it_has_applied": 1,
-    "a_full_disk_is_ignored": 5,
-    "a_leader_answers_for_its_followers_without_a_lease": 81,
-    "a_refused_snapshot_is_sent_again_and_again": 1,
-    "a_repair_replaces_nothing": 19,
-    "an_exception_in_apply_drops_the_entry": 10,
-    "default_reads_do_not_wait_for_what_is_committed": 15,
-    "default_reads_need_no_lease": 15,
-    "entries_of_a_newer_version_are_skipped": 1,
-    "late_ticks_are_counted_once": 5,
-    "lock_delays_are_not_kept": 4,
-    "refused_writes_are_kept_for_later": 1,
-    "renewals_are_promised_too_easily": 2,
+    "a_full_disk_is_ignored": 7,
+    "a_leader_answers_for_its_followers_without_a_lease": 29,
+    "a_lost_log_is_not_noticed": 2,
+    "a_refused_snapshot_is_sent_again_and_again": 3,
+    "a_repair_replaces_nothing": 40,
+    "a_write_is_sent_again_when_its_answer_is_lost": 2,
+    "an_exception_in_apply_drops_the_entry": 1,
+    "default_reads_do_not_wait_for_what_is_committed": 2,
+    "default_reads_need_no_lease": 2,
+    "entries_of_a_newer_version_are_skipped": 2,
+    "late_ticks_are_counted_once": 3,
+    "merged_batches_keep_the_oldest_hard_state": 9,
+    "refused_writes_are_kept_for_later": 13,
+    "renewals_are_promised_too_easily": 7,
     "revoked_tokens_are_remembered": 2,
-    "sessions_are_renewed_by_the_lease_alone": 2,
+    "sessions_are_renewed_by_the_lease_alone": 4,
     "term_and_vote_wait_for_the_next_entries": 4,
-    "the_keys_are_not_hashed": 1,
+    "the_keys_are_not_hashed": 16,
     "the_lease_is_not_checked_after_a_pause": 4,
     "the_state_goes_on_while_a_snapshot_begins": 11,
     "tokens_are_resolved_by_an_old_state": 7,
-    "waiting_writes_survive_leadership": 3,
-    "writes_succeed_when_leadership_is_lost": 6,
+    "writes_succeed_when_leadership_is_lost": 9,
 }
 
 

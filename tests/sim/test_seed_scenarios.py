@@ -10,10 +10,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.errors import CallerError, NoLeaderError, NotLeaderError, RetryError
+from pyconsul.errors import CallerError, NotLeaderError, RetryError
 from pyconsul.gossip.member import FAILED, LEFT
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
+from pyconsul.model.verification import DIFFERS
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import result_of
 from pyconsul.state.fsm.commands import KVSet, SessionCreate, SessionDestroy
@@ -106,14 +107,6 @@ def test_members_that_were_forced_to_leave_on_both_sides_of_a_partition_need_a_j
     check_agreement(cluster)
 
 
-class OnlyVoterIsQuarantined(Exception):
-    """The cluster is unavailable, since its only voter is out of service."""
-
-
-class CorruptedVoterServes(Exception):
-    """The only voter has compared its corrupted state with itself, and ended its quarantine."""
-
-
 def quarantine_a_follower(cluster: Scripted) -> tuple[Node, Node, Node]:
     """Returns the leader, the healthy follower, and the quarantined one, whose repair does not start by itself."""
     leader, corrupted = cluster.leader(), follower(cluster)
@@ -133,7 +126,6 @@ def try_to_remove(cluster: Scripted, leader: Node, removed: Node) -> None:
         cluster.run_at(leader, leader.server.operators.remove_peer(removed.name, ""))
 
 
-@pytest.mark.xfail(strict=True, raises=OnlyVoterIsQuarantined, reason="the last voter in service can be removed")
 def test_the_cluster_stays_available_if_an_operator_tries_to_remove_all_but_a_quarantined_voter(
     cluster: Scripted,
 ) -> None:
@@ -147,22 +139,37 @@ def test_the_cluster_stays_available_if_an_operator_tries_to_remove_all_but_a_qu
     cluster.wait(0.1)  # it asks the follower before the leader
     try_to_remove(cluster, leader, leader)
     cluster.wait(30.0)
-    try:
-        assert cluster.run_at(leader, leader.server.consensus.write(KVSet(b"a", b"1")))
-    except NoLeaderError as error:
-        if corrupted.raft.core.voters == (corrupted.name,) and corrupted.server.verifier.repair.is_quarantined:
-            raise OnlyVoterIsQuarantined from error
-        raise
+    assert cluster.run_at(leader, leader.server.consensus.write(KVSet(b"a", b"1")))
     assert corrupted.raft.out_of_service or not is_corrupted(corrupted.raft.machine.store)
 
 
-@pytest.mark.xfail(strict=True, raises=CorruptedVoterServes, reason="the last voter in service can be removed")
 def test_a_quarantine_lasts_if_an_operator_tries_to_remove_all_other_servers(cluster: Scripted) -> None:
     leader, healthy, corrupted = quarantine_a_follower(cluster)
     try_to_remove(cluster, leader, healthy)
     try_to_remove(cluster, leader, leader)
     for _ in range(3000):
         cluster.wait(0.01)
-        if corrupted.raft.core.voters == (corrupted.name,) and not corrupted.raft.out_of_service:
-            raise CorruptedVoterServes
         assert corrupted.raft.out_of_service
+
+
+def test_a_copy_of_a_corrupted_leader_does_not_outvote_the_only_right_replica(cluster: Scripted) -> None:
+    wrong = cluster.leader()
+    right, rebuilt = (each for each in cluster.nodes.values() if each is not wrong)
+    wrong.raft.machine.store.kv._rows.put(PHANTOM, KVEntry(PHANTOM, b"", 0, 1, 1))
+    core = wrong.raft.core
+    core.config = msgspec.structs.replace(core.config, trailing_entries=0)
+    cluster.run_at(wrong, wrong.server.consensus.write(KVSet(b"a", b"0")))
+    cluster.runtime.push(0.1, IO, lambda: wrong.server.snapshots.covering(core.applied_index), wrong.process)
+    cluster.wait(3.0)  # a snapshot with the corruption replaces the log
+    rebuilt.process.stand_still()
+    cluster.run_at(wrong, wrong.server.verifier.verify())
+    rebuilt.lose_log()
+    cluster.until(lambda: rebuilt.running and rebuilt.raft.core.is_voter and is_corrupted(rebuilt.raft.machine.store))
+    cluster.wait(3.0)
+    for each in cluster.nodes.values():
+        each.die(power=True)
+    cluster.wait(10.0)
+    found = cluster.run_at(rebuilt, rebuilt.server.verifier.verify())
+    cluster.wait(3.0)
+    assert not is_corrupted(right.raft.machine.store)
+    assert [(each.status, each.in_service) for each in found.servers] == [(DIFFERS, True)] * 3

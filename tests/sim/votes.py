@@ -21,10 +21,11 @@ class Votes:
             self._vote(message.term, message.sender, message.sender)
 
     def remembers(self, voter: str, term: int, vote: str) -> None:
-        """A server that was restarted in ``term`` knows the vote that it gave away."""
-        given = self._given.get((term, voter))
-        if given is not None and vote != given and term > self._lost.get(voter, 0):
-            raise Violation(f"{voter} voted for {given} in term {term} and remembers {vote!r}")
+        """A server that was restarted in ``term`` knows its vote of that term, and has given none in a later one."""
+        for (voted_in, who), given in self._given.items():
+            is_binding = who == voter and voted_in >= term and voted_in > self._lost.get(voter, 0)
+            if is_binding and (term, vote) != (voted_in, given):
+                raise Violation(f"{voter} voted for {given} in term {voted_in} and remembers {vote!r} in term {term}")
 
     def loses_disk(self, voter: str, term: int) -> None:
         """Its votes up to ``term`` are forgotten. It must not give others all the same."""

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.paths import ROOT
 
-SHARED = ("tests.support.", "tests.kit.")
+SHARED = ("tests.support.", "tests.kit.", "tests.releases.released.")
 IMPORT = re.compile(r"^ *((?:from|import) (?:tests|compat)\b[\w., ]*(?:\([^)]*\))?)", re.MULTILINE)
 """Parsing whole files would take seconds."""
 REAL_TIME = re.compile(r"\b(time\.(sleep|(time|monotonic|perf_counter)(_ns)?)|datetime\.(utc)?now|date\.today)\b")

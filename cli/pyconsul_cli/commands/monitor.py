@@ -30,13 +30,16 @@ def run(context: Context) -> int:
             on_end_signals(_interrupt),
             failing("Error starting JSON monitor" if as_json else "Error starting monitor"),
         ):
-            rest = b""
+            rest = bytearray()
             for chunk in client.stream("GET", "/v1/agent/monitor", query):
                 started = True
-                lines, newline, rest = (rest + chunk).rpartition(b"\n")
-                context.write(lines + newline)
-                context.io.stdout.flush()
-            context.write(rest)
+                lines, newline, begun = chunk.rpartition(b"\n")
+                if newline:
+                    context.write(bytes(rest) + lines + newline)
+                    context.io.stdout.flush()
+                    rest.clear()
+                rest += begun
+            context.write(bytes(rest))
     except KeyboardInterrupt:
         return 0
     except CommandError as error:

@@ -76,7 +76,7 @@ _LONG_OPTIONS = (
     *("upgrade", "verbose", "cache-dir=", "cache-max-age=", "keys-dir=", "repositories-file=", "repository="),
     *("timeout=", "virtual=", "wait="),
 )
-_REQUEST = re.compile(r"([^@<>=~]+)(?:@[^<>=~]+)?(?:([<>=~]+)(.+))?")
+_REQUEST = re.compile(r"([^@<>=~]+)(?:@[^<>=~]+)?(?:([<>=~]+)(.+))?", re.DOTALL)
 """``NAME``, then perhaps ``@REPOSITORY``, then perhaps an operator and a version."""
 
 

@@ -24,7 +24,7 @@ ADDRESS = "169.254.53.53"
 PORT = 53
 TTL_SECONDS = 5
 ANSWERS_MAX = 15
-"""What fits into the 512 bytes that every client accepts."""
+"""What fits into the 512 bytes that every client accepts, unless the name is long."""
 
 Find = Callable[[str, str], list[str] | None]
 """Looks up addresses, by the client's address and the name."""
@@ -55,18 +55,23 @@ class NameServer:
             return
         addresses = self._find(client, question.name)
         if addresses is not None:
-            send(self._authoritative_answer(question, addresses))
+            send(self._authoritative_answer(question, addresses, over_tcp))
         elif self._resolver is not None and self._may_recurse(client):
             self._tasks.start(self._forward(self._resolver, message, question, over_tcp, send))
         else:
             send(wire.write_rcode(question, wire.REFUSED))
 
-    def _authoritative_answer(self, question: wire.Question, addresses: list[str]) -> bytes:
-        writer = wire.MessageWriter(question, compress=True)
+    def _authoritative_answer(self, question: wire.Question, addresses: list[str], over_tcp: bool) -> bytes:
         records = filter(None, (wire.address_record("", TTL_SECONDS, address) for address in addresses))
         wanted = [record for record in records if question.type in (record.type, wire.ANY)]
-        writer.add(self._random.sample(wanted, min(len(wanted), ANSWERS_MAX)))
-        return writer.end(wire.AUTHORITATIVE)
+        chosen = self._random.sample(wanted, min(len(wanted), ANSWERS_MAX))
+        size_max = wire.MESSAGE_MAX if over_tcp else max(question.payload or 0, wire.PLAIN_MAX)
+        while True:
+            writer = wire.MessageWriter(question, compress=True)
+            writer.add(chosen)
+            if len(answer := writer.end(wire.AUTHORITATIVE)) <= size_max:
+                return answer
+            chosen.pop()
 
     async def _forward(
         self, resolver: HostResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send

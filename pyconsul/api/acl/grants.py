@@ -35,7 +35,7 @@ def resolve_links(
 
 def identities(given: Mapping[str, Any], holder: str, *, local: bool = False) -> dict[str, Any]:
     """The fields ``services`` and ``nodes`` of a record. ``holder``: token or role, for messages."""
-    services: list[ServiceIdentity] = []
+    services: dict[tuple[str, ...], ServiceIdentity] = {}
     for item in given.get("services", ()):
         service = ServiceIdentity(item.get("name", ""), item.get("datacenters", []))
         if not service.name:
@@ -46,8 +46,7 @@ def identities(given: Mapping[str, Any], holder: str, *, local: bool = False) ->
             )
         if not _name.fullmatch(service.name):
             raise server_error(f"Service identity {quote(service.name)} {_RULE}")
-        if service not in services:
-            services.append(service)
+        services[service.name, *service.datacenters] = service
     nodes: list[NodeIdentity] = []
     for item in given.get("nodes", ()):
         node = NodeIdentity(item.get("name", ""), item.get("datacenter", ""))
@@ -57,6 +56,5 @@ def identities(given: Mapping[str, Any], holder: str, *, local: bool = False) ->
             raise server_error(f"Node identity is missing the datacenter field on this {holder}")
         if not _name.fullmatch(node.name):
             raise server_error(f"Node identity {_RULE}")
-        if node not in nodes:
-            nodes.append(node)
-    return {"services": services, "nodes": nodes}
+        nodes.append(node)
+    return {"services": list(services.values()), "nodes": list(dict.fromkeys(nodes))}

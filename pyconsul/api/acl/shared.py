@@ -9,7 +9,8 @@ from typing import Any, TypeVar, cast
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
-from pyconsul.api.chunked_json import chunked_response, encode_rows
+from pyconsul.api.catalog.queries import watch_tables
+from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows
 from pyconsul.api.endpoint import BlockingRead, Endpoint, PrimaryEndpoint, PrimaryWrite, Write
 from pyconsul.api.errors import error_response
 from pyconsul.api.state_query import FAILED_READ, read_info
@@ -21,9 +22,10 @@ from pyconsul.model.acl import AclRecord
 from pyconsul.net.http.response import JSON_HEAD, Answer, Response, json_bytes, text_response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.server.backend import ReadMeta, ReadMode
-from pyconsul.state.acl import AclTables
+from pyconsul.state.acl import LINKED_TABLES, AclTables
 from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.state.store import Store
+from pyconsul.system.time_slices import BATCH_ROWS
 
 T = TypeVar("T", bound=AclRecord)
 
@@ -98,10 +100,10 @@ class AclQuery:
         self._find = find
 
     def index(self, store: Store) -> int:
-        return store.acl.index(self._table)
+        return store.acl.read_index(self._table)
 
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
-        return store.watches.table(self._table, wake)
+        return watch_tables(self._table, *LINKED_TABLES.get(self._table, ()))(store, wake)
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         info = read_info(self.index(store), meta)
@@ -115,16 +117,33 @@ class AclQuery:
 
 
 class AclListQuery(AclQuery):
-    """``find`` returns the records; ``serialize`` turns each into a JSON object."""
+    """``find`` returns records, which are scanned in steps: later writes must not disturb their iteration.
+
+    ``serialize`` turns each that ``matches`` into a JSON object.
+    """
 
     def __init__(
-        self, table: str, find: Callable[[AclTables], list[T]], serialize: Callable[[AclTables, T], dict[str, Any]]
+        self,
+        table: str,
+        find: Callable[[AclTables], Iterable[T | None]],
+        serialize: Callable[[AclTables, T], dict[str, Any]],
+        matches: Callable[[T], bool] = lambda record: True,
     ) -> None:
         super().__init__(table, find)
         self._serialize = serialize
+        self._matches = matches
 
     def _response(self, acl: AclTables, info: ResponseInfo) -> Response:
-        return chunked_response(encode_rows(self._find(acl), partial(self._serialize, acl)), info)
+        return chunked_response(self._chunks(acl), info)
+
+    def _chunks(self, acl: AclTables) -> Chunks:
+        found = []
+        for number, record in enumerate(self._find(acl)):
+            if number and number % BATCH_ROWS == 0:
+                yield b""
+            if record is not None and self._matches(record):
+                found.append(record)
+        yield from encode_rows(found, partial(self._serialize, acl))
 
 
 def server_error(text: str) -> CallerError:

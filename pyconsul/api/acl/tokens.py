@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import msgspec
@@ -44,17 +44,15 @@ CLONE = "/clone"
 def list_all(call: Call) -> AclListQuery:
     filters = [(name, call.query.get(name)) for name in ("policy", "role", "authmethod") if call.query.get(name)]
 
-    def find(acl: AclTables) -> list[Token]:
+    def find(acl: AclTables) -> Iterable[Token]:
         if len(filters) > 1:
             raise server_error("can only filter by one of policy, role, or methodName at a time")
-        found = acl.tokens.find(*filters[0]) if filters else acl.tokens.values()
-        now_ns = _now_ns(call.api)
-        return [token for token in found if not token.is_expired(now_ns)]
+        return acl.tokens.find(*filters[0]) if filters else acl.tokens.freeze()
 
     def serialize(acl: AclTables, token: Token) -> dict[str, Any]:
         return serialize_token(acl, token, secret=call.access.allows("acl:write"))
 
-    return AclListQuery(TOKENS, find, serialize)
+    return AclListQuery(TOKENS, find, serialize, lambda token: not token.is_expired(_now_ns(call.api)))
 
 
 def read(call: Call) -> AclQuery:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -12,6 +11,7 @@ from pyconsul.api.bodies import Body
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check
 from pyconsul.api.catalog.permissions import for_check
+from pyconsul.api.catalog.selectors import CHECK_SELECTORS
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, AsyncHandler, Route
 from pyconsul.api.guards import filtered, own_node
@@ -24,12 +24,9 @@ from pyconsul.errors import CallerError, DecodeError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import CheckDefinition, check_rules
 from pyconsul.local.state import UNKNOWN_CHECK, UNKNOWN_SERVICE, valid_status
-from pyconsul.model.catalog import AGENT_CHECK, CHECK, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check
+from pyconsul.model.catalog import AGENT_CHECK, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check
 from pyconsul.net.http.response import EMPTY, Response, json_response
 from pyconsul.state.catalog import Catalog
-
-T = TypeVar("T")
-
 
 read_check = Reader(AGENT_CHECK, underscored=True)
 
@@ -73,18 +70,13 @@ def may_replace_check(call: Call, check_id: str) -> None:
     """Requires write permission on any existing check with this ID. Replacing ``serfHealth`` needs ``node:write``."""
     if check_id.lower() == SERF_CHECK_ID.lower():
         call.access.require("node:write", call.api.backend.node_name)
-    for check in find_ignoring_case(call.api.local.state.checks, check_id):
-        _require_for(call, check.record.service_id)
+    state = call.api.local.state
+    for each in state.check_spellings.of(check_id):
+        _require_for(call, state.checks[each].record.service_id)
     catalog = trusted_catalog(call.api)
     listed = catalog.check(call.api.backend.node_name, check_id) if catalog is not None else None
     if catalog is not None and listed is not None:
         call.access.require(*for_check(catalog, listed))
-
-
-def find_ignoring_case(records: Mapping[str, T], wanted: str) -> list[T]:
-    """The records with this ID, ignoring case as the catalog does."""
-    wanted = wanted.lower()
-    return [record for each, record in records.items() if each.lower() == wanted]
 
 
 def trusted_catalog(api: Api) -> Catalog | None:
@@ -260,7 +252,7 @@ ROUTES = (
             "service:read node:read",
             response_schema=map_of(ref("Check")),
             guard=filtered,
-            filters=LazyFilters(CHECK),
+            filters=LazyFilters(CHECK_SELECTORS),
         ),
     ),
     Route(

@@ -45,7 +45,7 @@ class MetricsEndpoint(AgentEndpoint):
 def metrics(call: Call) -> Response:
     """The last complete interval of ten seconds; until there is one, the current interval."""
     found = call.api.metrics
-    accepted = call.header(b"accept").replace(" ", "").split(",")
+    accepted = set(call.header(b"accept").replace(" ", "").split(","))
     wanted = any(each.startswith((_OPENMETRICS, _PROMETHEUS_TEXT)) for each in accepted)
     if wanted or call.query.get("format") == "prometheus":
         if found.retention_seconds <= 0:

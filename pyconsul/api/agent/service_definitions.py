@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -12,6 +11,7 @@ from pyconsul.api.agent.sidecar import sidecar_fields
 from pyconsul.api.catalog.as_json import WEIGHT_MAX, service_of
 from pyconsul.api.catalog.service_kinds import kind_errors, sidecar_of
 from pyconsul.codec.fields import a_map
+from pyconsul.codec.ip import parse_ip
 from pyconsul.errors import CallerError, InvalidError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import EMPTY_CHECK, CheckDefinition, InvalidCheckError, check_rules
@@ -119,7 +119,7 @@ def _with_own_address(
     """Adds the service's own IP address as tagged address (``lan_ipv4``, ``wan_ipv4``, …) unless one is given."""
     tagged = dict(given or {})
     try:
-        family = f"ipv{ipaddress.ip_address(address).version}"
+        family = f"ipv{parse_ip(address).version}"
     except ValueError:
         return tagged or None  # a host name, or none
     for tag in (f"lan_{family}", f"wan_{family}"):
@@ -133,7 +133,8 @@ def _check_tagged_addresses(service: Service) -> None:
         if family is None:
             continue
         try:
-            fits = ipaddress.ip_address(entry["Address"]).version == family
+            # An IPv4-mapped address fits both families.
+            fits = family in (parse_ip(entry["Address"]).version, 6 if ":" in entry["Address"] else 4)
         except ValueError:
             fits = False
         if not fits:

@@ -7,7 +7,6 @@ from typing import Any
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.agent.checks import (
     OTHER_NODE,
-    find_ignoring_case,
     may_alias,
     may_replace_check,
     may_write_service,
@@ -18,9 +17,9 @@ from pyconsul.api.agent.checks import (
 from pyconsul.api.agent.content_hash import content_hash
 from pyconsul.api.agent.service_definitions import service_definitions
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, wait_seconds
-from pyconsul.api.bodies import Body
+from pyconsul.api.bodies import Body, limit_repeated_name
 from pyconsul.api.call import UNCHECKED, Call
-from pyconsul.api.catalog.service_kinds import PROXIES
+from pyconsul.api.catalog.service_kinds import PROXIES, sidecar_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, Route, require_argument
 from pyconsul.api.guards import by_handler, filtered
@@ -47,6 +46,9 @@ def may_read_service(call: Call) -> None:
 
 
 async def register(call: Call) -> Response:
+    services = (call.fields, sidecar_of(call.fields) or {})
+    longest = max((each.get(field, "") for each in services for field in ("id", "service")), key=len)
+    limit_repeated_name(longest, sum(len(each.get("checks", ())) for each in services))
     local = call.api.local
     found = service_definitions(
         call.api.backend.node_name,
@@ -65,14 +67,14 @@ async def register(call: Call) -> Response:
 
 async def _may_register(call: Call, found: list[tuple[Service, list[CheckDefinition]]]) -> None:
     """Requires permissions on the new services, on the services and checks they replace, and on alias targets."""
-    node, catalog = call.api.backend.node_name, trusted_catalog(call.api)
+    node, catalog, state = call.api.backend.node_name, trusted_catalog(call.api), call.api.local.state
     new = {service.id for service, _ in found}
     for check in (check for _, checks in found for check in checks):
         if check.alias_node not in ("", node) or check.alias_service not in new:
             await may_alias(call, check)
     for service, checks in found:
         listed = catalog.service(node, service.id) if catalog is not None else None
-        for each in (service, *find_ignoring_case(call.api.local.state.services, service.id), listed):
+        for each in (service, *map(state.services.get, state.service_spellings.of(service.id)), listed):
             if each is not None:
                 call.access.require("service:write", each.service)
         for check in checks:

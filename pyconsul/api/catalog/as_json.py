@@ -99,9 +99,11 @@ def with_type(check: Check) -> Check:
         ("http", has("HTTP") and timed),
         ("ttl", has("TTL")),
         ("tcp", has("TCP") and timed),
+        ("udp", has("UDP") and timed),
         ("alias", has("AliasNode") or has("AliasService")),
         ("docker", has("ScriptArgs") and has("DockerContainerID") and timed),
         ("script", has("ScriptArgs")),
         ("h2ping", has("H2PING") and timed),
+        ("os_service", has("OSService") and timed),
     )
     return msgspec.structs.replace(check, type=next((kind for kind, fits in kinds if fits), ""))

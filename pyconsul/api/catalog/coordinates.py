@@ -26,7 +26,7 @@ from pyconsul.state.store import Store
 
 DIMENSIONS = 8
 
-UPDATE = (Field("Datacenter", "datacenter", A_TEXT), *COORDINATE, WRITE_REQUEST)
+UPDATE = (Field("Datacenter", "datacenter", A_TEXT), *COORDINATE, *WRITE_REQUEST)
 
 node_fields = COORDINATE.serialize
 

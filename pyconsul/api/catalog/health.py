@@ -19,14 +19,14 @@ from pyconsul.api.catalog.queries import (
     tag_filter,
     watch_tables,
 )
+from pyconsul.api.catalog.selectors import CHECK_FILTERS, HEALTH_FILTERS
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.mesh.central_config import instances_query
 from pyconsul.api.query import Query
 from pyconsul.api.schemas import list_of, ref
-from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
 from pyconsul.errors import CallerError, DecodeError, PermissionDeniedError
-from pyconsul.model.catalog import CHECK, HEALTH, PASSING, Check, Health, Service
+from pyconsul.model.catalog import PASSING, Check, Health, Service
 from pyconsul.model.config_entry import INGRESS
 from pyconsul.net.http.response_info import NO_INFO
 from pyconsul.state.store import Store
@@ -43,16 +43,22 @@ def node(call: Call) -> CatalogQuery:
 
 def checks(call: Call) -> CatalogQuery:
     name = call.argument_text
-    return _checks(
-        call,
-        rows=lambda store: store.catalog.checks_of_service(name),
-        watch=lambda store, wake: store.watches.checks(name, wake),
-    )
+
+    def watch(store: Store, wake: Wake) -> WatchHandle:
+        if "node-meta" not in call.query:
+            return store.watches.checks(name, wake)
+        several = WatchSet(wake)
+        several.add(store.watches.checks(name, several.fire))
+        several.add(store.watches.nodes_of_checks(name, several.fire))
+        return several
+
+    return _checks(call, rows=lambda store: store.catalog.checks_of_service(name), watch=watch)
 
 
 def state(call: Call) -> CatalogQuery:
     status = call.argument_text
-    return _checks(call, rows=lambda store: store.catalog.checks_in_state(status), watch=watch_tables("checks"))
+    watch = watch_tables("checks", "nodes") if "node-meta" in call.query else watch_tables("checks")
+    return _checks(call, rows=lambda store: store.catalog.checks_in_state(status), watch=watch)
 
 
 def service(call: Call) -> CatalogQuery | StreamQuery:
@@ -171,7 +177,7 @@ def _checks(
 
     return records_query(
         call,
-        index=lambda store: store.catalog.checks_index,
+        index=lambda store: max(store.catalog.checks_index, store.catalog.nodes_index if wanted else 0),
         watch=watch,
         rows=rows,
         find=find,
@@ -210,8 +216,6 @@ INSTANCES = list_of(
     }
 )
 
-CHECK_FILTERS = Filters(CHECK)
-HEALTH_FILTERS = Filters(HEALTH)
 
 ROUTES = (
     Route(

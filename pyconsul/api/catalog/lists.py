@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
@@ -21,6 +22,7 @@ from pyconsul.api.catalog.queries import (
     tag_filter,
     watch_tables,
 )
+from pyconsul.api.catalog.selectors import INSTANCE_FILTERS, NODE_FILTERS, SERVICE_FILTERS
 from pyconsul.api.chunked_json import Chunks, scan
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
@@ -28,14 +30,19 @@ from pyconsul.api.mesh.central_config import instances_query, is_merged, merge_c
 from pyconsul.api.schemas import TEXTS, list_of, map_of, or_null, ref
 from pyconsul.codec import json
 from pyconsul.codec.fields import a_map
-from pyconsul.codec.filters import Filters
-from pyconsul.model.catalog import INSTANCE, NODE, SERVICE, Instance, Node, Service
+from pyconsul.model.catalog import NODE_IN_INSTANCE, Instance, Node, Service
 from pyconsul.model.config_entry import TERMINATING
+from pyconsul.state.catalog import may_be_node_id
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import BATCH_ROWS
 
 NO_SERVICES: dict[str, Any] = {}
 NO_NODE = {"Node": None, "Services": None}
+_NODE_NAMES = "|".join(field.name for field in NODE_IN_INSTANCE)
+_NODE_SELECTOR = re.compile(rf'(?<!\.)\b({_NODE_NAMES})\b|"(/\w*)?\\')
+"""Found in every filter of instances that selects on their nodes. An escape in a JSON pointer may hide such a name."""
+ID_PREFIX_MIN = 8
+"""A shorter text that finds no node, such as ``db1``, is taken for a name."""
 
 
 def nodes(call: Call) -> CatalogQuery:
@@ -58,14 +65,11 @@ def nodes(call: Call) -> CatalogQuery:
 def services(call: Call) -> CatalogQuery:
     """The names of all services, each with the tags of its instances."""
     wanted, body_format = node_meta_filter(call.query), call.body_format
-    tables = ("services", "nodes") if wanted else ("services",)
+    reads_nodes = bool(wanted or _NODE_SELECTOR.search(call.filter))
+    tables = ("services", "nodes") if reads_nodes else ("services",)
 
     def index(store: Store) -> int:
-        return store.catalog.node_services_index if wanted else store.catalog.services_index
-
-    def version(store: Store) -> int:
-        """A filter can select on nodes too, so their changes invalidate the cache. They wake no blocking query."""
-        return store.catalog.node_services_index if call.record_filter else index(store)
+        return store.catalog.node_services_index if reads_nodes else store.catalog.services_index
 
     def chosen(instances: Iterable[Service]) -> Iterable[Service]:
         # The response contains no nodes, so ``node:read`` is not needed.
@@ -89,7 +93,7 @@ def services(call: Call) -> CatalogQuery:
         yield body_format.from_json(b"{%b}" % b",".join(sorted(filter(None, found))))
 
     def body(store: Store) -> Chunks:
-        return cached_chunks(call.api, store, call.cache_key, version=version, make=encode, body_format=body_format)
+        return cached_chunks(call.api, store, call.cache_key, version=index, make=encode, body_format=body_format)
 
     return SharedCatalogQuery(call.options.mode, index, watch_tables(*tables), body, body_format)
 
@@ -154,8 +158,8 @@ def at_address(call: Call) -> CatalogQuery:
     return _instances(
         call,
         rows=lambda store: store.catalog.services_at(address),
-        index=lambda store: store.catalog.services_index,
-        watch=watch_tables("services"),
+        index=lambda store: store.catalog.node_services_index,
+        watch=watch_tables("services", "nodes"),
     )
 
 
@@ -219,7 +223,11 @@ def _node(
 
     def index(store: Store) -> int:
         catalog = store.catalog
-        return catalog.node_services_index if found(store) is not None else catalog.missing_node_index
+        if found(store) is not None:
+            return catalog.node_services_index
+        # Without a deregistration, a node can lose its ID, or get a letter case that hides it from the token.
+        is_id = len(name) >= ID_PREFIX_MIN and may_be_node_id(name)
+        return catalog.nodes_index if is_id or store.viewer is not None else catalog.missing_node_index
 
     def body(store: Store) -> bytes:
         node = found(store)
@@ -234,21 +242,18 @@ def _node(
         return body_format.encode({"Node": body_format.form(NODE_FORMS)(node), "Services": services})
 
     def watch(store: Store, wake: Wake) -> WatchHandle:
-        if store.catalog.node(name) is not None:
+        if store.catalog.node(name) is not None or not may_be_node_id(name):
             return store.watches.node(name, wake)
-        return watch_tables("nodes", "services")(store, wake)  # the name may be an ID, or the node may appear later
+        return watch_tables("nodes", "services")(store, wake)
 
     return SharedCatalogQuery(call.options.mode, index, watch, body, body_format)
 
-
-INSTANCE_FILTERS = Filters(INSTANCE)
-SERVICE_FILTERS = Filters(SERVICE)
 
 ROUTES = (
     Route(
         "/v1/catalog/nodes",
         GET=BlockingRead(
-            nodes, "Lists the nodes", "node:read", "node-meta near", list_of(ref("Node")), filters=Filters(NODE)
+            nodes, "Lists the nodes", "node:read", "node-meta near", list_of(ref("Node")), filters=NODE_FILTERS
         ),
     ),
     Route(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Coroutine
-from ipaddress import ip_address
 from typing import Any
 
 import msgspec
@@ -16,6 +15,7 @@ from pyconsul.api.bodies import Body
 from pyconsul.api.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
+from pyconsul.api.catalog.selectors import HEALTH_FILTERS
 from pyconsul.api.chunked_json import (
     Chunks,
     chunked_object_response,
@@ -34,13 +34,13 @@ from pyconsul.api.state_query import read_info, run_query
 from pyconsul.codec import json
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.fields import Reader
-from pyconsul.codec.filters import Filters
 from pyconsul.codec.go_numbers import parse_bool, parse_int
+from pyconsul.codec.ip import parse_ip
 from pyconsul.codec.utf8 import to_text
 from pyconsul.codec.uuid import is_uuid
 from pyconsul.errors import CallerError, DecodeError, NotFoundError, PermissionDeniedError, PyconsulError
 from pyconsul.model.addresses import translated
-from pyconsul.model.catalog import HEALTH, Health
+from pyconsul.model.catalog import Health
 from pyconsul.model.prepared_query import HIDDEN, PREPARED_QUERY, PreparedQuery
 from pyconsul.net.http.response import Answer, Response, json_bytes, json_response, text_response
 from pyconsul.net.http.response_info import ResponseInfo, with_cache_status
@@ -198,6 +198,14 @@ class ListQuery:
 class GetQuery(ListQuery):
     """One query, by its ID."""
 
+    def respond(self, store: Store, meta: ReadMeta) -> Response | Coroutine[Any, Any, Response]:
+        try:
+            return super().respond(store, meta)
+        except NotFoundError as error:  # a result like any other: watchers compare its index
+            response = self._call.failed(error)
+            response.info = msgspec.structs.replace(response.info, index=self.index(store))
+            return response
+
     def _chunks(self, store: Store) -> Chunks:
         query_id = self._call.argument_text
         if not is_uuid(query_id):
@@ -353,7 +361,7 @@ def client_address(call: Call) -> str:
     """The client's address: the first in ``X-Forwarded-For``, or else the peer's."""
     first = call.header(b"x-forwarded-for").partition(",")[0].strip()
     try:
-        return str(ip_address(first))
+        return str(parse_ip(first))
     except ValueError:
         return call.peer
 
@@ -438,7 +446,7 @@ ROUTES = (
             "cached",
             ANY_OBJECT,
             guard=filtered,
-            filters=Filters(HEALTH),
+            filters=HEALTH_FILTERS,
             statuses=NO_SUCH_QUERY,
         ),
     ),

@@ -18,7 +18,7 @@ from pyconsul.api.errors import error_response
 from pyconsul.api.params import agent_cache_key, set_cached_mode
 from pyconsul.api.query import Query
 from pyconsul.api.state_query import SharedQuery, read_info, run_query
-from pyconsul.errors import CallerError
+from pyconsul.errors import CallerError, RateLimitError
 from pyconsul.model.catalog import Node, Service
 from pyconsul.net.http.response import Answer, Response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo, with_cache_status
@@ -186,6 +186,18 @@ class CachedRead(BlockingRead):
     """A blocking query that supports ``?cached``."""
 
     PARAMETERS = f"{BlockingRead.PARAMETERS} cached"
+
+    def admit(self, call: Call, limit: str) -> None:
+        """An unknown token gets its 403 also above the limit: after a 429, an agent's cache would go on serving it."""
+        try:
+            super().admit(call, limit)
+        except RateLimitError:
+            api, caller, mode = call.api, call.caller, call.options.mode
+            is_here = call.datacenter in ("", api.backend.datacenter)
+            is_refresh = is_here and mode is ReadMode.STALE and not caller.is_local
+            if is_refresh and api.resolver is not None and caller.prepare_token_resolution(call.token, mode) is None:
+                call.resolve_token()
+            raise
 
     def _wrap_handler(self, handler: AnyHandler) -> Handler:
         make_query = cast(Callable[[Call], CatalogQuery], handler)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.api.bodies import Body
+from pyconsul.api.bodies import Body, limit_repeated_name
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import (
     check_of,
@@ -25,15 +25,15 @@ from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
-from pyconsul.model.common import NAMESPACE
+from pyconsul.model.common import NAMESPACE, READ_ONLY_INDEXES
 from pyconsul.model.txn import NodeOp
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import TRUE, Response
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.txn import node_error, service_error
 
-WRITE_REQUEST = Field("WriteRequest", "", ANY)
-"""Sent by Consul's own client, and ignored."""
+WRITE_REQUEST = (Field("WriteRequest", "", ANY), Field("Token", "", TEXT))
+"""Ignored, as in Consul: only the token of the HTTP request counts."""
 
 _CHECK = nested(*CHECK, go="HealthCheck")
 REGISTRATION = (
@@ -42,7 +42,8 @@ REGISTRATION = (
     Field("Check", "check", _CHECK),
     Field("Checks", "checks", fields_of_each(_CHECK)),
     Field("SkipNodeUpdate", "skip_node_update", FLAG),
-    WRITE_REQUEST,
+    *READ_ONLY_INDEXES,
+    *WRITE_REQUEST,
 )
 
 DEREGISTRATION = (
@@ -52,7 +53,8 @@ DEREGISTRATION = (
     Field("ServiceID", "service_id", TEXT),
     Field("CheckID", "check_id", TEXT),
     NAMESPACE,
-    WRITE_REQUEST,
+    Field("PeerName", "peer", TEXT),
+    *WRITE_REQUEST,
 )
 
 
@@ -68,6 +70,7 @@ class CatalogWrite(Endpoint):
 
 
 async def register(call: Call) -> Response:
+    limit_repeated_name(call.fields.get("node", ""), len(call.fields.get("checks", ())))
     try:
         command = registration_of(call.api, call.fields)
     except CallerError as error:
@@ -84,6 +87,8 @@ async def deregister(call: Call) -> Response:
     given = call.fields
     if not given.get("node"):
         raise call.caller.from_leader(CallerError("Must provide node", 500))
+    if given.get("peer"):
+        raise CallerError("cluster peering is not supported: leave PeerName empty")
     command = Deregister(given["node"], given.get("service_id", ""), given.get("check_id", ""))
     if call.access is not UNCHECKED:
         may_deregister(call.access, call.api.consensus.store.catalog, command)

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
+from pyconsul.api.catalog.selectors import CHECKS, HEALTH_FILTERS, NODE_SCOPE
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, QueryHandler, Read, Route, require_argument
 from pyconsul.api.guards import ResourceName, argument
@@ -22,9 +23,7 @@ from pyconsul.codec.fields import Field, Schema, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.codec.filters import Filters
 from pyconsul.model.catalog import (
-    CHECK,
     CRITICAL,
-    HEALTH,
     NODE,
     PASSING,
     SERVICE,
@@ -275,7 +274,8 @@ class Summaries:
                 domains = filter(None, (config.domain, config.dns.alt_domain))
                 hosts = link.get("Hosts") or [f"{summary.name}.ingress.{datacenter}.{each}" for each in domains]
                 addresses = summary.gateway_config.setdefault("Addresses", [])
-                addresses += [each for host in hosts if (each := f"{host.rstrip('.')}:{link['Port']}") not in addresses]
+                known = set(addresses)
+                addresses += [each for host in hosts if (each := f"{host.rstrip('.')}:{link['Port']}") not in known]
 
     def _of(self, name: str) -> ServiceSummary:
         found = self._by_name.get(name)
@@ -344,11 +344,12 @@ def metrics_proxy(call: Call) -> Response:
     return text_response(404, "Metrics proxy is not enabled")
 
 
-NODE_FILTERS = Filters(
+NODE_DUMP_FILTERS = Filters(
     (
         *(field._replace(attribute=f"node.{field.attribute}") for field in NODE if field.name in NODE_FIELDS),
         Field("Services", "services", fields_of_each(nested(*SERVICE))),
-        Field("Checks", "checks", fields_of_each(nested(*CHECK))),
+        CHECKS,
+        *NODE_SCOPE,
     )
 )
 NO_GATEWAY = "Missing gateway name"
@@ -381,7 +382,7 @@ def _route(
 
 
 ROUTES = (
-    _route("nodes", nodes, "The nodes with their services and checks", filters=NODE_FILTERS),
+    _route("nodes", nodes, "The nodes with their services and checks", filters=NODE_DUMP_FILTERS),
     _route(
         "node/{node}",
         lambda call: UiNodeQuery(call.argument_text),
@@ -391,7 +392,7 @@ ROUTES = (
         statuses={404: "There is no such node"},
     ),
     _route(
-        "services", services, "The services with their number of instances and their health", filters=Filters(HEALTH)
+        "services", services, "The services with their number of instances and their health", filters=HEALTH_FILTERS
     ),
     _route(
         "gateway-services-nodes/{gateway}",

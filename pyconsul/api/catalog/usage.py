@@ -11,6 +11,7 @@ from pyconsul.api.catalog.queries import watch_tables
 from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.endpoint import BlockingRead, Route
+from pyconsul.api.forwarding import OPERATOR
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
@@ -122,7 +123,13 @@ ROUTES = (
     Route(
         "/v1/operator/usage",
         GET=BlockingRead(
-            usage, "Numbers of nodes, services and instances", "operator:read", "global", ANY_OBJECT, namespaced=True
+            usage,
+            "Numbers of nodes, services and instances",
+            "operator:read",
+            "global",
+            ANY_OBJECT,
+            namespaced=True,
+            forwarding=OPERATOR,
         ),
     ),
 )

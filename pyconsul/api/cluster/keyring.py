@@ -9,6 +9,7 @@ from typing import Any
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AsyncHandler, GlobalEndpoint, Route
+from pyconsul.api.forwarding import ALWAYS_SERVED
 from pyconsul.api.schemas import ANY_OBJECT, list_of
 from pyconsul.codec.fields import ANY, TEXT, UNSIGNED, Field, Reader, a_map
 from pyconsul.codec.numbers import parse_bool
@@ -112,14 +113,19 @@ _ONE_KEY = Body(Reader(KEY, go="agent.keyringArgs"), error_prefix="Request decod
 
 
 def _changing(handler: AsyncHandler, summary: str) -> GlobalEndpoint:
-    return GlobalEndpoint(handler, summary, "keyring:write", "relay-factor", body=_ONE_KEY)
+    return GlobalEndpoint(handler, summary, "keyring:write", "relay-factor", body=_ONE_KEY, forwarding=ALWAYS_SERVED)
 
 
 ROUTES = (
     Route(
         "/v1/operator/keyring",
         GET=GlobalEndpoint(
-            list_keys, "The keys of gossip encryption", "keyring:read", "relay-factor local-only", list_of(ANY_OBJECT)
+            list_keys,
+            "The keys of gossip encryption",
+            "keyring:read",
+            "relay-factor local-only",
+            list_of(ANY_OBJECT),
+            forwarding=ALWAYS_SERVED,
         ),
         POST=_changing(install, "Installs a key"),
         PUT=_changing(use, "Encrypts with an installed key from now on"),

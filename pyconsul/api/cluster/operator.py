@@ -7,6 +7,7 @@ from typing import Any
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route, Write
+from pyconsul.api.forwarding import OPERATOR, Forwarding
 from pyconsul.api.schemas import ANY_OBJECT, DONE, ref
 from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.fields import Reader
@@ -218,26 +219,48 @@ _AUTOPILOT = "/v1/operator/autopilot"
 _TRANSFER_LEADER = (transfer_leader, "Hands leadership on", "operator:write", "id", ANY_OBJECT)
 """For both methods, which pyconsul 0.1.0 documented. Each needs its own endpoint, since metrics label the method."""
 _VERIFY = (verify, "Verifies that all servers have the same state", "operator:write", "", ref("Verification"))
+_LONG = Forwarding(may_wait_long=True, for_operators=True, exempt_from_limits=True)
 
 ROUTES = (
     Route(
         f"{_PEERS}/configuration",
-        GET=Read(raft_configuration, "The Raft peers", "operator:read", response_schema=ANY_OBJECT),
+        GET=Read(
+            raft_configuration, "The Raft peers", "operator:read", response_schema=ANY_OBJECT, forwarding=OPERATOR
+        ),
     ),
     Route(
         f"{_PEERS}/peer",
-        DELETE=Write(remove_peer, "Removes a Raft peer", "operator:write", "id address", check=_one_peer),
+        DELETE=Write(
+            remove_peer, "Removes a Raft peer", "operator:write", "id address", check=_one_peer, forwarding=OPERATOR
+        ),
     ),
-    Route(f"{_PEERS}/transfer-leader", POST=Write(*_TRANSFER_LEADER), PUT=Write(*_TRANSFER_LEADER)),
+    Route(
+        f"{_PEERS}/transfer-leader",
+        POST=Write(*_TRANSFER_LEADER, forwarding=OPERATOR),
+        PUT=Write(*_TRANSFER_LEADER, forwarding=OPERATOR),
+    ),
     Route(
         f"{_PEERS}/verify",
-        GET=Read(last_verification, "The result of the last verification", "operator:read", "", ref("Verification")),
-        POST=Write(*_VERIFY),
-        PUT=Write(*_VERIFY),
+        GET=Read(
+            last_verification,
+            "The result of the last verification",
+            "operator:read",
+            "",
+            ref("Verification"),
+            forwarding=OPERATOR,
+        ),
+        POST=Write(*_VERIFY, forwarding=_LONG),
+        PUT=Write(*_VERIFY, forwarding=_LONG),
     ),
     Route(
         f"{_AUTOPILOT}/configuration",
-        GET=Read(autopilot_configuration, "Autopilot's configuration", "operator:read", response_schema=ANY_OBJECT),
+        GET=Read(
+            autopilot_configuration,
+            "Autopilot's configuration",
+            "operator:read",
+            response_schema=ANY_OBJECT,
+            forwarding=OPERATOR,
+        ),
         PUT=Write(
             set_autopilot_configuration,
             "Replaces autopilot's configuration",
@@ -248,6 +271,7 @@ ROUTES = (
                 Reader(AUTOPILOT_REQUEST, go="api.AutopilotConfiguration"),
                 error_prefix="Error parsing autopilot config: ",
             ),
+            forwarding=OPERATOR,
         ),
     ),
     Route(
@@ -258,10 +282,17 @@ ROUTES = (
             "operator:read",
             response_schema=ANY_OBJECT,
             statuses={429: "A server is not healthy; the body is the same"},
+            forwarding=OPERATOR,
         ),
     ),
     Route(
         f"{_AUTOPILOT}/state",
-        GET=Read(autopilot_state, "Autopilot's view of the servers", "operator:read", response_schema=ANY_OBJECT),
+        GET=Read(
+            autopilot_state,
+            "Autopilot's view of the servers",
+            "operator:read",
+            response_schema=ANY_OBJECT,
+            forwarding=OPERATOR,
+        ),
     ),
 )

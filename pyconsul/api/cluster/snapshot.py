@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import STREAM, Read, Route, Write
 from pyconsul.api.errors import error_response
+from pyconsul.api.forwarding import Forwarding
 from pyconsul.api.state_query import read_info
 from pyconsul.api.warnings import logged_warnings
 from pyconsul.errors import ApplyError, CallerError, DecodeError, RetryError
@@ -32,10 +33,14 @@ async def restore(call: Call) -> Response:
     return Response(200, info=logged_warnings("the restored snapshot", warnings))
 
 
+_LONG = Forwarding(may_wait_long=True, exempt_from_limits=True)
+
 ROUTES = (
     Route(
         "/v1/snapshot",
-        GET=Read(save, "The whole state as an archive, as Consul has it", "acl:write"),
-        PUT=Write(restore, "Replaces the whole state by that of an archive", "acl:write", body=STREAM),
+        GET=Read(save, "The whole state as an archive, as Consul has it", "acl:write", forwarding=_LONG),
+        PUT=Write(
+            restore, "Replaces the whole state by that of an archive", "acl:write", body=STREAM, forwarding=_LONG
+        ),
     ),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pyconsul.api.cached import parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AgentEndpoint, GlobalEndpoint, Read, Route
+from pyconsul.api.forwarding import ALWAYS_SERVED
 from pyconsul.api.params import agent_cache_key, consistency
 from pyconsul.api.schemas import ANY_OBJECT, TEXT, TEXTS
 from pyconsul.codec import json
@@ -57,15 +58,28 @@ def datacenters(call: Call) -> Response:
 ROUTES = (
     Route(
         "/v1/status/leader",
-        GET=Read(leader, "The address of the leader, empty when none is known", "", response_schema=TEXT),
+        GET=Read(
+            leader,
+            "The address of the leader, empty when none is known",
+            "",
+            response_schema=TEXT,
+            forwarding=ALWAYS_SERVED,
+        ),
     ),
     Route(
         "/v1/status/leaderless",
         GET=Read(
-            leaderless, "Why there is no leader, and what helps; empty if there is one", "", response_schema=ANY_OBJECT
+            leaderless,
+            "Why there is no leader, and what helps; empty if there is one",
+            "",
+            response_schema=ANY_OBJECT,
+            forwarding=ALWAYS_SERVED,
         ),
     ),
-    Route("/v1/status/peers", GET=Read(peers, "The addresses of all Raft peers", "", response_schema=TEXTS)),
+    Route(
+        "/v1/status/peers",
+        GET=Read(peers, "The addresses of all Raft peers", "", response_schema=TEXTS, forwarding=ALWAYS_SERVED),
+    ),
     Route("/v1/status/ready", GET=_ready_endpoint(), HEAD=_ready_endpoint()),
 )
 DATACENTERS = Route(

@@ -57,10 +57,7 @@ class PageQuery:
         self._size = parse_page_size(call.query.get("page-size"))
 
     def index(self, store: Store) -> int:
-        """The delete of a shorter prefix leaves no tombstone under this one, so older ones must not count then."""
-        prefix = self._call.argument
-        first = store.kv.rows.first_from(prefix)
-        return store.kv.index_of_prefix(prefix) if first is not None and first.startswith(prefix) else store.kv.index
+        return store.kv.index_of_prefix(self._call.argument)
 
     def watch(self, store: Store, wake: Wake) -> WatchHandle:
         return store.watches.prefix(self._call.argument, wake)

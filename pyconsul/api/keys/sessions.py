@@ -10,6 +10,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_response, encode_readable
 from pyconsul.api.endpoint import BlockingRead, Read, Route, Write, require_argument
 from pyconsul.api.errors import APPLY_PREFIX, error_response
+from pyconsul.api.forwarding import Forwarding
 from pyconsul.api.keys.audit import BY_SESSION, audit_header
 from pyconsul.api.limits import SESSION_TTL_MAX_NS
 from pyconsul.api.schemas import DONE, TEXT, list_of, ref
@@ -230,6 +231,7 @@ ROUTES = (
             resource=_node,
             check=require_argument("Missing session"),
             statuses={404: "There is no such session"},
+            forwarding=Forwarding(repeatable=True),
         ),
     ),
     Route(

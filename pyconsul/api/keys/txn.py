@@ -241,7 +241,7 @@ def _decode(call: Call) -> list[TxnOp | None]:
 class _KeyOperation(msgspec.Struct, forbid_unknown_fields=True, gc=False):
     Verb: str
     Key: str
-    Value: bytes | None = None
+    Value: bytes | list[int] | None = None
     Flags: int | float = 0
     Index: int | float = 0
     Session: str = ""
@@ -272,8 +272,8 @@ def key_operations(body: bytes) -> list[KVOp] | None:
                 return None
             if not 0 <= flags | index <= UINT64_MAX:
                 return None
-            found.append(KVOp(given.Verb, given.Key.encode(), given.Value or b"", flags, index, given.Session))
-    except (msgspec.MsgspecError, UnicodeError):
+            found.append(KVOp(given.Verb, given.Key.encode(), bytes(given.Value or b""), flags, index, given.Session))
+    except (msgspec.MsgspecError, ValueError):
         return None
     return found if len(found) <= TXN_OPERATIONS_MAX else None
 

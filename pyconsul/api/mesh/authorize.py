@@ -13,10 +13,12 @@ from urllib.parse import unquote
 import msgspec
 
 from pyconsul.api.bodies import Body
+from pyconsul.api.cached import FILLS_CACHE
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, LocalDatacenterRead, Route
+from pyconsul.api.forwarding import UNLIMITED
 from pyconsul.api.guards import body_field
 from pyconsul.api.mesh.intention_match import Decision, decisions
 from pyconsul.api.mesh.vital_reads import VitalRead
@@ -104,6 +106,11 @@ class DecisionsRead(AuthorizeRead, BlockingRead):
 
     PARAMETERS = "stale consistent max_stale index wait"
 
+    def admit(self, call: Call, limit: str) -> None:
+        """An agent's cache is not limited: it would keep its old decisions. No HTTP client can send that header."""
+        if FILLS_CACHE not in call.headers:
+            super().admit(call, limit)
+
 
 ROUTES = (
     Route(
@@ -116,6 +123,7 @@ ROUTES = (
             ANY_OBJECT,
             AUTHORIZE_BODY,
             resource=body_field("target"),
+            forwarding=UNLIMITED,  # Connect services ask for each connection
         ),
     ),
     Route(

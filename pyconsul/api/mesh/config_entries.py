@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from pyconsul.acl.config_entries import read_permission, write_permission
@@ -10,21 +11,24 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
 from pyconsul.api.mesh.chain_validation import check_chains
-from pyconsul.api.mesh.config_kinds import entry_of, raise_first, serialize_config_entry
+from pyconsul.api.mesh.config_kinds import entry_of, raise_first, serialize_config_entry, unvalidated_entry
 from pyconsul.api.mesh.config_rules.references import delete_conflicts, write_conflicts
 from pyconsul.api.schemas import ANY_OBJECT, DONE
 from pyconsul.api.warnings import logged_warnings
 from pyconsul.codec import json
-from pyconsul.codec.fields import TEXT, Field, Reader, an_object
+from pyconsul.codec.fields import Reader, an_object
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.model.config_fields import check_kind
+from pyconsul.model.config_fields import check_kind, selectors
 from pyconsul.model.unsupported import entry_warnings
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet
 from pyconsul.state.store import Store
+
+LONG_ENTRY_BYTES = 64 * 1024
+"""Validating a longer entry may take a second. So that is done after its authorization, and in a thread."""
 
 
 class EntryBody(Body):
@@ -44,8 +48,12 @@ def _may_read(call: Call) -> None:
         call.access.require(permission, name)
 
 
+def _is_long(call: Call) -> bool:
+    return len(read_body(call)) > LONG_ENTRY_BYTES
+
+
 def _may_write(call: Call) -> None:
-    entry = entry_of(call.fields["entry"])
+    entry = (unvalidated_entry if _is_long(call) else entry_of)(call.fields["entry"])
     call.access.require(write_permission(entry.kind), entry.name)
 
 
@@ -61,7 +69,7 @@ def read(call: Call) -> CatalogQuery:
     def body(store: Store) -> bytes:
         if not name:
             return json.encode(
-                [serialize_config_entry(entry) for entry in call.apply_filter(store.config_entries.of_kind(kind))]
+                list(call.apply_filter([serialize_config_entry(entry) for entry in store.config_entries.of_kind(kind)]))
             )
         entry = store.config_entries.get(kind, name)
         if entry is None:
@@ -84,7 +92,9 @@ def _named(call: Call) -> tuple[str, str]:
 
 
 async def write(call: Call) -> Response:
-    command = ConfigEntrySet(entry_of(call.fields["entry"]), _cas_index(call))
+    given = call.fields["entry"]
+    entry = await asyncio.to_thread(entry_of, given) if _is_long(call) else entry_of(given)
+    command = ConfigEntrySet(entry, _cas_index(call))
     await call.read(ReadMode.DEFAULT)
     raise_first(write_conflicts(call.api.consensus.store.config_entries, command.entry))
     await check_chains(call, command.entry.kind, command.entry.name, command.entry.fields)
@@ -147,7 +157,7 @@ ROUTES = (
             "",
             ANY_OBJECT,
             guard=_may_read,
-            filters=Filters([Field("Kind", "kind", TEXT), Field("Name", "name", TEXT)]),
+            filters=Filters(selectors("service-defaults")),  # the only kind that Consul filters
         ),
         DELETE=PrimaryWrite(
             delete,

@@ -46,6 +46,12 @@ def serialize_config_entry(entry: ConfigEntry) -> dict[str, Any]:
 
 def entry_of(given: dict[str, Any]) -> ConfigEntry:
     """The entry that a request describes. Raises CallerError."""
+    entry = unvalidated_entry(given)
+    return validated_entry(entry.kind, entry.name, entry.fields)
+
+
+def unvalidated_entry(given: dict[str, Any]) -> ConfigEntry:
+    """The same before the rules of its kind are applied."""
     try:
         kind, fields = decode(given)
     except DecodeError as error:
@@ -62,7 +68,7 @@ def entry_of(given: dict[str, Any]) -> ConfigEntry:
     stored = {field: value for field, value in fields.items() if field not in _NOT_STORED}
     if kind == INTENTIONS:
         stored["Sources"] = _without_legacy(stored.get("Sources", []))
-    return validated_entry(kind, name, stored)
+    return ConfigEntry(kind, name, stored)
 
 
 def validated_entry(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry:

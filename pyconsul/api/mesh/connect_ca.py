@@ -9,6 +9,7 @@ from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, AnyHandler, BlockingRead, Handler, Read, Route, Write, require_argument
 from pyconsul.api.errors import error_response
+from pyconsul.api.forwarding import UNLIMITED
 from pyconsul.api.guards import argument
 from pyconsul.api.mesh.vital_reads import VitalRead
 from pyconsul.api.params import blocking_options
@@ -197,7 +198,9 @@ CONFIGURATION = Reader(
 
 ROUTES = (
     Route("/v1/connect/ca/roots", GET=RootRead(roots_or_pem, "The roots that services trust", "", "pem", ANY_OBJECT)),
-    Route(AGENT_ROOTS, GET=AgentRootRead(roots, "The roots that services trust", "", "", ANY_OBJECT)),
+    Route(
+        AGENT_ROOTS, GET=AgentRootRead(roots, "The roots that services trust", "", "", ANY_OBJECT, forwarding=UNLIMITED)
+    ),
     Route(
         "/v1/agent/connect/ca/leaf/{service}",
         GET=AgentEndpoint(

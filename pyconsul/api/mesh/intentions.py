@@ -33,10 +33,11 @@ from pyconsul.api.mesh.intention_match import (
 )
 from pyconsul.api.schemas import ANY_OBJECT, DONE, list_of
 from pyconsul.codec import json
+from pyconsul.codec.duration import SECOND
 from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
-from pyconsul.codec.filters import Filters
+from pyconsul.codec.filters import Filters, always_empty
 from pyconsul.codec.uuid import derived_uuid, is_uuid
-from pyconsul.errors import CallerError, DecodeError, NotFoundError
+from pyconsul.errors import CallerError, DecodeError, NotFoundError, PyconsulError
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import from_record, read
 from pyconsul.net.http.response import Response, json_response
@@ -50,6 +51,9 @@ SourcesEdit = Callable[[list[Source]], list[Source] | None]
 
 NAMES_IN_ONE_STEP_MAX = 4
 """Each name of a match scans all intentions. If there are more, each takes a step of its own."""
+
+REFRESH_WAIT_NS = 600 * SECOND
+"""The ``wait`` with which agents refresh their caches."""
 
 NOT_FOUND = "Intention not found"
 
@@ -73,6 +77,7 @@ SELECTABLE = (
     *(Field(f"{end}{part}", f"{end}{part}", TEXT) for end in ("Source", "Destination") for part in ("NS", "Name")),
     Field("Precedence", "Precedence", INTEGER),
     Field("Meta", "Meta", TEXT_MAP),
+    *always_empty("SourcePartition", "SourcePeer", "SourceSamenessGroup", "DestinationPartition"),
 )
 """The selectors that filters can use on a serialized intention."""
 
@@ -194,6 +199,25 @@ def match(call: Call) -> CatalogQuery:
         yield b"{%b}" % b",".join(members)
 
     return _encoded_query(call, encode)
+
+
+class MatchRead(CachedRead):
+    """Consul's client agents authorize connections from their cache of this read, and keep it after a refusal.
+
+    Their clients can imitate a refresh, so it has a reserve instead of an exemption.
+    """
+
+    def admit(self, call: Call, limit: str) -> None:
+        api, caller = call.api, call.caller
+        if not caller.is_local and call.options.wait_ns == REFRESH_WAIT_NS and len(call.query.all("name")) == 1:
+            try:
+                accessor_id = "" if api.resolver is None else call.resolve_token().accessor_id
+            except PyconsulError:  # anybody can make up secrets, so they share one reserve
+                accessor_id = ""
+            index = api.consensus.store.config_entries.index
+            if api.request_limits.intentions_reserve.take(caller.time_slices.address, accessor_id, index):
+                return
+        super().admit(call, limit)
 
 
 def check(call: Call) -> CatalogQuery:
@@ -394,7 +418,7 @@ ROUTES = (
     ),
     Route(
         "/v1/connect/intentions/match",
-        GET=CachedRead(
+        GET=MatchRead(
             match, "The intentions that concern services", "intention:read", "by name", ANY_OBJECT, guard=_may_match
         ),
     ),

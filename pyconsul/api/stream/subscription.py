@@ -19,6 +19,8 @@ from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.state.feed import Event, Feed, FeedChange, Topic
+from pyconsul.state.history import History
+from pyconsul.state.history_pages import VALUE_MAX
 from pyconsul.state.recent_changes import Selection
 from pyconsul.state.store import Store
 from pyconsul.state.topics import ServiceHealth
@@ -27,6 +29,11 @@ NOT_KEPT = "the changes after this index are not kept any more"
 UNKNOWN_INDEX = "the cluster has not reached this index"
 OTHER_TIMELINE = "the cluster was rebuilt, restored or recovered since this index"
 FORMER_VALUES = "the missed changes have former values that the history of keys does not show to this token"
+HISTORY_OFF = "the missed changes have former values, and the history of keys is off"
+EXCLUDED_KEY = "the missed changes have former values of a key that the history of keys excludes"
+LARGE_VALUE = "the missed changes have a former value that is too large for the history of keys"
+BEFORE_HISTORY = "the history of keys does not reach back to the missed changes"
+FORGOTTEN = "former values of keys were forgotten since the missed changes"
 TOO_LARGE = "one log entry changed too much for an event"
 
 
@@ -59,18 +66,36 @@ class SelectionSubject(msgspec.Struct, frozen=True):
             return visible_instance(acl_filter, item)
         return item if acl_filter.allows("key:read", item if isinstance(item, bytes) else item.key) else None
 
-    def may_replay(self, change: FeedChange, store: Store, access: ResolvedToken) -> bool:
-        """Whether a change from before the request reveals nothing that the history of keys would hide."""
+    def replay_refusal(self, change: FeedChange, store: Store, access: ResolvedToken) -> str:
+        """Why a change from before the request would reveal what the history of keys hides; empty if it would not."""
         history, entry = store.history, change.new
         if isinstance(change.old, bytes):
-            is_forgotten = change.index <= max(history.since, history.forgotten_up_to)
-            return not (is_forgotten and access.allows("key:read", change.old))
+            return _why_forgotten(history, change.index) if access.allows("key:read", change.old) else ""
         if not isinstance(entry, KVEntry) or not access.allows("key:read", entry.key):
-            return True
+            return ""
         now = store.kv.get(entry.key)
         if now is not None and now.value == entry.value:
-            return True
-        return history.keeps(entry) and (not self.history_needs_write or access.allows("key:write", entry.key))
+            return ""
+        if history.on and self.history_needs_write and not access.allows("key:write", entry.key):
+            return FORMER_VALUES
+        return _why_not_kept(history, entry)
+
+
+def _why_not_kept(history: History, entry: KVEntry) -> str:
+    """The rule that keeps a former value out of the history, if any. Coalescing is none: it only saves space."""
+    if not history.on:
+        return HISTORY_OFF
+    if entry.key.startswith(history.excluded):
+        return EXCLUDED_KEY
+    if len(entry.value) > VALUE_MAX:
+        return LARGE_VALUE
+    if any(entry.modify_index <= gap.up_to and entry.key.startswith(gap.prefix) for gap in history.gaps):
+        return BEFORE_HISTORY
+    return _why_forgotten(history, entry.modify_index)
+
+
+def _why_forgotten(history: History, index: int) -> str:
+    return BEFORE_HISTORY if index <= history.since else FORGOTTEN if index <= history.forgotten_up_to else ""
 
 
 class LogSubscription(Subscription):
@@ -170,8 +195,9 @@ class LogSubscription(Subscription):
             raise ResetError(NOT_KEPT)
         events, index = found
         missed = (change for event in events if event.index <= self._resumed_at for change in event.changes)
-        if not all(self._subject.may_replay(change, store, self._access) for change in missed):
-            raise ResetError(FORMER_VALUES)
+        for change in missed:
+            if reason := self._subject.replay_refusal(change, store, self._access):
+                raise ResetError(reason)
         self._pending.extend(events)
         self._index, self._reached = index or store.state_index, not index
 

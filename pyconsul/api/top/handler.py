@@ -10,6 +10,7 @@ import msgspec
 
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read, Route
+from pyconsul.api.forwarding import OPERATOR
 from pyconsul.api.schemas import ANY_OBJECT, TEXT
 from pyconsul.api.top.groupings import GROUPINGS, Groupings
 from pyconsul.api.top.measurement import measure
@@ -88,6 +89,7 @@ ROUTES = (
             "operator:read",
             "duration prefix server",
             ANY_OBJECT,
+            forwarding=OPERATOR,
         ),
     ),
 )

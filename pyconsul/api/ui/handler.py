@@ -59,24 +59,26 @@ class UiHandler:
         return b"by-token" if self._by_token else b"open"
 
     def _serve(self, request: Request, name: str, asset: Asset) -> Response:
+        accepted = accepted_codings(request.headers.get(b"accept-encoding"))
+        coding = next((each for each in accepted if each in asset.coded), "")
+        etag = f'{asset.etag[:-1]}-{coding}"' if coding else asset.etag  # RFC 9110, 8.8.3.3
         head = [
             b"Vary: Accept-Encoding\r\n",
             security_head({name.lower() for name in self._api.config.http.response_headers}),
             IMMUTABLE if asset.hashed else REVALIDATE,
-            f"ETag: {asset.etag}\r\n".encode(),
+            f"ETag: {etag}\r\n".encode(),
         ]
-        if _matches(request.headers.get(b"if-none-match"), asset.etag):
+        if _matches(request.headers.get(b"if-none-match"), etag):
             return Response(304, b"", b"".join(head))
         head.append(content_type(name))
-        for coding in accepted_codings(request.headers.get(b"accept-encoding")):
-            if coding in asset.coded:
-                head.append(f"Content-Encoding: {coding}\r\n".encode())
-                return Response(200, asset.coded[coding], b"".join(head))
+        if coding:
+            head.append(f"Content-Encoding: {coding}\r\n".encode())
+            return Response(200, asset.coded[coding], b"".join(head))
         return Response(200, asset.body, b"".join(head))
 
 
 def _matches(if_none_match: bytes | None, etag: str) -> bool:
     if if_none_match is None:
         return False
-    tags = [tag.strip().removeprefix("W/") for tag in if_none_match.decode("latin-1").split(",")]
+    tags = [tag.strip().removeprefix("W/") for tag in set(if_none_match.decode("latin-1").split(","))]
     return etag in tags or "*" in tags

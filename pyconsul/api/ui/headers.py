@@ -52,7 +52,7 @@ def content_type(name: str) -> bytes:
 def accepted_codings(accept_encoding: bytes | None) -> list[str]:
     """Which of br and gzip the client accepts, br first. A quality of 0 excludes one."""
     taken = set()
-    for part in (accept_encoding or b"").decode("latin-1").lower().split(","):
+    for part in set((accept_encoding or b"").decode("latin-1").lower().split(",")):
         coding, _, parameter = part.partition(";")
         name, _, value = parameter.strip().partition("=")
         refused = name.strip() == "q" and not value.strip().strip("0.")

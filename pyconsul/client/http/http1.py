@@ -1,7 +1,7 @@
 """HTTP/1.1 on a blocking socket: one request at a time, no timeout by default, Go's error messages.
 
 Written by hand because ``http.client`` takes longer to import than a whole command may run
-(docs/decisions/0008-command-line-client.md). Limits: a header block of 64 KiB, a chunk size line of 256 bytes.
+(docs/decisions/0008-command-line-client.md). A header block, chunk size line or trailer line has at most 128 KiB.
 """
 
 from __future__ import annotations
@@ -23,11 +23,12 @@ if TYPE_CHECKING:
 
     Body: TypeAlias = "bytes | FileBody"
 
-HEAD_SIZE_MAX = 65536
-CHUNK_LINE_SIZE_MAX = 256
+HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536
+WRITE_SIZE = 16384
 
 BROKEN = "net/http: HTTP/1.x transport connection broken"
+HEAD_TOO_LARGE = f"net/http: server response headers exceeded {HEAD_SIZE_MAX} bytes; aborted"
 
 
 def _is_readable(connection: socket.socket) -> bool:
@@ -103,26 +104,27 @@ class Connection:
             # An agent that rejects a large body responds and closes before it has read it all. That response is still
             # read.
             if isinstance(body, bytes):
-                self._socket.sendall(head + body)
+                self._write(head + body)
             else:
-                self._socket.sendall(head)
+                self._write(head)
                 for piece in body:
-                    self._socket.sendall(piece)
+                    self._write(piece)
         except (BrokenPipeError, ConnectionResetError):
             return
         except OSError as error:
             raise Failure(self._describe("write", error), sent=True) from error
 
+    def _write(self, data: bytes) -> None:
+        """In pieces, because the timeout limits a whole ``sendall``, however steadily the peer reads."""
+        for begin in range(0, len(data), WRITE_SIZE):
+            self._socket.sendall(data[begin : begin + WRITE_SIZE])
+
     def head(self) -> tuple[int, dict[str, str]]:
         """Status and headers (names in lower case) of the next final response. Raises Failure."""
         while True:
-            while (end := self._rest.find(b"\r\n\r\n")) < 0:
-                if len(self._rest) > HEAD_SIZE_MAX:
-                    raise Failure("net/http: server response headers exceeded 65536 bytes; aborted", sent=True)
-                if not self._fill():
-                    raise Failure("unexpected EOF" if self._rest else "EOF", sent=True)
-            block, self._rest = self._rest[:end], self._rest[end + 4 :]
-            status, headers = _parse_head(block)
+            if not self._rest and not self._fill():
+                raise Failure("EOF", sent=True)
+            status, headers = _parse_head(self._until(b"\r\n\r\n", HEAD_SIZE_MAX, HEAD_TOO_LARGE))
             if status >= 200:
                 return status, headers
 
@@ -165,13 +167,19 @@ class Connection:
                 raise Failure("malformed chunked encoding", sent=True)
 
     def _line(self) -> bytes:
-        while (end := self._rest.find(b"\n")) < 0:
-            if len(self._rest) > CHUNK_LINE_SIZE_MAX:
-                raise Failure("http chunk length too large", sent=True)
+        return self._until(b"\n", CHUNK_LINE_SIZE_MAX, "http chunk length too large").rstrip(b"\r")
+
+    def _until(self, separator: bytes, size_max: int, too_large: str) -> bytes:
+        """The bytes before the next separator, which must end within ``size_max``."""
+        searched = 0
+        while (end := self._rest.find(separator, searched, size_max)) < 0:
+            if len(self._rest) >= size_max:
+                raise Failure(too_large, sent=True)
+            searched = max(0, len(self._rest) - len(separator))
             if not self._fill():
                 raise Failure("unexpected EOF", sent=True)
-        line, self._rest = self._rest[:end], self._rest[end + 1 :]
-        return line.rstrip(b"\r")
+        taken, self._rest = self._rest[:end], self._rest[end + len(separator) :]
+        return taken
 
     def _exactly(self, size: int) -> Iterator[bytes]:
         while size:

@@ -35,7 +35,7 @@ Addresses = list[InterfaceAddress]
 
 def evaluate(text: str, network: HostNetwork) -> str | None:
     """None if the template was refused."""
-    if text.count("{{") != len(_ACTION.findall(text)):
+    if text.count("{{") != len(_ACTION.findall(text, 0, text.rfind("}}") + 2)):
         return None
     routed = {route.interface for route in network.default_routes()}
     try:
@@ -47,7 +47,7 @@ def evaluate(text: str, network: HostNetwork) -> str | None:
 
 def _pipeline(text: str, network: HostNetwork, routed: set[str]) -> str:
     stages: list[list[str]] = [[]]
-    for bar, quoted, raw, word, stray in _WORD.findall(text):
+    for bar, quoted, raw, word, stray in (found.groups("") for found in _WORD.finditer(text)):
         if stray or word.startswith(("$", ".", "(", "/*")):
             raise ValueError(text)
         if bar:

@@ -10,9 +10,9 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import DecodeError, PeerError
 from pyconsul.gossip.context import OpenStream
 from pyconsul.gossip.core import NO_MEMBERS, GossipCore
-from pyconsul.gossip.foreign import Endpoint, has_servers
+from pyconsul.gossip.foreign import Endpoint, endpoint_of, has_servers
 from pyconsul.gossip.member import address_text
-from pyconsul.gossip.messages import Err, PushPull
+from pyconsul.gossip.messages import STATE_DEAD, Err, PushPull
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.gossip.stream_codec import StreamError, StreamMessage
@@ -25,6 +25,7 @@ from pyconsul.system.time_slices import TimeSlices
 HOLD_SHARE = 0.7
 """The share of the stream timeout for which a doubtful join is held. The joining agent waits for all of it."""
 HOLD_POLL_SECONDS = 0.1
+LOOKUP_SECONDS = 3.0
 HELD_MAX = 64
 """Further joins are not held: they would use up the streams."""
 
@@ -85,6 +86,16 @@ class Exchanges:
         except PeerError as error:
             target = join_host_port(address_text(effect.address), effect.port)
             self._log.write("memberlist", logging.DEBUG, f"memberlist: stream to {target} failed: {error}")
+
+    async def look_up(self, peer: Endpoint, name: str) -> Endpoint | None:
+        """The address of a live member in the peer's view. None if it has none, or does not reply. Merges nothing."""
+        try:
+            state = await self._exchange(peer, NO_MEMBERS, self._clock.monotonic() + LOOKUP_SECONDS)
+        except PeerError as error:
+            self._log.write("serf", logging.DEBUG, f"serf: Failed to read the members of a peer: {error}")
+            return None
+        nodes = state.nodes if isinstance(state, PushPull) else ()
+        return next((endpoint_of(node) for node in nodes if node.name == name and node.state < STATE_DEAD), None)
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serves a stream that a peer has opened."""

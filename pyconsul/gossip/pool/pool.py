@@ -15,6 +15,7 @@ from pyconsul.gossip.context import (
 )
 from pyconsul.gossip.coordinate import VivaldiCoordinate
 from pyconsul.gossip.core import GossipCore
+from pyconsul.gossip.foreign import SERVER_ROLE, endpoint_of
 from pyconsul.gossip.keyring import format_key
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT, Member, endpoint_text
 from pyconsul.gossip.metrics import GossipMetrics
@@ -226,6 +227,23 @@ class GossipPool:
         """host:port of the other agents that claim this member's name."""
         rivals = () if self._driver is None else self._driver.core.serf.name_conflicts.rivals()
         return [address for name, address in rivals if name == self.config.name]
+
+    async def holds_name(self) -> bool:
+        """Whether the servers have this member's address for its name: at least one does, and none has another.
+
+        A server counts itself only if it is the only one, because a clone has its own address, too. Gossip tells
+        names apart by case, the catalog does not: so no live member may have another spelling.
+        """
+        driver, name = self._enter(), self.config.name
+        alive = (each.name for each in self.members() if each.status == ALIVE)
+        if any(each != name and each.lower() == name.lower() for each in alive):
+            return False
+        servers = [each for each in driver.core.serf.members.of_role(SERVER_ROLE) if each.status == ALIVE]
+        others = [(each.address, each.port) for each in servers if each.name != name]
+        if not others:
+            return bool(servers)
+        found = await asyncio.gather(*(driver.exchanges.look_up(each, name) for each in others))
+        return set(found) - {None} == {endpoint_of(driver.core.swim.own_claim())}
 
     def warnings(self) -> list[str]:
         """What is wrong with the pool as a whole: each a sentence, followed by its remedy."""

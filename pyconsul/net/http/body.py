@@ -7,12 +7,12 @@ from typing import Protocol
 
 from pyconsul.net.http.head import FIELD_LINES, InvalidRequest
 
-SIZE_LINE_MAX = 256
+SIZE_LINE_MAX = 4096
 TRAILER_MAX = 8192
 CHUNKS_MAX = 2048
 """Tiny chunks are slow to parse for their size: at most this many are parsed in one step."""
 
-_size_line = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;[\t -~\x80-\xff]*)?\r\n").match
+_size_line = re.compile(rb"([0-9A-Fa-f]{1,16})(?:;[\t -~\x80-\xff]*+)?\r\n").match
 _trailer = re.compile(rb"%b\r\n" % FIELD_LINES).match
 
 
@@ -74,7 +74,7 @@ class ChunkedBody:
                 if data[at : at + 2] != b"\r\n":
                     raise InvalidRequest(400, b": malformed chunk")
                 at += 2
-            line = _size_line(data, at)
+            line = _size_line(data, at, at + SIZE_LINE_MAX)
             if line is None:
                 self._left = 0
                 if len(data) - at > SIZE_LINE_MAX or data.find(b"\n", at) >= 0:
@@ -91,7 +91,7 @@ class ChunkedBody:
         return b"".join(pieces), self._read_trailer(data, at)
 
     def _read_trailer(self, data: bytes, at: int) -> int:
-        trailer = _trailer(data, at)
+        trailer = _trailer(data, at, at + TRAILER_MAX)
         if trailer is not None:
             self.complete = True
             return trailer.end()

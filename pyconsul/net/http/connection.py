@@ -237,7 +237,7 @@ class ServerConnection:
             return True
         if len(partial) > self._rules.head_bytes_max:
             raise InvalidRequest(431)
-        if not self._line_seen and b"\n" in partial:
+        if not self._line_seen and partial.find(b"\n", searched) >= 0:
             if not has_request_line(partial):  # garbage may never be followed by an empty line
                 raise InvalidRequest(400)
             self._line_seen = True

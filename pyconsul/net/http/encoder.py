@@ -99,7 +99,7 @@ def _may_compress(request: Request, response: Response) -> bool:
 def _accepts_gzip(accept_encoding: bytes | None) -> bool:
     if accept_encoding is None or b"gzip" not in accept_encoding:
         return False
-    for part in accept_encoding.split(b","):
+    for part in dict.fromkeys(accept_encoding.split(b",")):
         coding, _, parameter = part.partition(b";")
         if coding.strip().lower() != b"gzip":
             continue

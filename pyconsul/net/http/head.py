@@ -21,7 +21,7 @@ read_head = re.compile(rb"(%b) (/[!-~\x80-\xff]*|\*|[A-Za-z]+://[!-~\x80-\xff]+)
 _tail_of = re.compile(rb" HTTP/([0-9]\.[0-9])\r\n(%b)\r\n" % FIELD_LINES).fullmatch
 _fields_of = re.compile(rb"(%b):[\t ]*([^\r]*)" % TOKEN).findall
 _first_line_of = re.compile(rb"%b [!-~\x80-\xff]+ HTTP/[0-9]\.[0-9]\r\n" % TOKEN).match
-_is_length = re.compile(rb"[0-9]{1,%d}" % LENGTH_DIGITS_MAX).fullmatch
+_length_of = re.compile(rb"(?=[0-9])0*+([0-9]{0,%d})" % LENGTH_DIGITS_MAX).fullmatch
 _find_length = re.compile(rb"\r\ncontent-length:[\t ]*([0-9]+)", re.IGNORECASE).search
 
 _REASONS = {
@@ -65,7 +65,7 @@ class HeaderBlock:
         if found is None:
             raise InvalidRequest(400)
         version, lines = found.groups()
-        if version not in (b"1.1", b"1.0"):
+        if not version.startswith(b"1."):
             raise InvalidRequest(505)
         self.http_1_0 = version == b"1.0"
         self.headers = headers = _read_fields(lines)
@@ -80,8 +80,8 @@ class HeaderBlock:
         self.keep_alive = b"keep-alive" in options if self.http_1_0 else b"close" not in options
         self.expects_continue = False
         expectation = headers.get(b"expect")
-        if expectation is not None and not self.http_1_0:
-            if expectation.lower() != b"100-continue":
+        if expectation and not self.http_1_0:
+            if b"100-continue" not in expectation.lower().replace(b",", b" ").split():
                 raise InvalidRequest(417)
             self.expects_continue = True
 
@@ -106,6 +106,7 @@ def has_request_line(data: bytearray) -> bool:
 
 def _read_fields(lines: bytes) -> dict[bytes, bytes]:
     headers: dict[bytes, bytes] = {}
+    lists: dict[bytes, list[bytes]] = {}
     for name, value in _fields_of(lines):
         name, value = name.lower(), value.rstrip(b"\t ")
         if name not in headers:
@@ -113,7 +114,9 @@ def _read_fields(lines: bytes) -> dict[bytes, bytes]:
         elif name in _ONCE:
             raise InvalidRequest(400, b": too many %b headers" % name.title())
         elif name in _LISTS:
-            headers[name] += b"," + value
+            lists.setdefault(name, [headers[name]]).append(value)
+    for name, values in lists.items():
+        headers[name] = b",".join(values)
     return headers
 
 
@@ -122,9 +125,9 @@ def _length_of_body(headers: dict[bytes, bytes], http_1_0: bool) -> int | None:
     if coding is None:
         if length is None:
             return 0
-        if _is_length(length) is None:
+        if (digits := _length_of(length)) is None:
             raise InvalidRequest(400)
-        return int(length)
+        return int(digits[1] or b"0")
     if length is not None or http_1_0:
         raise InvalidRequest(400)
     if coding.lower() != b"chunked":

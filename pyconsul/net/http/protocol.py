@@ -19,6 +19,7 @@ from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.settings import ServerSettings
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.net.http.upload import Upload
+from pyconsul.net.retransmission import undelivered_bytes
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import report
 from pyconsul.system.time_slices import FREE_SECONDS, SerialSlices, TimeSlices
@@ -31,6 +32,8 @@ READ_AHEAD_BYTES = 65_536
 """How much a client may pipeline behind the request in progress; then reading pauses."""
 LINGER_SECONDS = 0.5
 """Lingering close: how long input is still read and discarded, so that the client gets the response, not a reset."""
+LINGER_SECONDS_MAX = 30.0
+"""While the body of a refused request keeps arriving: most clients read only when they have sent it all."""
 
 
 class Application(ConnectionSettings, Protocol):
@@ -146,6 +149,7 @@ class HttpProtocol(asyncio.Protocol):
         much slower just after a system call.
         """
         if self._ended:
+            self._received_seconds = self._loop.time()
             return
         unread_bytes = self._http.receive(data)
         if self._upload is not None:
@@ -203,6 +207,10 @@ class HttpProtocol(asyncio.Protocol):
     @property
     def unsent_bytes(self) -> int:
         return self._transport.get_write_buffer_size() if self._transport is not None else 0
+
+    @property
+    def undelivered_bytes(self) -> int:
+        return undelivered_bytes(self._transport) if self._transport is not None else 0
 
     # Requests
 
@@ -419,7 +427,7 @@ class HttpProtocol(asyncio.Protocol):
     def _close(self) -> None:
         """Closes the connection.
 
-        If the client is still sending, its data is read and dropped for a moment, so that it can read the response
+        If the client is still sending, its data is read and dropped for a while, so that it can read the response
         first.
         """
         transport = self._transport
@@ -435,7 +443,18 @@ class HttpProtocol(asyncio.Protocol):
             self._set_reading(True)
         if transport.can_write_eof():
             transport.write_eof()
-        self._server.close_later(transport, LINGER_SECONDS)
+        now = self._received_seconds = self._loop.time()
+        if self._http.state is CLOSED:
+            self._loop.call_later(LINGER_SECONDS, self._linger, transport, now + LINGER_SECONDS_MAX, now)
+        else:  # rejected, so no limit counts this connection
+            self._server.close_later(transport, LINGER_SECONDS)
+
+    def _linger(self, transport: asyncio.Transport, deadline: float, last_received: float) -> None:
+        received, is_stopping = self._received_seconds, self._http.must_close
+        if last_received < received < deadline and not is_stopping:
+            self._loop.call_later(LINGER_SECONDS, self._linger, transport, deadline, received)
+        else:
+            transport.close()
 
     def finish(self) -> None:
         """Drains: closes the connection after the response in progress. Blocking queries return now."""

@@ -179,7 +179,7 @@ class HttpServer:
             if connection.is_too_slow(now):
                 connection.abort()
         for connection in list(self.stuck):
-            unsent = connection.unsent_bytes
+            unsent = connection.undelivered_bytes
             if unsent != connection.stuck_bytes:
                 connection.stuck_bytes, connection.stuck_since_seconds = unsent, now
             elif now - connection.stuck_since_seconds > settings.write_idle_timeout_s:

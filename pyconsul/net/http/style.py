@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from http import HTTPStatus
 
+from pyconsul.net.http.head import TOKEN
+
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
+_CONTROLS_TO_SPACES = dict.fromkeys((*range(9), *range(10, 32), 127), " ")
 
 
 class ResponseStyle:
@@ -36,14 +40,16 @@ PLAIN = ResponseStyle()
 
 def header_lines(headers: Mapping[str, str]) -> bytes:
     """Configured headers as lines, without characters that would break a response."""
-    return b"".join(b"%b: %b\r\n" % (_name(name), header_value(value)) for name, value in headers.items())
+    return b"".join(
+        b"%b: %b\r\n" % (_name(name), header_value(value)) for name, value in headers.items() if _name(name)
+    )
 
 
 def _name(name: str) -> bytes:
     """Capitalizes a header name: ``x-lower`` becomes ``X-Lower``."""
-    valid = "".join(letter for letter in name if letter.isascii() and letter.isprintable() and letter not in ' :"')
-    return "-".join(part[:1].upper() + part[1:].lower() for part in valid.split("-")).encode()
+    valid = b"".join(re.findall(TOKEN, name.encode("ascii", "ignore")))
+    return b"-".join(part.capitalize() for part in valid.split(b"-"))
 
 
 def header_value(value: str) -> bytes:
-    return value.replace("\r", " ").replace("\n", " ").encode("utf-8", "replace")
+    return value.translate(_CONTROLS_TO_SPACES).encode("utf-8", "replace")

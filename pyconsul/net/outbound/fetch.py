@@ -220,7 +220,14 @@ async def _inflated(body: Body) -> Body:
         async for piece in body:
             data = piece
             while data:
-                yield gzip.decompress(data, INFLATED_BYTES_MAX)
+                before = gzip.copy()
+                try:
+                    yield gzip.decompress(data, INFLATED_BYTES_MAX)
+                except zlib.error:  # zlib discards the output of a call that fails
+                    for at in range(len(data)):
+                        if plain := before.decompress(data[at : at + 1]):
+                            yield plain
+                    return
                 data = gzip.unused_data or gzip.unconsumed_tail
                 if gzip.eof:  # another member may follow
                     gzip = zlib.decompressobj(zlib.MAX_WBITS | 16)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
@@ -84,12 +84,14 @@ class Http2Connection:
 
         while not self._events:
             try:
+                if frame := self._next_frame():  # one at a time: what follows a response must not spoil it
+                    self._events += self._h2.receive_data(frame)
+                    continue
                 self._send()
                 data = await self._stream.read()
                 if not data:
                     raise ConnectionError("connection closed by the other side")
-                for frame in self._frames(data):
-                    self._events += self._h2.receive_data(frame)
+                self._received += data
             except ProtocolError as error:
                 raise ConnectionError(f"no HTTP/2 is spoken there: {error}") from error
         event = self._events.popleft()
@@ -99,23 +101,23 @@ class Http2Connection:
             raise ConnectionError(f"stream terminated by RST_STREAM with error code: {event.error_code}")
         return event
 
-    def _frames(self, data: bytes) -> Iterator[bytes]:
-        """The frames that are complete, without a GOAWAY that still allows the response: h2 reads nothing after one.
+    def _next_frame(self) -> bytes:
+        """Empty if none is complete. Skips a GOAWAY that still allows the response: h2 reads nothing after one.
 
         nginx sends it before the response to the last request that it allows on a connection.
         """
-        self._received += data
         while len(self._received) >= FRAME_HEAD_BYTES:
             length = int.from_bytes(self._received[:3])
             if length > self._h2.max_inbound_frame_size:
                 raise ConnectionError(f"no HTTP/2 is spoken there: it sent {quote(self._received[:20])}")
             end = FRAME_HEAD_BYTES + length
             if len(self._received) < end:
-                return
+                break
             frame, self._received = self._received[:end], self._received[end:]
             last_stream, error_code = frame[FRAME_HEAD_BYTES:][:4], frame[FRAME_HEAD_BYTES:][4:8]
             if frame[3] != GOAWAY or any(error_code) or not any(last_stream):
-                yield frame
+                return frame
+        return b""
 
     def _send(self) -> None:
         """Sends the pending frames, and as much of the request's body as the other side has room for."""

@@ -1,4 +1,4 @@
-"""Names the calls of Consul's RPC for the load meter and for the request limits."""
+"""Names the calls of Consul's RPC for the load meter and for the metric of request limits."""
 
 from __future__ import annotations
 
@@ -9,12 +9,11 @@ import msgpack
 
 from pyconsul.api.call import Call
 from pyconsul.api.load_meter import RPC, UNKNOWN_ROUTE, MeteredSlices, RequestLabel
-from pyconsul.api.request_limits import EXEMPT, READ
 from pyconsul.errors import CallerError, DecodeError
 from pyconsul.peer_errors import remote_error
 from pyconsul.rpc.consul.config_entries import argument_of
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
-from pyconsul.rpc.consul.handlers import HANDLERS, LIMITS, REQUEST
+from pyconsul.rpc.consul.handlers import HANDLERS, REQUEST
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
 from pyconsul.rpc.wire.calls import RpcCall
 
@@ -32,14 +31,6 @@ def operation_of(call: Call) -> str:
             if binding.forwards(call):
                 return binding.method
     return _METHOD_OF.get(route, route)
-
-
-def limit_of(method: str) -> str:
-    """The request limit of a call that no endpoint of this server serves: it has a handler, or is forwarded."""
-    if method == "Txn.Read":  # its endpoint takes writes, too
-        return READ
-    rows = (row for row in METHODS.by_method.get(method, ()) if isinstance(row, RpcBinding))
-    return LIMITS.get(method) or next((ENDPOINTS[row.served_by].request_limit for row in rows), EXEMPT)
 
 
 def label_of(call: RpcCall, address: str) -> RequestLabel:

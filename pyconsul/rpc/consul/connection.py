@@ -13,7 +13,7 @@ from typing import Protocol
 
 from pyconsul.errors import DecodeError
 from pyconsul.net.admission import RefusalLog, address_of
-from pyconsul.net.buffer_budget import OUR_TURN
+from pyconsul.net.buffer_budget import BYTES_MAX, OUR_TURN
 from pyconsul.net.connection import configure_socket
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.dispatch import CallHandler, Reply
@@ -22,6 +22,8 @@ from pyconsul.system.time_slices import TimeSlices
 
 UNREAD_BYTES = 1024 * 1024
 """With more unread bytes than this, the connection's calls are paused."""
+EXEMPT_BYTES_MAX = BYTES_MAX // 2
+"""This much of one reply does not count: other calls must not wait while a long list crosses a slow link."""
 
 
 class Multiplexer(Protocol):
@@ -107,7 +109,7 @@ class CallConnection(asyncio.Protocol):
         """Streams that were reset during this read, which may contain more of their data."""
         self._waiting: dict[int, int] = {}
         """Streams that wait for the rest of a call, each with a unique serial number."""
-        self._waiting_bytes = self._serial = self._unread = 0
+        self._waiting_bytes = self._serial = self._unread = self._exempt = 0
         self._transport: asyncio.Transport
         self._full = self._paused = self._flush_scheduled = self._closed = False
 
@@ -203,6 +205,8 @@ class CallConnection(asyncio.Protocol):
         stream.serving, stream.is_busy = None, False
         if self._streams.get(number) is stream:
             self._session.send(number, data)
+            if len(data) > UNREAD_BYTES:
+                self._exempt = max(self._exempt, len(data))
             if stream.reader.waiting_bytes:
                 self._flush_soon()
                 self._time_slices.later(partial(self._advance, number, stream))
@@ -239,12 +243,12 @@ class CallConnection(asyncio.Protocol):
             raise
         unread = self._session.unsent_bytes
         if unread != self._unread:
-            self._unread = unread
+            self._unread, self._exempt = unread, min(self._exempt, unread, EXEMPT_BYTES_MAX)
             self.unread_changed(self._session.moves, unread)
         self._apply_backpressure()
 
     def _apply_backpressure(self) -> None:
-        paused = self._full or self._unread > UNREAD_BYTES
+        paused = self._full or self._unread - self._exempt > UNREAD_BYTES
         if paused != self._paused:
             self._paused = paused
             if paused:

@@ -13,13 +13,15 @@ from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
 from pyconsul.net.http.streaming import LARGE_BYTES
 from pyconsul.peer_errors import FORWARDED_PREFIX, without_rpc_prefix
-from pyconsul.rpc.consul.accounting import counting, label_of, limit_of, operation_of
+from pyconsul.rpc.consul.accounting import counting, label_of, operation_of
 from pyconsul.rpc.consul.config_entries import argument_of, packed_argument
 from pyconsul.rpc.consul.endpoints import RpcEndpoints, error_of, has_value
-from pyconsul.rpc.consul.handlers import handler_for
+from pyconsul.rpc.consul.handlers import declaration_of, handler_for
 from pyconsul.rpc.consul.large_replies import Fill, LargeReplies
 from pyconsul.rpc.consul.methods import METHODS, RpcBinding
+from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.consul.reply_encoding import append_forwarded, append_result, encode_result, format_for
+from pyconsul.rpc.consul.token_resolution import is_resolution
 from pyconsul.rpc.wire import hops
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, as_bytes, encode_reply, pack
@@ -71,7 +73,8 @@ class RpcDispatcher:
             if call.method == "ACL.TokenList" and self._endpoints.api.primary_of_tokens not in ("", datacenter):
                 datacenter = ""  # the endpoint forwards to the primary, whichever datacenter is named
             if router is not None and datacenter not in ("", router.datacenter):
-                self._admit(call.method)
+                if not _resolves_token(call.method, argument):
+                    self._admit(call.method)
                 return self._forward(router, datacenter, call, argument, time_slices, done)
             handler = handler_for(call.method, argument, time_slices)
             if handler is not None:
@@ -103,7 +106,7 @@ class RpcDispatcher:
     def _admit(self, method: str) -> None:
         """Raises CallerError if the call exceeds its request limit."""
         if (limits := self._endpoints.api.request_limits).is_on:
-            limits.admit(limit_of(method), method)
+            limits.admit(declaration_of(method).request_limit, method)
 
     def _reply(
         self, call: RpcCall, binding: RpcBinding, response: Response, time_slices: TimeSlices, done: OnReply
@@ -146,6 +149,11 @@ class RpcDispatcher:
         is_read, seconds = "MinQueryIndex" in argument.fields, timeout_for(argument.fields)
         pending = Deferred(router.begin(datacenter, call.method, payload, on_reply, is_read, seconds).cancel)
         return pending
+
+
+def _resolves_token(method: str, argument: Argument) -> bool:
+    is_by_secret = method == "ACL.TokenRead" and argument.text("TokenIDType") == "secret"
+    return is_by_secret and is_resolution(read_options(argument))
 
 
 def reply_later(call: RpcCall, work: Callable[[], Awaitable[Any]], time_slices: TimeSlices, done: OnReply) -> Deferred:

@@ -36,19 +36,21 @@ from pyconsul.rpc.wire.router import WanRouter
 from pyconsul.system.time_slices import BATCH_ROWS, TimeSlices
 from pyconsul.telemetry.names import RPC_QUERY
 
+ALL_ROUTES = (
+    *ROUTES,
+    *replication.ROUTES,
+    *mesh_reads.ROUTES,
+    *token_resolution.ROUTES,
+    legacy_intentions.ROUTE,
+    service_config.ROUTE,
+    service_dump.ROUTE,
+    service_dump.AT_ADDRESS,
+    service_dump.FOR_OTHERS,
+)
+"""Those of HTTP, and those that only RPC reaches."""
 ENDPOINTS = {
     f"{method.decode()} {route.template}": endpoint
-    for route in (
-        *ROUTES,
-        *replication.ROUTES,
-        *mesh_reads.ROUTES,
-        *token_resolution.ROUTES,
-        legacy_intentions.ROUTE,
-        service_config.ROUTE,
-        service_dump.ROUTE,
-        service_dump.AT_ADDRESS,
-        service_dump.FOR_OTHERS,
-    )
+    for route in ALL_ROUTES
     for method, endpoint in route.endpoints.items()
 }
 

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, get_args
+from typing import Any, NamedTuple, get_args
 
 from pyconsul.api.agent.events import check_size
 from pyconsul.api.blocking import response_of
 from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api
+from pyconsul.api.forwarding import ALWAYS_SERVED, ORDINARY, Forwarding
 from pyconsul.api.mesh.connect_ca import check_enabled
-from pyconsul.api.request_limits import READ, WRITE
+from pyconsul.api.request_limits import EXEMPT, WRITE
 from pyconsul.api.stream.handler import StreamRead
 from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation
 from pyconsul.model.user_event import EVENT_PREFIX
 from pyconsul.rpc.consul.endpoints import ENDPOINTS, joined_body
 from pyconsul.rpc.consul.legacy_acl import get_policy
+from pyconsul.rpc.consul.methods import METHODS, RpcBinding
 from pyconsul.rpc.consul.methods.mappings import read_options
 from pyconsul.rpc.consul.signing import sign
 from pyconsul.rpc.wire.argument import Argument
@@ -98,24 +100,36 @@ async def whole_request(time_slices: TimeSlices, api: Api, argument: Argument) -
     return {"Status": response.status, "Head": response.render_head(), "IsJson": response.is_json, "Body": body}
 
 
+class HandledMethod(NamedTuple):
+    """Declares what an ``RpcBinding`` does, for a method without an endpoint."""
+
+    handler: Handler | None
+    request_limit: str
+    forwarding: Forwarding = ORDINARY
+    primary_may_serve: bool = False
+
+
 REQUEST = "Pyconsul.Request"
 
-HANDLERS: dict[str, Handler] = {
-    "Status.Ping": ping,
-    "ACL.GetPolicy": get_policy,
-    "Internal.EventFire": fire_event,
-    "ConnectCA.Sign": sign,
-    "ConnectCA.SignIntermediate": sign_intermediate,
+HANDLERS = {
+    "Status.Ping": HandledMethod(ping, EXEMPT, ALWAYS_SERVED),
+    "ACL.GetPolicy": HandledMethod(get_policy, EXEMPT, primary_may_serve=True),
+    "Internal.EventFire": HandledMethod(fire_event, WRITE),
+    "ConnectCA.Sign": HandledMethod(sign, WRITE),
+    "ConnectCA.SignIntermediate": HandledMethod(sign_intermediate, WRITE),
+}
+
+_UNKNOWN = HandledMethod(None, EXEMPT)
+_DECLARATIONS: dict[str, RpcBinding | HandledMethod] = {
+    **{method: rows[0] for method, rows in METHODS.by_method.items() if isinstance(rows[0], RpcBinding)},
+    **HANDLERS,
+    REQUEST: HandledMethod(None, EXEMPT, primary_may_serve=True),  # the endpoint that it names applies its own limit
 }
 
 
-LIMITS = {
-    "ACL.GetPolicy": READ,
-    "Internal.EventFire": WRITE,
-    "ConnectCA.Sign": WRITE,
-    "ConnectCA.SignIntermediate": WRITE,
-}
-"""The request limits of those methods."""
+def declaration_of(method: str) -> RpcBinding | HandledMethod:
+    """How calls are forwarded and limited before their argument is read. Of several rows, the first one counts."""
+    return _DECLARATIONS.get(method, _UNKNOWN)
 
 
 def handler_for(method: str, argument: Argument, time_slices: TimeSlices) -> Handler | None:
@@ -126,4 +140,4 @@ def handler_for(method: str, argument: Argument, time_slices: TimeSlices) -> Han
         return local_keyring
     if method == "Intention.List" and argument.flag("Legacy"):
         return legacy_intentions
-    return HANDLERS.get(method)
+    return HANDLERS.get(method, _UNKNOWN).handler

@@ -21,6 +21,8 @@ QUEUED_FROM_BYTES = 256 * 1024
 RESERVE_BYTES = 8 * 1024 * 1024
 """This much of the limit for unread replies is reserved for small ones."""
 WAIT_SECONDS, POLL_SECONDS = 5.0, 0.02
+PROGRESS_BYTES = 4 * 1024 * 1024
+"""While the unread replies shrink by this much in WAIT_SECONDS, they are on a slow link, and not stalled."""
 
 Pause = Callable[[], Awaitable[None]]
 Fill = Callable[[bytearray, Pause], Awaitable[None]]
@@ -63,10 +65,13 @@ class LargeReplies:
             raise CallerError(f"{why}: ask for less at a time, or use the HTTP API of a server", 500)
 
     async def _room_for(self, size: int) -> None:
-        """Waits until the reply fits beside the unread ones, for at most WAIT_SECONDS."""
-        for _ in range(int(WAIT_SECONDS / POLL_SECONDS)):
+        """Waits until the reply fits beside the unread ones, or those have made no progress for WAIT_SECONDS."""
+        polls, unread = 0, self._bytes_max
+        while (polls := polls + 1) <= WAIT_SECONDS / POLL_SECONDS:
             await asyncio.sleep(0)  # the last reply is counted when it is sent
             if self._unread_bytes() <= max(0, self._bytes_max - RESERVE_BYTES - size):
                 return
+            if self._unread_bytes() <= unread - PROGRESS_BYTES:
+                polls, unread = 0, self._unread_bytes()
             await asyncio.sleep(POLL_SECONDS)
         limit_reached("rpc.large_replies", self._bytes_max, "agents that do not read theirs may be disconnected")

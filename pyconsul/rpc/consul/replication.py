@@ -44,34 +44,27 @@ def _requested_ids(call: Call) -> list[str]:
 def _policies(call: Call) -> AclListQuery:
     return AclListQuery(
         POLICIES,
-        lambda acl: [policy for id_ in _requested_ids(call) if (policy := acl.policies.get(id_)) is not None],
+        lambda acl: map(acl.policies.get, _requested_ids(call)),
         lambda acl, policy: serialize_policy(policy),
     )
 
 
 def _roles(call: Call) -> AclListQuery:
-    return AclListQuery(
-        ROLES,
-        lambda acl: [role for id_ in _requested_ids(call) if (role := acl.roles.get(id_)) is not None],
-        serialize_role,
-    )
+    return AclListQuery(ROLES, lambda acl: map(acl.roles.get, _requested_ids(call)), serialize_role)
 
 
 def _tokens(call: Call) -> AclListQuery:
     """Includes expired tokens: the secondary deletes them when the primary does."""
-    return AclListQuery(
-        TOKENS,
-        lambda acl: [token for accessor in _requested_ids(call) if (token := acl.token(accessor)) is not None],
-        _token_serializer(call),
-    )
+    return AclListQuery(TOKENS, lambda acl: map(acl.token, _requested_ids(call)), _token_serializer(call))
 
 
 def _tokens_of_one_kind(call: Call) -> AclListQuery:
     local, now_ns = "local" in call.query, int(call.api.clock.wall() * SECOND)
     return AclListQuery(
         TOKENS,
-        lambda acl: [each for each in acl.tokens.values() if each.local is local and not each.is_expired(now_ns)],
+        lambda acl: acl.tokens.freeze(),
         _token_serializer(call),
+        lambda token: token.local is local and not token.is_expired(now_ns),
     )
 
 

@@ -11,13 +11,13 @@ from pyconsul.api.catalog.health import of_kind
 from pyconsul.api.catalog.lists import at_address
 from pyconsul.api.catalog.prepared_queries import FIELDS, ExecuteRemoteQuery, PreparedRead
 from pyconsul.api.catalog.queries import CatalogQuery
+from pyconsul.api.catalog.selectors import HEALTH_FILTERS
 from pyconsul.api.catalog.ui import UiQuery, with_health
 from pyconsul.api.chunked_json import Chunks, encode_rows, scan
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import filtered
 from pyconsul.api.mesh.gateways import links_of
-from pyconsul.codec.filters import Filters
-from pyconsul.model.catalog import HEALTH, Health
+from pyconsul.model.catalog import Health
 from pyconsul.state.store import Store
 
 
@@ -48,7 +48,7 @@ PATH = "/service-dump"
 ROUTE = Route(
     PATH,
     GET=BlockingRead(
-        service_dump, "All instances of services", "service:read node:read", "kind", filters=Filters(HEALTH)
+        service_dump, "All instances of services", "service:read node:read", "kind", filters=HEALTH_FILTERS
     ),
 )
 AT_ADDRESS_PATH = "/services-at/{address}"

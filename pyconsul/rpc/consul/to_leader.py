@@ -14,7 +14,7 @@ from pyconsul.net.dial import Dialer
 from pyconsul.net.http.response import Deferred
 from pyconsul.rpc.consul.config_entries import argument_of
 from pyconsul.rpc.consul.dispatch import OnReply, Reply, RpcDispatcher
-from pyconsul.rpc.consul.handlers import REQUEST
+from pyconsul.rpc.consul.handlers import declaration_of
 from pyconsul.rpc.forwarding.to_leader import LeaderForwarder
 from pyconsul.rpc.wire.calls import EMPTY_RESULT, RpcCall, encode_reply
 from pyconsul.rpc.wire.client import ConsulRpcClient
@@ -22,11 +22,6 @@ from pyconsul.rpc.wire.router import with_less_query_time
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.role_log import OLD_LEADER_SECONDS
 from pyconsul.system.time_slices import TimeSlices
-
-LOCAL = ("Status.", "Catalog.ListDatacenters", "Coordinate.ListDatacenters", "Internal.KeyringOperation")
-"""The methods that need no leader."""
-NOT_REFUSED = (REQUEST, "ACL.", "ConfigEntry.", "Intention.")
-"""Some of these need no leader here: the primary datacenter may serve them. The others are held, and then fail."""
 
 
 def _is_read(call: RpcCall) -> bool:
@@ -56,7 +51,8 @@ class SickServerRouter:
 
     def is_misplaced(self, call: RpcCall) -> bool:
         """Whether the call must be forwarded or refused."""
-        if call.method.startswith(LOCAL):
+        declared = declaration_of(call.method)
+        if not declared.forwarding.needs_leader:
             return False
         try:
             argument = argument_of(call.argument)
@@ -66,10 +62,10 @@ class SickServerRouter:
         except (DecodeError, RecursionError):  # the dispatcher rejects it
             return False
         if self.forwarder.is_shedding:
-            return not call.method.startswith("Operator.")
+            return not declared.forwarding.for_operators
         if is_stale:
-            return self.forwarder.forwards(ReadMode.STALE) and not call.method.startswith("Operator.")
-        refusable = _is_blocking(call) or not call.method.startswith(NOT_REFUSED)
+            return self.forwarder.forwards(ReadMode.STALE) and not declared.forwarding.for_operators
+        refusable = _is_blocking(call) or not declared.primary_may_serve
         return self.forwarder.is_active or (self.forwarder.health.is_cut_off and refusable)
 
     def send_away(self, call: RpcCall, time_slices: TimeSlices, done: OnReply) -> Deferred | None:

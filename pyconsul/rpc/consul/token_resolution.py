@@ -1,6 +1,7 @@
 """The reads with which a Consul client agent resolves a token: the token, its policies and its roles.
 
-The token's secret is all that they require.
+The token's secret is all that they require. No request limit applies: an agent takes a refusal for an outage, and goes
+on with the permissions that it has cached.
 """
 
 from __future__ import annotations
@@ -14,12 +15,26 @@ from pyconsul.api.acl.shared import AclQuery, AclRead
 from pyconsul.api.acl.tokens import existing, expansions
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Route
+from pyconsul.api.forwarding import UNLIMITED
+from pyconsul.api.query import ReadOptions
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PermissionDeniedError
 from pyconsul.model.acl import Token
+from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
 
 TOKEN_PATH, POLICIES_PATH, ROLES_PATH = "/resolved/token/{secret}", "/resolved/policies", "/resolved/roles"
+
+
+def is_resolution(options: ReadOptions) -> bool:
+    """Whether a token is read as agents do to resolve it. They also use that read for ``/v1/acl/token/self``."""
+    return options.mode is ReadMode.STALE and not options.index
+
+
+class _TokenBySecret(AclRead):
+    def admit(self, call: Call, limit: str) -> None:
+        if not is_resolution(call.options):
+            super().admit(call, limit)
 
 
 def _token_of(call: Call, acl: AclTables, secret: str) -> Token:
@@ -67,7 +82,7 @@ _policies = _linked(POLICIES, _policy_ids, lambda acl, policy: serialize_policy(
 _roles = _linked(ROLES, lambda acl, token: token.roles, serialize_role)
 
 ROUTES = (
-    Route(TOKEN_PATH, GET=AclRead(_token, "A token by its secret", "", "expanded")),
-    Route(POLICIES_PATH, GET=AclRead(_policies, "Policies of the caller's token", "", "ids")),
-    Route(ROLES_PATH, GET=AclRead(_roles, "Roles of the caller's token", "", "ids")),
+    Route(TOKEN_PATH, GET=_TokenBySecret(_token, "A token by its secret", "", "expanded")),
+    Route(POLICIES_PATH, GET=AclRead(_policies, "Policies of the caller's token", "", "ids", forwarding=UNLIMITED)),
+    Route(ROLES_PATH, GET=AclRead(_roles, "Roles of the caller's token", "", "ids", forwarding=UNLIMITED)),
 )

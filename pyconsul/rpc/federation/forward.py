@@ -37,9 +37,6 @@ WITH_ADDRESSES = frozenset(
 )  # fmt: skip
 """Their replies get WAN addresses if ``translate_wan_addrs`` is set."""
 
-UNTIMED = ("POST /v1/operator/raft/verify", "PUT /v1/operator/raft/verify")
-"""These take as long as the state is large."""
-
 
 class DatacenterForwarder:
     """Forwards requests to remote datacenters."""
@@ -117,7 +114,7 @@ class _ForwardedCall(Deferred):
 
     def _send(self) -> RemoteCall:
         binding, argument = self._binding, self._argument
-        datacenter, timeout = argument["Datacenter"], 0 if binding.endpoint in UNTIMED else timeout_for(argument)
+        datacenter, timeout = argument["Datacenter"], 0 if binding.forwarding.may_wait_long else timeout_for(argument)
         return self._router.begin(
             datacenter, binding.method, binding.pack(argument), self._on_reply, binding.repeatable, timeout
         )

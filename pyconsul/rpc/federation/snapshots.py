@@ -116,26 +116,26 @@ class _Connection(OutboundProtocol):
     def resume_writing(self) -> None:
         self._writable.set()
 
-    async def write(self, data: bytes) -> None:
+    async def write(self, data: bytes, *, is_last: bool = False) -> None:
+        """``is_last``: half-closes; the reply can still be read.
+
+        TLS's close_notify then shares a packet with the data. Consul does not read on after a request to save, and
+        closing a socket with unread bytes resets the connection, which drops the end of the archive.
+        """
         await self._ready.wait()
         await self._writable.wait()
         if self._closed or self._transport is None:
             return  # the reader raises the error
         if self._tls is None:
             self._transport.write(data)
-        else:
+            if is_last:
+                self._transport.write_eof()
+            return
+        if data:
             self._tls.write(data)
-            self._flush()
-
-    def write_eof(self) -> None:
-        """Half-closes; the reply can still be read."""
-        if self._closed or self._transport is None:
-            return
-        if self._tls is None:
-            self._transport.write_eof()
-            return
-        with suppress(ssl.SSLWantReadError):  # the peer has not sent its close_notify yet
-            self._tls.unwrap()
+        if is_last:
+            with suppress(ssl.SSLWantReadError):  # the peer has not sent its close_notify yet
+                self._tls.unwrap()
         self._flush()
 
     def close(self, reason: str = "") -> None:
@@ -167,11 +167,11 @@ async def _begin(
     assert server is not None
     connection = await router.reach(server, _Connection)
     try:
-        await connection.write(SNAPSHOT_PROTOCOL + pack({**request, "Datacenter": datacenter}))
+        await connection.write(SNAPSHOT_PROTOCOL + pack({**request, "Datacenter": datacenter}), is_last=archive is None)
         if archive is not None:
             async for chunk in archive:
                 await connection.write(chunk)
-        connection.write_eof()
+            await connection.write(b"", is_last=True)
         reply, rest = await _read_reply(connection)
     except (OSError, TimeoutError) as error:
         connection.close()

@@ -39,7 +39,7 @@ class CatalogSlice(msgspec.Struct, array_like=True):
 CLIENT_APPLY = Method[tuple[str, bytes], bytes]("client.apply", FORMAT_2)
 """Argument: token secret, command. Any server forwards the command to the leader. Result: the command's result."""
 
-CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", FORMAT_2)
+CLIENT_CATALOG = Method[tuple[str, str, ReadMode], CatalogSlice]("client.catalog", FORMAT_2, repeatable=True)
 """Argument: token secret, node, consistency mode. The result is ACL-filtered."""
 
 

@@ -19,10 +19,10 @@ from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.server.spiffe import SERVICE, Host
 from pyconsul.system.retry import RetryPolicy
 
-CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2)
+CLIENT_CERTIFY = Method[tuple[str, str, str], Certificate]("client.certify", FORMAT_2, repeatable=True)
 """Argument: token secret, service name, CSR."""
 
-CLIENT_ROOT = Method[str, bool]("client.another-root", FORMAT_2)
+CLIENT_ROOT = Method[str, bool]("client.another-root", FORMAT_2, repeatable=True)
 """Argument: a root's ID. Result: whether another root is active. Blocks for at most ROOT_WAIT_SECONDS."""
 
 ROOT_WAIT_SECONDS = 300.0

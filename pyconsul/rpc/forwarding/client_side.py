@@ -23,6 +23,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from pyconsul.api.cached import FILLS_CACHE
+from pyconsul.api.forwarding import ORDINARY, Forwarding
 from pyconsul.api.query import wait_of, with_less_wait
 from pyconsul.errors import DecodeError, NoLeaderError, NoServersError, PyconsulError, RateLimitError, RpcError
 from pyconsul.net.dial import Dialer
@@ -50,8 +51,6 @@ from pyconsul.telemetry.names import CLIENT_RPC, CLIENT_RPC_FAILED
 A = TypeVar("A")
 R = TypeVar("R")
 
-_RENEWAL = b"/v1/session/renew/"
-
 DEFAULT_WAIT_SECONDS = 300.0
 """How long the caller of a blocking query that names no time expects it to wait."""
 HELD_FACTOR = 1.125
@@ -59,8 +58,6 @@ HELD_FACTOR = 1.125
 
 _BLOCKS = re.compile(rb"[?&]index=0*[1-9]")
 _INDEX = re.compile(rb"(?<=[?&]index=)\d+")
-_MAY_WAIT = re.compile(_BLOCKS.pattern + rb"|^/v1/(?:snapshot|operator/raft/verify)")
-"""Finds the targets that have no timeout: blocking queries, and what takes as long as the state is large."""
 
 OnResponse = Callable[[HttpAnswer | PyconsulError, ResponseBody | None], None]
 """Takes the response, and its body if that is streamed."""
@@ -115,13 +112,14 @@ class ClientRpc:
         announced: int | None,
         on_response: OnResponse,
         pieces: AsyncIterator[bytes] | None = None,
+        forwarding: Forwarding = ORDINARY,
     ) -> HttpExchange:
-        """Forwards an HTTP request. ``pieces``: its body, if that is streamed.
+        """Forwards an HTTP request. ``pieces``: its body, if that is streamed. ``forwarding``: of its endpoint.
 
         ``on_response`` is called once on the event loop, never before this call returns.
         """
         call = HttpCall(self.next_id(), node, method, target, headers, body, announced, pieces is not None)
-        exchange = HttpExchange(self, call, pieces, on_response)
+        exchange = HttpExchange(self, call, pieces, on_response, forwarding)
         exchange.attempt()
         return exchange
 
@@ -159,13 +157,21 @@ class ClientRpc:
         return streaming | {address for address, requests in self.in_flight.items() if requests}
 
     def leave(self, address: str, reason: str) -> None:
-        """Moves the repeatable requests from this server to the current one, and ends its streams."""
+        """Moves the repeatable requests from this server to the current one, and ends its urgent calls and streams."""
         self.servers.failed(address)
         for request in self.in_flight[address]:
             if request.repeatable:
                 self._time_slices.later(partial(request.move_from, address))
+            elif isinstance(request, _RetriedCall) and request.is_urgent:
+                self._time_slices.later(partial(request.fail_at, address, reason))
         for body in self.streams[address]:
             self._time_slices.later(partial(body.abandon, reason))
+
+    def fail_writes(self, address: str, reason: str) -> None:
+        """Ends the requests at this server that cannot be repeated, with an unknown outcome."""
+        for request in self.in_flight[address]:
+            if not request.repeatable:
+                self._time_slices.later(partial(request.fail_at, address, reason))
 
     def pause(self) -> float:
         """The backoff after all servers have failed, in seconds."""
@@ -226,9 +232,9 @@ class _RetriedRequest:
         """Sends the request to ``address`` with ``call``."""
         raise NotImplementedError
 
-    def call(self, method: Method[A, Any], argument: A, done: OnRpcResult) -> None:
+    def call(self, method: Method[A, Any], argument: A, done: OnRpcResult, size: int = 0) -> None:
         self.rpc.sent.total += 1
-        self.client = self.rpc.pool.client(self.address)
+        self.client = self.rpc.pool.client(self.address, size)
         self._number = self.client.call(method, argument, done)
         self.rpc.in_flight[self.address][self] = None
 
@@ -249,6 +255,12 @@ class _RetriedRequest:
             self.cancel_at_server()
             self.withdraw()
             self._retry()
+
+    def fail_at(self, address: str, reason: str) -> None:
+        """Ends the request with an unknown outcome, if it still waits at this server."""
+        if self in self.rpc.in_flight[address]:
+            self.cancel_at_server()
+            self.fail(rpc_methods.rpc_error(RpcError(reason, sent=True)))
 
     def end(self, error: PyconsulError) -> None:
         """Reports that the request has failed for good."""
@@ -340,12 +352,14 @@ def _no_callback(result: HttpAnswer | PyconsulError, body: ResponseBody | None) 
 class HttpExchange(_RetriedRequest):
     """A forwarded request in flight. ``body``: the request body, if it is streamed."""
 
-    __slots__ = ("_body", "_call", "_on_response", "_uploading")
+    __slots__ = ("_body", "_call", "_may_wait_long", "_on_response", "_uploading")
 
     def __init__(
-        self, rpc: ClientRpc, call: HttpCall, body: AsyncIterator[bytes] | None, on_response: OnResponse
-    ) -> None:
-        super().__init__(rpc, call.method in READ_METHODS or call.target.startswith(_RENEWAL))
+        self, rpc: ClientRpc, call: HttpCall, body: AsyncIterator[bytes] | None, on_response: OnResponse,
+        forwarding: Forwarding,
+    ) -> None:  # fmt: skip
+        super().__init__(rpc, call.method in READ_METHODS or forwarding.repeatable)
+        self._may_wait_long = forwarding.may_wait_long
         self._call = call
         self._body = body
         self._on_response = on_response
@@ -359,10 +373,10 @@ class HttpExchange(_RetriedRequest):
             if FILLS_CACHE in call.headers:  # this server may have other settings, or a new state with lower indexes
                 target = _INDEX.sub(b"0", target)
             call = msgspec.structs.replace(call, target=target)
-        self.call(HTTP_CALL, call, self._on_reply)
+        self.call(HTTP_CALL, call, self._on_reply, len(call.body) if call.body else 0)
         if self._body is not None:
             self._uploading = asyncio.get_running_loop().create_task(self._upload(self._body))
-        elif self.rpc.timeout_seconds > 0 and not _MAY_WAIT.search(self._call.target):
+        elif self.rpc.timeout_seconds > 0 and not (self._may_wait_long or _BLOCKS.search(self._call.target)):
             self._timer = asyncio.get_running_loop().call_later(self.rpc.timeout_seconds, self._on_timeout)
 
     def _on_timeout(self) -> None:
@@ -479,7 +493,7 @@ class HttpExchange(_RetriedRequest):
 class _RetriedCall(_RetriedRequest, Generic[A, R]):
     """An RPC call. ``done`` is called once, with the decoded result or a PyconsulError."""
 
-    __slots__ = ("_argument", "_done", "_method")
+    __slots__ = ("_argument", "_done", "_method", "is_urgent")
 
     def __init__(
         self,
@@ -487,9 +501,10 @@ class _RetriedCall(_RetriedRequest, Generic[A, R]):
         method: Method[A, R],
         argument: A,
         done: Callable[[R | PyconsulError], None],
-        repeatable: bool,
+        is_urgent: bool,
     ) -> None:
-        super().__init__(rpc, repeatable)
+        super().__init__(rpc, method.repeatable)
+        self.is_urgent = is_urgent
         self._method = method
         self._argument = argument
         self._done = done
@@ -518,10 +533,14 @@ def call_server(
     method: Method[A, R],
     argument: A,
     done: Callable[[R | PyconsulError], None],
-    repeatable: bool = True,
+    *,
+    is_urgent: bool = False,
 ) -> None:
-    """Calls a method on whichever server replies."""
-    _RetriedCall(rpc, method, argument, done, repeatable).attempt()
+    """Calls a method on whichever server replies.
+
+    ``is_urgent``: others wait behind it, so it fails, with an unknown outcome, as soon as the agent leaves its server.
+    """
+    _RetriedCall(rpc, method, argument, done, is_urgent).attempt()
 
 
 async def await_server_call(rpc: ClientRpc, method: Method[A, R], argument: A) -> R:

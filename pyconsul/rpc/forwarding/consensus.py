@@ -70,7 +70,8 @@ class ClientConsensus:
                 done(error)
 
         argument = self._secret_for(command), commands.encode(command)
-        call_server(self._rpc, CLIENT_APPLY, argument, decoded, repeatable=False)
+        is_sync = isinstance(command, commands.Register | commands.Deregister)
+        call_server(self._rpc, CLIENT_APPLY, argument, decoded, is_urgent=is_sync)
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
         return await result_of(lambda done: self.submit(command, done))

@@ -17,7 +17,7 @@ from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, call_server
 from pyconsul.server.rpc_replies import send_reply
 
-CLIENT_DNS = Method[DnsRequest, Reply]("client.dns", FORMAT_2)
+CLIENT_DNS = Method[DnsRequest, Reply]("client.dns", FORMAT_2, repeatable=True)
 
 
 class RemoteDirectory:

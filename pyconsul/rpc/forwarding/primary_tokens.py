@@ -51,7 +51,7 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
     secret = secret or ANONYMOUS_SECRET
     try:
         found = await look_up(primary, secret, TIMEOUT_SECONDS)
-        return _UNKNOWN if found is None else _rules(*found, datacenter, primary.datacenter)
+        rules = _UNKNOWN if found is None else _rules(*found, datacenter, primary.datacenter)
     except LocalTokenError:
         raise
     except AclNotFoundError:
@@ -60,7 +60,12 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
         failure: Exception = error
     except (AttributeError, LookupError, TypeError, ValueError, DecodeError) as error:  # malformed reply
         failure = error
-    log.warning("The primary datacenter does not say what a token may do", extra=pairs(error=repr(failure)))
+    else:
+        primary.resolves_tokens = True
+        return rules
+    if primary.resolves_tokens:  # during an outage, each request may ask
+        primary.resolves_tokens = False
+        log.warning("The primary datacenter does not say what a token may do", extra=pairs(error=repr(failure)))
     raise RpcError(str(failure), sent=True) from failure
 
 

@@ -10,19 +10,24 @@ from pyconsul.formats import FORMAT_1, FORMAT_4
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcServer
 from pyconsul.rpc.forwarding.client_side import ClientRpc, await_server_call
-from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, NO_LEADER, why_not_ready
+from pyconsul.rpc.forwarding.health_poll import SILENT, UNREACHABLE, poll_health
+from pyconsul.server.readiness import NO_LEADER, why_not_ready
 from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.tags import ServerInfo
 
 if TYPE_CHECKING:  # client agents do not load it
     from pyconsul.server.consensus_server import ConsensusServer
 
-REPLY_SECONDS_MAX = CONFIRM_SECONDS_MAX + 0.3
+POLL_AFTER_SECONDS, SILENT_SECONDS_MAX = 0.2, 0.6
+"""If the reply is late, a poll tells whether the server is silent. Kubernetes gives a probe one second by default."""
+REPLY_SECONDS_MAX = 5.0
+"""For a server that is not silent: the links to it and to its leader may be long."""
 
 NO_SERVERS = "This agent knows no server."
 NO_REPLY = "The server that this agent uses does not answer."
 SERVER_NOT_READY = "The server that this agent uses reports: "
 
-CLIENT_READY = Method[str, str]("client.ready", FORMAT_4)
+CLIENT_READY = Method[str, str]("client.ready", FORMAT_4, repeatable=True)
 """Argument and result: as of ``why_not_ready``."""
 
 
@@ -36,10 +41,28 @@ class ReadinessHandlers:
 
 
 async def ask_server(rpc: ClientRpc, node: str) -> str:
-    """As ``why_not_ready``. A server of an older release only tells whether it knows a leader."""
+    """As ``why_not_ready``."""
     server = rpc.servers.current
     if server is None:
         return NO_SERVERS
+    reply = asyncio.ensure_future(_ask(rpc, node, server))
+    poll = asyncio.ensure_future(_stays_silent(rpc, node))
+    try:
+        await asyncio.wait([reply, poll], return_when=asyncio.FIRST_COMPLETED)
+        return NO_REPLY if not reply.done() and poll.result() else await reply
+    finally:
+        reply.cancel()
+        poll.cancel()
+
+
+async def _stays_silent(rpc: ClientRpc, node: str) -> bool:
+    await asyncio.sleep(POLL_AFTER_SECONDS)
+    server = rpc.servers.current
+    return server is None or await poll_health(rpc, node, server, SILENT_SECONDS_MAX) in (SILENT, UNREACHABLE)
+
+
+async def _ask(rpc: ClientRpc, node: str, server: ServerInfo) -> str:
+    """A server of an older release only tells whether it knows a leader."""
     try:
         async with asyncio.timeout(REPLY_SECONDS_MAX):
             if (server.format or FORMAT_1) >= CLIENT_READY.since:

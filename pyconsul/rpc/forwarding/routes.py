@@ -16,6 +16,7 @@ from pyconsul.api.call import Call, token_of
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
+from pyconsul.api.forwarding import Forwarding
 from pyconsul.api.query import Query
 from pyconsul.api.request_settings import SETTINGS_HEADER
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
@@ -37,7 +38,7 @@ class ForwardedResponse(Deferred):
 
     __slots__ = ("_exchange", "_relay", "_sends_body")
 
-    def __init__(self, rpc: ClientRpc, node: str, request: Request) -> None:
+    def __init__(self, rpc: ClientRpc, node: str, request: Request, forwarding: Forwarding) -> None:
         super().__init__()
         self._sends_body = request.method != b"HEAD"
         relay = self._relay = EventRelay(request) if asks_for_events(request) else None
@@ -46,7 +47,7 @@ class ForwardedResponse(Deferred):
             headers = {**headers, CLIENT_HEADER: request.peer.encode()}
         self._exchange = rpc.http(
             node, request.method, request.target, headers, body, request.announced, self._on_response,
-            request.stream if body is not None else None,
+            request.stream if body is not None else None, forwarding,
         )  # fmt: skip
 
     def resolve(self, response: Response) -> None:
@@ -101,6 +102,7 @@ class ForwardedEndpoint(Endpoint):
         self.error_info = endpoint.error_info
         self.media_type = endpoint.media_type
         self.body = endpoint.body
+        self.forwarding = endpoint.forwarding
         self.is_abortable = endpoint.is_abortable
         self.parameters = endpoint.parameters
         self.bounds_staleness = False
@@ -108,7 +110,7 @@ class ForwardedEndpoint(Endpoint):
         self._rpc = rpc
 
     def serve(self, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
-        return forward_request(self._rpc, caller, request, query)
+        return forward_request(self._rpc, self, caller, request, query)
 
 
 class ViewedEndpoint(ForwardedEndpoint):
@@ -130,7 +132,7 @@ class ViewedEndpoint(ForwardedEndpoint):
     ) -> Answer:
         if seconds is not None:  # of a repeated parameter, the first value counts
             request = replace(request, target=request.target.replace(b"?", b"?wait=%dms&" % max(1, 1000 * seconds), 1))
-        forwarded = forward_request(self._rpc, caller, request, query)
+        forwarded = forward_request(self._rpc, self, caller, request, query)
         if was_blocking:
             forwarded.outlast_outages()
         return forwarded
@@ -140,7 +142,9 @@ def _refuse(call: Call) -> Response:
     raise CallerError("a client agent forwards nothing but HTTP requests", 500)
 
 
-def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Query) -> ForwardedResponse:
+def forward_request(
+    rpc: ClientRpc, endpoint: Endpoint, caller: Caller, request: Request, query: Query
+) -> ForwardedResponse:
     """Sends a request to a server, with the caller's node, settings and default token."""
     request.headers = {**request.headers, SETTINGS_HEADER: caller.settings.encode()}
     if (default := caller.effective_token("")) and not token_of(query, request.headers):
@@ -148,7 +152,7 @@ def forward_request(rpc: ClientRpc, caller: Caller, request: Request, query: Que
     if request.target.startswith(b"/v1/query/"):  # prepared queries may sort by the client's address
         request.headers.setdefault(b"x-forwarded-for", request.peer.encode())
     blocks = request.method == b"GET" and query.get("index") not in ("", "0")
-    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, caller.node, request)
+    return (ForwardedBlockingQuery if blocks else ForwardedResponse)(rpc, caller.node, request, endpoint.forwarding)
 
 
 def client_routes(routes: Iterable[Route], rpc: ClientRpc) -> list[Route]:

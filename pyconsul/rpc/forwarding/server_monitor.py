@@ -1,6 +1,6 @@
 """Keeps a client agent on a healthy server. docs/design/server-health.md, "Client agents".
 
-The agent polls the health of each server from which it awaits something. It leaves a sick one only for a healthy one,
+The agent polls the health of each server from which it awaits something. It leaves a sick one only for a better one,
 so that trouble at all servers moves nobody.
 """
 
@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import NamedTuple
+from contextlib import closing
+from functools import partial
 
-from pyconsul.errors import RpcError
-from pyconsul.formats import FORMAT_1
-from pyconsul.model.server_health import NO_LEADER
+from pyconsul.net.rpc_client import RpcClient
 from pyconsul.rpc.forwarding.client_side import ClientRpc
-from pyconsul.rpc.forwarding.http_messages import HTTP_CALL, HttpCall
-from pyconsul.server.rpc_methods import SERVER_HEALTH
+from pyconsul.rpc.forwarding.first_release import OLDER
+from pyconsul.rpc.forwarding.health_poll import LEADERLESS, SILENT, UNREACHABLE, Sickness, poll_health
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Random
 from pyconsul.system.log import pairs
@@ -26,7 +25,7 @@ POLLS_PER_SERVER_MAX = 600
 """Per second. In a larger cluster, each agent polls less often."""
 
 PATIENCE_SECONDS_MIN, PATIENCE_SECONDS_MAX = 1.0, 8.0
-"""How long a poll may take. Leaving a silent server doubles it, so that overload does not chase agents in circles."""
+"""How long a server may be silent. Leaving one for that doubles it, so that overload chases no agent in circles."""
 SETTLED_SECONDS = 60.0
 """After this long without such a move, the patience is the minimum again."""
 
@@ -34,20 +33,10 @@ CONFIRM_SECONDS = 0.2
 """For one more poll before leaving: an election may just have ended, or this agent may have been the slow one."""
 WRITE_SECONDS = 0.8
 """How long the writes in flight may still take at a server that was left because it is silent or has no leader."""
+ROUND_TRIPS = 3
+"""Both limits are at least so many round trips of the best other server, as measured just before."""
 
 REBALANCE_SECONDS_MIN, REBALANCE_SECONDS_MAX = 120.0, 180.0
-
-
-class Sickness(NamedTuple):
-    """``blocks_writes``: the writes in flight at the server will not be answered soon."""
-
-    reason: str
-    blocks_writes: bool
-
-
-SILENT = Sickness("it does not answer", True)
-UNREACHABLE = Sickness("it cannot be reached", True)
-LEADERLESS = Sickness("it knows no leader", True)
 
 
 def poll_seconds(agents: int, servers: int) -> float:
@@ -62,7 +51,7 @@ class ServerMonitor:
         self, rpc: ClientRpc, node: str, members: Callable[[], int], random: Random, logger: logging.Logger
     ) -> None:
         self._rpc = rpc
-        self._node = node
+        self._poll = partial(poll_health, rpc, node)
         self._members = members
         self._random = random
         self._logger = logger
@@ -72,8 +61,13 @@ class ServerMonitor:
         """The servers that were left, and still have requests of this agent."""
 
     async def run(self) -> None:
-        """An agent without requests polls nothing."""
+        """An agent without requests polls nothing. A poll that waits behind data does not delay those of others."""
+        async with asyncio.TaskGroup() as checks:
+            await self._start_checks(checks)
+
+    async def _start_checks(self, checks: asyncio.TaskGroup) -> None:
         rpc, sent = self._rpc, 0
+        running: dict[str, asyncio.Task[None]] = {}
         while True:
             await asyncio.sleep(poll_seconds(self._members(), len(rpc.servers)))
             if rpc.clock.monotonic() >= self._settled_from:
@@ -86,8 +80,10 @@ class ServerMonitor:
             if current is not None:
                 for address in used - rpc.servers.addresses():
                     rpc.leave(address, "the server is leaving the cluster")
-            if used and len(rpc.servers) > 1:
-                await asyncio.gather(*(self._check(each) for each in rpc.servers if each.rpc_address in used))
+            running = {address: check for address, check in running.items() if not check.done()}
+            for server in rpc.servers:
+                if len(rpc.servers) > 1 and server.rpc_address in used and server.rpc_address not in running:
+                    running[server.rpc_address] = checks.create_task(self._check(server))
 
     async def rebalance(self) -> None:
         """Sends new requests to a random healthy server from time to time, so that a restarted one gets clients."""
@@ -96,21 +92,31 @@ class ServerMonitor:
             servers = list(self._rpc.servers)
             self._random.shuffle(servers)
             for server in servers:
-                if await self._sickness(server, self._patience) is None:
+                if await self._poll(server, self._patience) is None:
                     self._rpc.servers.prefer(server.rpc_address)
                     break
 
     async def _check(self, server: ServerInfo) -> None:
+        with closing(RpcClient(server.rpc_address, self._rpc.dialer, older=OLDER)) as spare:
+            await self._leave_if_sick(server, spare)
+
+    async def _leave_if_sick(self, server: ServerInfo, spare: RpcClient) -> None:
         rpc, address = self._rpc, server.rpc_address
-        if await self._sickness(server, self._patience) is None:
+        suspected = await self._poll(server, self._patience, spare)
+        if suspected is None:
             return
-        healthy = await self._first_healthy([each for each in rpc.servers if each.rpc_address != address])
-        if healthy is None or (sickness := await self._sickness(server, CONFIRM_SECONDS)) is None:
+        began = rpc.clock.monotonic()
+        if (better := await self._first_better(server, suspected)) is None:
             return
-        rpc.servers.prefer(healthy.rpc_address)
+        link_seconds = ROUND_TRIPS * (rpc.clock.monotonic() - began)
+        if (sickness := await self._poll(server, max(CONFIRM_SECONDS, link_seconds), spare)) is None:
+            return
+        if sickness is SILENT:  # one that has just answered may only be further away
+            sickness = suspected
+        rpc.servers.prefer(better.rpc_address)
         if address not in self._left:
             self._left.add(address)
-            found = pairs(server=server.name, reason=sickness.reason, to=healthy.name)
+            found = pairs(server=server.name, reason=sickness.reason, to=better.name)
             self._logger.warning("leaving a sick server", extra=found)
         reason = f"this agent has left the server {server.name}: {sickness.reason}"
         rpc.leave(address, reason)
@@ -118,38 +124,27 @@ class ServerMonitor:
             self._patience = min(2 * self._patience, PATIENCE_SECONDS_MAX)
             self._settled_from = rpc.clock.monotonic() + SETTLED_SECONDS
         if sickness.blocks_writes:
-            await asyncio.sleep(WRITE_SECONDS - CONFIRM_SECONDS)
-            still = await self._sickness(server, CONFIRM_SECONDS)
-            if still is not None and still.blocks_writes:
+            write_seconds = max(WRITE_SECONDS, link_seconds)
+            if sickness is not SILENT:
+                await asyncio.sleep(write_seconds)
+            still = await self._poll(server, write_seconds, spare)
+            if still is sickness is LEADERLESS:  # it can still complete its downloads
+                rpc.fail_writes(address, reason)
+            elif still in (SILENT, UNREACHABLE):
                 rpc.pool.drop(address, reason)
 
-    async def _first_healthy(self, servers: list[ServerInfo]) -> ServerInfo | None:
-        """Polls all at once. Of those that reply together, the earliest in the list wins."""
-        polls = {asyncio.ensure_future(self._sickness(each, self._patience)): each for each in servers}
+    async def _first_better(self, sick: ServerInfo, sickness: Sickness) -> ServerInfo | None:
+        """Polls all others at once. Of those that reply together, the earliest in the list wins."""
+        others = [each for each in self._rpc.servers if each.rpc_address != sick.rpc_address]
+        polls = {asyncio.ensure_future(self._poll(each, self._patience)): each for each in others}
         try:
             while polls:
                 await asyncio.wait(polls, return_when=asyncio.FIRST_COMPLETED)
                 for poll in [each for each in polls if each.done()]:
-                    server = polls.pop(poll)
-                    if poll.result() is None:
+                    server, its = polls.pop(poll), poll.result()
+                    if its is None or (its.is_usable and sickness.blocks_writes):
                         return server
             return None
         finally:
             for poll in polls:
                 poll.cancel()
-
-    async def _sickness(self, server: ServerInfo, seconds_max: float) -> Sickness | None:
-        """None if it is healthy. A server of an older release only tells whether it knows a leader."""
-        client, began = self._rpc.pool.client(server.rpc_address), self._rpc.clock.monotonic()
-        try:
-            if (server.format or FORMAT_1) < SERVER_HEALTH.since:
-                call = HttpCall(self._rpc.next_id(), self._node, b"GET", b"/v1/status/leader", {}, b"", 0, False)
-                answer = await client.invoke(HTTP_CALL, call, seconds_max)
-                return LEADERLESS if answer.body.strip() == b'""' else None
-            report = await client.invoke(SERVER_HEALTH, None, seconds_max)
-        except RpcError as error:
-            self._logger.debug("a server does not respond", extra=pairs(server=server.name, error=error))
-            return SILENT if self._rpc.clock.monotonic() - began >= seconds_max / 2 else UNREACHABLE
-        if report.reads is not None and report.reads.kind == NO_LEADER:
-            return LEADERLESS
-        return None if report.problem is None else Sickness(f'it reports "{report.problem.reason}"', False)

@@ -15,7 +15,7 @@ from typing import Protocol
 import msgspec
 
 from pyconsul.api.caller import Caller
-from pyconsul.api.endpoint import Endpoint, GlobalEndpoint
+from pyconsul.api.endpoint import Endpoint
 from pyconsul.api.errors import error_response
 from pyconsul.api.keys.kv import DeferredRead
 from pyconsul.api.query import Query, with_less_wait
@@ -95,7 +95,7 @@ class LeaderForwarder:
     def _hedge(self, answer: Deferred, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> None:
         """Sends the read to the leader as well. The first response counts."""
         if answer.is_awaited and self.route(endpoint, caller, request, query):
-            answer.follow(self.forward(caller, request, query))
+            answer.follow(self.forward(endpoint, caller, request, query))
 
     def forwards(self, mode: ReadMode) -> bool:
         """Whether a request in this mode goes to the leader now. Writes count as default reads."""
@@ -106,7 +106,9 @@ class LeaderForwarder:
     def serve(self, endpoint: Endpoint, caller: Caller, request: Request, argument: bytes, query: Query) -> Answer:
         """``Endpoint.serve``, here or at the leader."""
         via = self.route(endpoint, caller, request, query) if self.is_active else ""
-        answer = self.forward(caller, request, query) if via else endpoint.serve(caller, request, argument, query)
+        answer = (
+            self.forward(endpoint, caller, request, query) if via else endpoint.serve(caller, request, argument, query)
+        )
         if isinstance(answer, Response):
             return answer
         if type(answer) is DeferredRead:
@@ -121,15 +123,15 @@ class LeaderForwarder:
 
     def route(self, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> str:
         """The leader's address if the request goes there; empty if it is served here."""
-        if _is_local(endpoint, caller, request, query):
+        if _is_local(endpoint, caller, query):
             return ""
         is_stale = request.method in READ_METHODS and self._allows_own_state(query)
-        if is_stale and request.target.startswith(b"/v1/operator/"):  # asks for this server's view
+        if is_stale and endpoint.forwarding.for_operators:  # asks for this server's view
             return ""
         return self.leader_address if self.forwards(ReadMode.STALE if is_stale else ReadMode.DEFAULT) else ""
 
-    def forward(self, caller: Caller, request: Request, query: Query) -> Answer:
-        return forward_request(self.rpc, caller, request, query)
+    def forward(self, endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> Answer:
+        return forward_request(self.rpc, endpoint, caller, request, query)
 
     def _allows_own_state(self, query: Query) -> bool:
         with suppress(DecodeError):  # the handler rejects it
@@ -138,13 +140,9 @@ class LeaderForwarder:
         return "stale" in query
 
 
-def _is_local(endpoint: Endpoint, caller: Caller, request: Request, query: Query) -> bool:
+def _is_local(endpoint: Endpoint, caller: Caller, query: Query) -> bool:
     """Whether the request needs no leader of this datacenter."""
-    return (
-        isinstance(endpoint, GlobalEndpoint)
-        or request.target.startswith(b"/v1/status/")
-        or query.datacenter not in ("", caller.api.backend.datacenter)
-    )
+    return not endpoint.forwarding.needs_leader or query.datacenter not in ("", caller.api.backend.datacenter)
 
 
 class _WaitingRequest(Deferred):
@@ -173,12 +171,12 @@ class _WaitingRequest(Deferred):
         super().cancel()
 
     def reconsider(self) -> None:
-        forwarder, answer, given = self._forwarder, self._followed, (self._endpoint, self._caller, self._request)
+        forwarder, answer, given = self._forwarder, self._followed, (self._endpoint, self._caller)
         if self not in forwarder.waiting or answer is None:
             return
         if self._request.method not in READ_METHODS and not answer.is_unstarted:
             return
-        via = forwarder.route(*given, self._query)
+        via = forwarder.route(*given, self._request, self._query)
         # Begun again without a leader, a blocking query is held like any other read, and a stream is refused.
         is_watcher = answer.waits_for_news or asks_for_events(self._request)
         is_blind = forwarder.health.is_cut_off and is_watcher and not _is_local(*given, self._query)
@@ -194,7 +192,7 @@ class _WaitingRequest(Deferred):
             query = self._query if target == request.target else Query.parse(target.partition(b"?")[2])
             request = msgspec.structs.replace(request, target=target)
             if self._via:
-                return self._forwarder.forward(caller, request, query)
+                return self._forwarder.forward(self._endpoint, caller, request, query)
             return self._endpoint.serve(caller, request, self._argument, query)
         except Exception as error:
             return error_response(error)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -32,6 +33,8 @@ RETRY = RetryPolicy(5.0)
 """The retry interval when no server has replied."""
 GRACE_SECONDS = 30.0
 """For this long after that, requests with a cached token do not wait for the refresh either."""
+RECHECK_SECONDS = 1.0
+"""Meanwhile, a request with a token that the down policy has denied waits this long to learn if the outage is over."""
 UNRESOLVED = "unknown"
 """The accessor ID of tokens that no server has resolved."""
 
@@ -49,7 +52,7 @@ class TokenRules(msgspec.Struct, array_like=True):
     expires: float = 0.0
 
 
-CLIENT_TOKEN = Method[str, TokenRules]("client.token", FORMAT_2)
+CLIENT_TOKEN = Method[str, TokenRules]("client.token", FORMAT_2, repeatable=True)
 """Argument: a token secret."""
 
 
@@ -103,6 +106,11 @@ class _CacheEntry(msgspec.Struct):
         """Whether a server has resolved the token."""
         return self.resolved is not None and self.resolved.accessor_id != UNRESOLVED
 
+    @property
+    def is_denied_by_outage(self) -> bool:
+        """Each request then asks again, since the servers may be back."""
+        return self.resolved is not None and not self.is_resolved and self.resolved.authorizer is DENY_ALL
+
 
 class RemoteResolver:
     """A caching ``Resolver`` for a client agent: call ``prefetch`` before ``resolve``.
@@ -150,6 +158,9 @@ class RemoteResolver:
         if len(secret) > SECRET_MAX:
             return None  # no token is that long
         entry, now = self._cache.get(secret), self._clock.monotonic()
+        if entry is not None and entry.is_denied_by_outage:
+            self._misses.total += 1
+            return partial(self._recheck if now < entry.until + GRACE_SECONDS else self._refresh, secret)
         if entry is not None and now < entry.until:
             self._hits.total += 1
             if self._hit_times.due():
@@ -166,6 +177,15 @@ class RemoteResolver:
         waiting.append(done)
         if len(waiting) == 1:
             self._tasks.start(self._fetch(secret))
+
+    def _recheck(self, secret: str, done: OnTokenFetched) -> None:
+        def finish(error: PyconsulError | None) -> None:
+            if timers:
+                timers.pop().cancel()
+                done(error)
+
+        timers = [asyncio.get_running_loop().call_later(RECHECK_SECONDS, finish, None)]
+        self._refresh(secret, finish)
 
     async def _fetch(self, secret: str) -> None:
         error: PyconsulError | None = None

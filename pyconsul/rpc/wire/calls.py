@@ -106,6 +106,7 @@ class ValueReader:
         """The offset after the last scanned value, which may not have arrived completely."""
         self._missing = 1
         self._values = 0
+        """How many were scanned. Only while it is 0 does the buffer surely begin with the first value."""
         self._ends: list[int] = []
 
     @property
@@ -120,7 +121,7 @@ class ValueReader:
 
         The scan resumes where it stopped, so a value in many chunks costs no more than in one.
         """
-        if not self._at and self._decode_small():
+        if self._decoded or (not self._values and self._decode_small()):
             return True
         while len(self._ends) < self._count:
             if not self._find_end():

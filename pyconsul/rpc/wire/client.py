@@ -20,6 +20,8 @@ from pyconsul.system.failures import INTERNAL, call_each
 
 MULTIPLEXED = b"\x04"
 REPLY_BYTES_MAX = 64 * 1024 * 1024
+REPLICATED_LISTS, REPLICATED_FACTOR = ("ACL.TokenList", "ACL.PolicyList", "ACL.RoleList"), 3
+"""These replies may be so many times as large: replication cannot ask for less at a time."""
 INITIAL_BUFFER_BYTES = 4096
 """The initial buffer of each call, held while it waits, too."""
 
@@ -36,6 +38,12 @@ class _SizeScanner(ValueReader):
     """Checks a reply's limits before it is decoded: a few bytes could announce arrays of any length."""
 
     VALUES_MAX = 5_000_000
+    factor = 1
+    """Of both limits."""
+
+    def widen(self) -> None:
+        self.factor = REPLICATED_FACTOR
+        self.VALUES_MAX = type(self).VALUES_MAX * self.factor
 
     def scan(self, chunk: bytes) -> bool:
         """Whether the reply is complete. Raises DecodeError."""
@@ -47,9 +55,9 @@ class _SizeScanner(ValueReader):
         return complete
 
 
-def _too_large() -> DecodeError:
+def _too_large(factor: int) -> DecodeError:
     return DecodeError(
-        f"an answer of more than {REPLY_BYTES_MAX} bytes or {_SizeScanner.VALUES_MAX} values: "
+        f"an answer of more than {REPLY_BYTES_MAX * factor} bytes or {_SizeScanner.VALUES_MAX * factor} values: "
         "ask for less at a time, or ask an agent of that datacenter"
     )
 
@@ -71,17 +79,20 @@ class _PartialReply:
     def feed(self, chunk: bytes) -> bool:
         """Whether it is complete. Raises DecodeError."""
         self._received += len(chunk)
-        if self._received > REPLY_BYTES_MAX:
-            raise _too_large()
+        if self._received > REPLY_BYTES_MAX * self._sizes.factor:
+            raise _too_large(self._sizes.factor)
         try:
             complete = self._sizes.scan(chunk)
         except DecodeError as error:
-            raise _too_large() from error
+            raise _too_large(self._sizes.factor) from error
         try:
             self._unpacker.feed(chunk)
             self._values.extend(self._unpacker)
         except (ValueError, TypeError, msgpack.UnpackException) as error:
             raise DecodeError(f"unreadable answer: {error!r}") from error
+        match self._values:
+            case [{"ServiceMethod": method}] if method in REPLICATED_LISTS:
+                self._sizes.widen()
         return complete
 
     def result(self) -> Any:

@@ -12,6 +12,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import RpcError
 from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.dial import Dialer, dial_failure
+from pyconsul.net.outbound.http2 import FRAME_HEAD_BYTES
 from pyconsul.rpc.wire.grpc_status import GRPC, INVALID, UNKNOWN, GrpcStatusError
 from pyconsul.system.lazy_import import import_in_thread
 
@@ -99,6 +100,7 @@ class _Connection(OutboundProtocol):
         self._h2 = H2Connection(H2Configuration(header_encoding=None))
         self._h2.initiate_connection()
         self._transport: asyncio.Transport | None = None
+        self._received = bytearray()
         self._closed = False
         self._dialling = asyncio.get_running_loop().create_task(self._dial(dialer, server_name))
 
@@ -154,9 +156,19 @@ class _Connection(OutboundProtocol):
     def data_received(self, data: bytes) -> None:
         from h2.exceptions import ProtocolError
 
+        received = self._received
+        received += data
         try:
-            for event in self._h2.receive_data(data):
-                self._on_event(event)
+            # Frame by frame: once h2 has read a GOAWAY, it refuses what the frames before that call for.
+            while len(received) >= FRAME_HEAD_BYTES and not self._closed:
+                end = FRAME_HEAD_BYTES + int.from_bytes(received[:3])
+                if end > FRAME_HEAD_BYTES + self._h2.max_inbound_frame_size:
+                    raise ProtocolError("a frame is too large")
+                if len(received) < end:
+                    break
+                for event in self._h2.receive_data(bytes(received[:end])):
+                    self._on_event(event)
+                del received[:end]
         except ProtocolError as error:
             self.close(repr(error))
         self._flush()

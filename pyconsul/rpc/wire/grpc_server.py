@@ -99,7 +99,7 @@ class ServerStream:
     def end(self, code: int, message: str) -> None:
         session = self.session
         if session is not None:
-            text = quote(message.encode(errors="replace")[:STATUS_BYTES_MAX], " ")
+            text = quote(message.encode(errors="replace")[:STATUS_BYTES_MAX], " ").strip()  # RFC 9113, 8.2.1
             self.trailers = http2.header_block((("grpc-status", str(code)), ("grpc-message", text)))
             self.session = self.on_drain = self.on_close = None
             if self.queue is None:

@@ -2,7 +2,7 @@
 
 A server is healthy if it is alive in gossip, its last contact with the leader is recent, its last entry is from the
 leader's term, its log is at most ``max_trailing_logs`` entries behind, and it reports no problem (server/health.py).
-A new server is promoted after it was healthy for the stabilization time (docs/reference/autopilot.md).
+A new server is promoted after it was healthy, or merely slow, for the stabilization time (docs/reference/autopilot.md).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.errors import DecodeError
 from pyconsul.gossip import member
 from pyconsul.model.autopilot import DEFAULTS, AutopilotServer, AutopilotState
-from pyconsul.model.server_health import Problem
+from pyconsul.model.server_health import DISK_STALLED, SLOWNESS, Problem
 
 ALIVE, LEFT, FAILED, NONE = "alive", "left", "failed", "none"
 _STATUS_NAMES = {member.ALIVE: ALIVE, member.LEAVING: LEFT, member.LEFT: LEFT, member.FAILED: FAILED}
@@ -61,7 +61,10 @@ class Autopilot:
     def __init__(self, leader_since_ns: int) -> None:
         self.state: AutopilotState | None = None
         self._leader_since_ns = leader_since_ns
-        self._since: dict[str, tuple[bool, int, int]] = {}  # id -> healthy, and monotonic and wall time of the change
+        self._since: dict[str, tuple[bool, int]] = {}  # id -> healthy, and wall time of the change
+        self._eligible_since: dict[str, int] = {}
+        self._hung: set[str] = set()
+        """The servers with a stalled disk that lack entries, and have stored none since the previous update."""
         self._dead: set[str] = set()
 
     def update(
@@ -73,12 +76,20 @@ class Autopilot:
         leader = next((sample for sample in samples if sample.leader), None)
         servers = []
         since = {}
+        stored = {server.id: server.last_index for server in self.state.servers} if self.state else {}
+        eligible_since, self._eligible_since, self._hung = self._eligible_since, {}, set()
         for sample in samples:
-            healthy = leader is not None and sample.id not in problems and _is_healthy(sample, leader, policy)
+            kinds = {problem.kind for problem in problems.get(sample.id, ())}
+            if leader is not None and kinds.issubset(SLOWNESS) and _is_healthy(sample, leader, policy):
+                self._eligible_since[sample.id] = eligible_since.get(sample.id, now_ns)
+                index = sample.last_index
+                if DISK_STALLED in kinds and stored.get(sample.id, index) == index < leader.last_index:
+                    self._hung.add(sample.id)
+            healthy = sample.id in self._eligible_since and not kinds
             known = self._since.get(sample.id)
-            changed = known if known is not None and known[0] == healthy else (healthy, now_ns, wall_ns)
+            changed = known if known is not None and known[0] == healthy else (healthy, wall_ns)
             since[sample.id] = changed
-            servers.append(msgspec.structs.replace(sample, healthy=healthy, stable_since_ns=changed[2]))
+            servers.append(msgspec.structs.replace(sample, healthy=healthy, stable_since_ns=changed[1]))
         self._since = since
         voters = [server for server in servers if server.voter]
         tolerance = sum(1 for server in voters if server.healthy) - (len(voters) // 2 + 1)
@@ -89,12 +100,14 @@ class Autopilot:
         """IDs of the non-voters to promote now."""
         if self.state is None:
             return []
-        ready = [each.id for each in self.state.servers if each.healthy and not each.voter and not each.read_replica]
+        waiting = [each for each in self.state.servers if not each.voter and not each.read_replica]
+        waiting.sort(key=lambda each: not each.healthy)
+        ready = [each.id for each in waiting if each.id in self._eligible_since and each.id not in self._hung]
         # The wait is skipped until autopilot itself has run for 110 % of it: the servers that are there at the start
         # are the cluster, not newcomers.
         if (now_ns - self._leader_since_ns) * 10 <= policy.stabilization_ns * 11:
             return ready
-        waited = [id_ for id_ in ready if now_ns - self._since[id_][1] >= policy.stabilization_ns]
+        waited = [id_ for id_ in ready if now_ns - self._eligible_since[id_] >= policy.stabilization_ns]
         if not waited and sum(1 for server in self.state.servers if server.voter) % 2 == 0:
             # Adding one to an even number of voters leaves the quorum size unchanged, so it can only help.
             return ready[:1]

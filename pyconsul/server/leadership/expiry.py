@@ -46,6 +46,8 @@ class Expiry:
         self.lock_delays = LockDelays()
         self.timers = SessionTimers()
         self.active = False
+        self.restarted_until = 0.0
+        """When the last of the timers runs out that were restarted when this server became the leader."""
         self.session_ttl_min_seconds = session_ttl_min_seconds
         self._clock = clock
         self._logger = logger
@@ -66,6 +68,7 @@ class Expiry:
         self._tombstones.clear()
         if store.kv.tombstones.newest:
             self._tombstones.append((self._tombstone_due(now), store.kv.tombstones.newest))
+        self.restarted_until = max([self.timers.last_deadline(), *(due for due, _ in self._tombstones)])
 
     def stop(self) -> None:
         self.active = False

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pyconsul.config.sections import KeyHistory
-from pyconsul.formats import FORMAT
+from pyconsul.formats import LOG_FORMAT
 from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_SERVERS, FormatStatus
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.system.clock import Clock
@@ -58,7 +58,7 @@ class FormatPolicy:
     def status(self) -> FormatStatus:
         """The time left is a lower bound: duties ask every ten seconds, and a new leader begins the delay again."""
         current, oldest = self._consensus.store.format, self._oldest_reader()
-        if current >= FORMAT:
+        if current >= LOG_FORMAT:
             return FormatStatus(current, NEWEST)
         if not self._settings.enabled:
             return FormatStatus(current, HISTORY_DISABLED)
@@ -68,7 +68,7 @@ class FormatPolicy:
         since = min((at for number, at in self._upgraded_at.items() if current < number <= oldest), default=now)
         is_new = self._founders_read is None or self.was_founded_with(current + 1)
         left = 0 if is_new else self._settings.upgrade_delay_seconds - (now - since)
-        return FormatStatus(current, DELAY, oldest, max(0, int(left)))
+        return FormatStatus(current, DELAY, min(oldest, LOG_FORMAT), max(0, int(left)))
 
     def _is_due(self, number: int) -> bool:
         """Whether the leader may begin to use this format.
@@ -90,6 +90,6 @@ class FormatPolicy:
         if delay_seconds > 0 and not any(each > current for each in self._upgraded_at):
             self._logger.info(
                 "the new data format waits for key_history.upgrade_delay: so long an older version can be put back",
-                extra=pairs(seconds=round(delay_seconds), format=oldest, current_format=current),
+                extra=pairs(seconds=round(delay_seconds), format=min(oldest, LOG_FORMAT), current_format=current),
             )
         return now - self._upgraded_at.setdefault(number, now) >= delay_seconds

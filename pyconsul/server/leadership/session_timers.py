@@ -57,6 +57,11 @@ class SessionTimers:
         self._deadlines = {session_id: now_seconds + ttl * TTL_MULTIPLIER for session_id, ttl in times if ttl > 0}
         self._rebuild()
 
+    def resume(self, remaining: dict[str, float], now_seconds: float) -> None:
+        """After ``restart``: those of these sessions that still exist get only the seconds that they had left."""
+        self._deadlines |= {id_: now_seconds + left for id_, left in remaining.items() if id_ in self._deadlines}
+        self._rebuild()
+
     def stop(self, session_id: str) -> None:
         """The session was destroyed."""
         self._deadlines.pop(session_id, None)
@@ -69,6 +74,10 @@ class SessionTimers:
     def remaining(self, now_seconds: float) -> dict[str, float]:
         """The seconds until each session expires."""
         return {session_id: max(0.0, deadline - now_seconds) for session_id, deadline in self._deadlines.items()}
+
+    def last_deadline(self) -> float:
+        """When all sessions will have expired unless they are renewed; 0 if none has a TTL."""
+        return max(self._deadlines.values(), default=0.0)
 
     def next_deadline(self) -> float | None:
         """When to call ``expired`` next; None if no session has a TTL."""

@@ -1,8 +1,6 @@
-"""The Raft peers: their addresses, which connections are needed, and what a leader does about lossy links."""
+"""The Raft peers: their addresses, which connections are needed, and which links lose packets."""
 
 from __future__ import annotations
-
-import logging
 
 import msgspec
 
@@ -10,16 +8,10 @@ from pyconsul.net.raft_transport import RaftTransport
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AnyMessage
 from pyconsul.raft.quorum import majority
-from pyconsul.raft.role import CAMPAIGNING, LEADER
-
-log = logging.getLogger("agent.server.raft")
+from pyconsul.raft.role import CAMPAIGNING
 
 LOSSY_TIMEOUTS = 4
-"""For how many election timeouts a link counts as lossy. A transfer that fails is not repeated sooner."""
-SETTLE_TIMEOUTS = 64
-"""For how many election timeouts a server that had a lossy link as a follower does not give up leadership over lossy
-links. If all links are lossy, no leader is better than another.
-"""
+"""For how many election timeouts a link counts as lossy."""
 
 _encode = msgspec.msgpack.Encoder(enc_hook=bytes).encode  # the hook reads large entries from disk
 
@@ -38,8 +30,8 @@ class Peers:
         self._configured: dict[str, str] = {}
         self._leaving: dict[str, str] = {}  # removed, but not notified yet
         self._lossy_until: dict[str, int] = {}  # ticks, by address
-        self._keep_leading_until = 0
         transport.on_lossy = self._on_lossy
+        transport.on_progress = self._on_progress
 
     def send(self, message: AnyMessage) -> None:
         """Messages to a peer without a known address are lost. Raises StorageError for entries that cannot be read."""
@@ -68,33 +60,30 @@ class Peers:
         if self._leaving and not self._leaving.keys() <= self._core.progress().keys():
             self._close_others()
         if self._lossy_until:
-            self._leave_lossy_links()
+            self._lossy_until = {at: until for at, until in self._lossy_until.items() if self._core.ticks < until}
         core = self._core
         if core.role not in CAMPAIGNING:
             self.silent_voters.clear()
         elif core.election_elapsed > core.config.heartbeat_ticks:  # until then, the previous round's result holds
             self.silent_voters = [voter for voter in core.voters if voter not in core.votes]
 
-    def _after(self, election_timeouts: int) -> int:
-        return self._core.ticks + election_timeouts * self._core.config.election_ticks
+    def _on_progress(self, address: str) -> None:
+        for peer in self.at(address):
+            self._core.follower_is_receiving(peer)
 
     def _on_lossy(self, address: str) -> None:
-        self._lossy_until[address] = self._after(LOSSY_TIMEOUTS)
-        if self._core.role is not LEADER:
-            self._keep_leading_until = self._after(SETTLE_TIMEOUTS)
+        self._lossy_until[address] = self._core.ticks + LOSSY_TIMEOUTS * self._core.config.election_ticks
 
-    def _leave_lossy_links(self) -> None:
-        """Transfers leadership if each quorum needs a lossy link of this leader: the others may have better ones."""
-        core = self._core
-        self._lossy_until = lossy = {at: until for at, until in self._lossy_until.items() if core.ticks < until}
-        if core.role is not LEADER or core.transferring or core.ticks < self._keep_leading_until:
-            return
-        sound = [voter for voter in core.voters if self.address_of(voter) not in lossy]
-        # Of two voters, each needs the same link.
-        if len(core.voters) > 2 and len(sound) < majority(len(core.voters)):
-            log.warning("transferring leadership, because the links to the other servers lose packets")
-            self._keep_leading_until = self._after(LOSSY_TIMEOUTS)
-            core.transfer_leadership(None)
+    def is_lossy(self, server_id: str) -> bool:
+        """Whether packet loss has lately stalled the connection to a server."""
+        return self.address_of(server_id) in self._lossy_until
+
+    def quorum_is_lossy(self) -> bool:
+        """Whether each quorum needs a lossy link of this server that another leader could do without."""
+        voters = self._core.voters
+        if not self._lossy_until or len(voters) <= 2:  # of two voters, each needs the same link
+            return False
+        return sum(not self.is_lossy(voter) for voter in voters) < majority(len(voters))
 
     def _close_others(self) -> None:
         """Closes connections to servers that left.

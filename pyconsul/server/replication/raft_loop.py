@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import mmap
 from collections import deque
 from collections.abc import Callable
@@ -71,6 +72,9 @@ PROGRESS_FROM = 50_000
 
 APPLY_SECONDS_MAX = 0.01
 """The longest time spent applying before yielding to the event loop. Answering those writes takes as long again."""
+
+FIRST_STATE_INDEX = 2
+"""The first entry that only a leader can write. A server that bootstraps writes the one before it by itself."""
 
 FAILED = "this server is stopping after an error"
 RESERVE_BYTES = 4 << 20
@@ -152,6 +156,8 @@ class RaftLoop:
         self.uncommitted_seconds = 0.0
         """For how long the log has had uncommitted entries, without any of them being committed."""
         self.heard_from_leader = False
+        self._has_state_from = math.inf if core.is_incomplete or core.last_index < FIRST_STATE_INDEX else 0
+        """An applied index. A new server learns it from its first leader."""
         self.last_contact = clock.monotonic()
         self.last_large_part = 0.0
         """When a part of a large message of the leader last arrived."""
@@ -232,6 +238,11 @@ class RaftLoop:
     @property
     def has_failed(self) -> bool:
         return self.out_of_service is FAILED
+
+    @property
+    def has_state(self) -> bool:
+        """Whether this server started with data, or has applied all that was committed when it first met a leader."""
+        return self.machine.store.applied_index >= self._has_state_from
 
     @property
     def is_writing(self) -> bool:
@@ -353,6 +364,8 @@ class RaftLoop:
             if isinstance(message, AppendRequest | SnapshotChunk) and message.sender == core.leader_id:
                 self.heard_from_leader = self.heard_from_leader or not core.is_unconfirmed
                 self.last_contact = self._clock.monotonic()
+                if self._has_state_from == math.inf and isinstance(message, AppendRequest):
+                    self._has_state_from = max(message.commit, FIRST_STATE_INDEX)
         self.wake()
 
     def wake(self) -> None:
@@ -384,7 +397,7 @@ class RaftLoop:
         role = core.role
         core.tick()
         self.times.ticked(core, role, self.tick_seconds)
-        if core.has_lease():
+        if core.is_confirmed():
             self.last_contact = now  # once deposed, it reports the age of its data from here
         self.reads.expire(now)
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
@@ -473,9 +486,12 @@ class RaftLoop:
         last = ready.entries[-1] if ready.entries else None
         self.saves_begun += 1
         began, count = self._clock.monotonic(), len(ready.entries)
+        is_vote = not self.core.leader_id
+        self.core.unsaved_votes += is_vote
 
         def saved() -> None:
             self.saves_done += 1
+            self.core.unsaved_votes -= is_vote
             self.times.saved(began, count)
             for message in messages:
                 self.peers.send(message)
@@ -501,6 +517,7 @@ class RaftLoop:
         if soft.role is LEADER:
             self._leader_term_applied = 0
             self.heard_from_leader = True
+            self._has_state_from = min(self._has_state_from, self.core.noop_index)
         else:
             self._fail_pending(LeadershipLostError())
         self.on_soft_state(soft)

@@ -18,6 +18,7 @@ from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.storage.peers_file import PeersFile
+from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.storage.raft_storage import RaftStorage, Recovered
 from pyconsul.storage.skipped_entries import remember_skipped
 from pyconsul.system.clock import Clock
@@ -49,6 +50,10 @@ def open_storage(
             raise ConfigError(f"{peers.path}: this server is missing; its id is {node_id}")
         applier = EntryApplier(logger, remember_skipped(storage.path, storage.files, skip_entries), storage.last_index)
         _recover(storage, configuration, peers, applier, logger)
+        quarantine = QuarantineFiles(storage.path, storage.files)
+        if [server.id for server in configuration.servers if server.voter] == [node_id] and quarantine.is_marked():
+            logger.warning("peers.json makes this quarantined server the only voter: it serves its state as it is")
+            quarantine.set_marked(False)
     except BaseException:
         storage.close()
         raise

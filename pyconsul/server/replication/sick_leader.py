@@ -1,7 +1,7 @@
-"""A leader that cannot store entries in time transfers leadership to a healthy server.
+"""When a leader ends its term by itself. docs/design/server-health.md has the evidence and the bound for each cause.
 
-The other servers are asked first. Those with a sick disk could not store their votes. Without a quorum that can, the
-leader would be deposed and not replaced, and then reads, which need no disk, would fail as well.
+A quorum must be able to store its votes. Otherwise the leader would be deposed and not replaced, and then reads, which
+need no disk, would fail as well.
 """
 
 from __future__ import annotations
@@ -9,46 +9,69 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from collections.abc import Callable
 from pathlib import Path
 
-from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, STARVED, Problem
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, STARVED
+from pyconsul.raft.progress import Progress
+from pyconsul.raft.quorum import majority
+from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.health import ServerHealth
-from pyconsul.server.peer_health import PeerHealth
+from pyconsul.server.peer_health import LATE, PeerHealth
 from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.state.fsm.commands import TombstoneReap, encode
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 
 FULL_LEADER = "no space left on device: writes are refused until there is space or another leader, reads still work"
 FULL_FOLLOWER = "no space left on device: this server falls behind until there is space"
-RETRY, STARVED_RETRY = RetryPolicy(2.0, jitter=0), RetryPolicy(0.2, jitter=0)
-"""No jitter is needed: there is one leader."""
 
-BACKOFF = RetryPolicy(15.0, 600.0, jitter=0)
-"""The pause between two transfers for slowness. It doubles, so that servers that are slow in turn cause few elections.
+LOSSY, NO_LEASE = "lossy", "no-lease"
+"""Causes to end a term, besides the problems with storage."""
 
-That can be afforded, because healthy followers commit without the leader's disk. A full one refuses writes.
-"""
+RETRY_SECONDS, URGENT_RETRY_SECONDS = 2.0, 0.2
+"""The second: while all requests wait for this leader."""
+
+PROBE = TombstoneReap(0)
+"""A write without effect. Verification would take a no-op entry for its checkpoint."""
+
+HUNG_TICKS = 300
+"""Followers commit without the leader's disk. But one that hangs this long lets the log pile up in its memory."""
+
+DEAD_DISK_TICKS = 6000
+"""One save that takes this long is no slowness that all servers share, so no backoff holds."""
+
+PREDECESSOR_TICKS = 100
+"""For how long a new leader watches whether its predecessor is slow."""
+
+BACKOFF_SECONDS = 300.0
+"""The least time for which the successor of a slow leader does not hand over for slowness."""
 
 
 class SickLeader:
-    """Acts on ``health.storage``. ``set_full`` is called when the disk with ``data_dir`` fills, or has space."""
+    """``tick`` follows each tick of Raft. ``set_full`` is called when the disk with ``data_dir`` fills, or has space.
+
+    ``timers_restarted_until()``: see ``Expiry.restarted_until``.
+    """
 
     def __init__(
-        self, raft: RaftLoop, health: ServerHealth, peers: PeerHealth, data_dir: Path, clock: Clock, tasks: Tasks,
-        logger: logging.Logger,
+        self, raft: RaftLoop, health: ServerHealth, peers: PeerHealth, timers_restarted_until: Callable[[], float],
+        data_dir: Path, clock: Clock, tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self._raft = raft
         self._health = health
         self._peers = peers
+        self._timers_restarted_until = timers_restarted_until
         self._data_dir = data_dir
         self._clock = clock
         self._tasks = tasks
         self._logger = logger
-        self._transfer_task: asyncio.Task[None] | None = None
-        self._transfers, self._backoff_until = 0, -math.inf
-        health.watch(self._health_changed)
+        self._attempts: dict[str, asyncio.Task[None]] = {}
+        """By cause, so that none waits for the pause after another."""
+        self._predecessor, self._ticks_in_office = "", 0
+        self._backs_off, self._backoff_until = False, 0.0
+        self._probed_at, self._is_prompt = -math.inf, False
 
     def set_full(self, full: bool) -> None:
         self._raft.set_disk_full(full)
@@ -58,50 +81,107 @@ class SickLeader:
         else:
             self._logger.info("there is space on the device again")
         self._health.update()
+        self._start_attempts()
 
-    def _health_changed(self) -> None:
-        if self._problem() and (self._transfer_task is None or self._transfer_task.done()):
-            self._transfer_task = self._tasks.start(self._transfer_loop())
-
-    def _problem(self) -> Problem | None:
-        return self._health.storage if self._raft.is_leader else None
-
-    def _due(self) -> Problem | None:
-        """The problem, if a transfer may begin for it now."""
-        problem = self._problem()
-        is_early = problem and problem.kind != DISK_FULL and self._clock.monotonic() < self._backoff_until
-        return None if is_early or self._raft.core.transferring else problem
-
-    async def _transfer_loop(self) -> None:
-        while problem := self._problem():
-            is_starved = problem.kind == STARVED
-            if self._due():
-                replied = await self._peers.refresh()
-                if due := self._due():
-                    self._transfer(due, replied)
-            await asyncio.sleep(STARVED_RETRY.delay() if is_starved else RETRY.delay())
-
-    def _transfer(self, problem: Problem, replied: set[str]) -> None:
-        """The longest log of a quorum has all committed entries, so the successor is caught up."""
-        core = self._raft.core
-        # On a shared host, all may be starved in turn. Followers that run, and wait for this leader, would do better.
-        candidates = self._peers.healthy_voters(only=BEHIND if problem.kind == STARVED else "")
-        healthy = [peer for peer in candidates if peer.id in replied]
-        if problem.kind == DISK_STALLED:
-            # Disks that stall together are noticed a moment apart. Theirs must have stored what this one waits for.
-            healthy = [peer for peer in healthy if peer.match >= min(core.persisted_index + 1, core.last_index)]
-        if 2 * len(healthy) <= len(core.voters):
+    def tick(self) -> None:
+        if not self._raft.is_leader:
+            if leader := self._raft.core.leader_id:
+                self._predecessor, self._ticks_in_office, self._backs_off = leader, 0, False
             return
-        if problem.kind != DISK_FULL:
-            self._back_off()
-        core.transfer_leadership(healthy[0].id)
-        self._logger.info(
-            "transferring leadership to a server with free disk space that keeps up",
-            extra=pairs(id=healthy[0].id, reason=problem.reason),
-        )
-        self._raft.wake()
+        self._ticks_in_office += 1
+        if self._predecessor and self._ticks_in_office <= PREDECESSOR_TICKS and self._is_slow(self._predecessor):
+            self._backs_off, self._backoff_until = True, self._clock.monotonic() + BACKOFF_SECONDS
+        self._start_attempts()
 
-    def _back_off(self) -> None:
-        now = self._clock.monotonic()
-        self._transfers = 1 if now - self._backoff_until > BACKOFF.max_seconds else self._transfers + 1
-        self._backoff_until = now + BACKOFF.delay(self._transfers)
+    def _is_slow(self, server_id: str) -> bool:
+        problems = self._peers.problems().get(server_id, ())
+        is_late = any(each.kind in (DISK_STALLED, STARVED) or each.reason == LATE for each in problems)
+        return is_late or self._raft.peers.is_lossy(server_id)
+
+    def _causes(self) -> list[str]:
+        """Why this leader should end its term now, if the others are up to it."""
+        raft, core, storage = self._raft, self._raft.core, self._health.storage
+        if not raft.is_leader or core.transferring or core.is_alone:
+            return []
+        if raft.disk_full:
+            return [DISK_FULL]
+        if self._health.saving_ticks >= DEAD_DISK_TICKS:
+            return [DISK_STALLED]
+        causes = [LOSSY] if raft.peers.quorum_is_lossy() else []
+        if self._health.saving_ticks >= HUNG_TICKS:
+            causes.append(DISK_STALLED)
+        elif storage is not None and storage.kind == STARVED:
+            causes.append(STARVED)
+        # Each new leader restarts the timers of sessions and tombstones, so those of a successor must run out first.
+        if self._backs_off and self._clock.monotonic() < max(self._backoff_until, self._timers_restarted_until()):
+            causes.clear()
+        if core.lease_given_up and storage is None and not causes and not raft.out_of_service:
+            return [NO_LEASE]
+        return causes
+
+    def _start_attempts(self) -> None:
+        for cause in self._causes():
+            if cause not in self._attempts or self._attempts[cause].done():
+                self._attempts[cause] = self._tasks.start(self._attempt(cause))
+
+    async def _attempt(self, cause: str) -> None:
+        core = self._raft.core
+        replied: set[str] = set()
+        if cause == DISK_FULL:
+            replied, is_prompt = await self._peers.refresh(), True
+        elif cause == NO_LEASE:
+            is_prompt = await self._probe(lambda: min(core.commit_index, core.persisted_index))
+        elif cause == LOSSY:  # the transfer itself waits for the commit
+            is_prompt = await self._probe(lambda: core.persisted_index)
+        else:
+            replied, is_prompt = await asyncio.gather(self._peers.refresh(), self._probe(lambda: core.commit_index))
+        if is_prompt and cause in self._causes():
+            self._end_term(cause, replied)
+            self._raft.wake()
+        is_urgent = cause in (STARVED, LOSSY) and not core.transferring  # a transfer holds up writes
+        await asyncio.sleep(URGENT_RETRY_SECONDS if is_urgent else RETRY_SECONDS)
+
+    async def _probe(self, stored_index: Callable[[], int]) -> bool:
+        """Whether a new entry is stored within an election timeout. The result holds for ``RETRY_SECONDS``."""
+        raft, now = self._raft, self._clock.monotonic()
+        if now >= self._probed_at + RETRY_SECONDS:
+            self._probed_at, index, self._is_prompt = now, raft.core.last_index + 1, False
+            raft.propose(PROBE, encode(PROBE), lambda outcome: None)  # the index tells the outcome
+            for _ in range(ELECTION_TICKS):
+                await asyncio.sleep(raft.tick_seconds)
+                if stored_index() >= index:
+                    self._is_prompt = True
+                    break
+        return self._is_prompt
+
+    def _end_term(self, cause: str, replied: set[str]) -> None:
+        """``replied``: the servers that have just reported their health."""
+        core, storage = self._raft.core, self._health.storage
+        if cause == NO_LEASE:
+            self._logger.info("beginning a new term, to regain the lease after a failed leadership transfer")
+            core.stand_for_next_term()
+            return
+        voters = [peer for peer in core.progress().values() if peer.id in core.voters]
+        better = {peer.id for peer in voters if self._is_better(peer, cause, peer.id in replied)}
+        successor = next((peer.id for peer in self._peers.successors() if peer.id in better), None)
+        if successor is None or len(better) < majority(len(core.voters)):
+            return
+        core.transfer_leadership(successor)
+        if cause == LOSSY:
+            self._logger.warning("transferring leadership, because the links to the other servers lose packets")
+        else:
+            self._logger.info(
+                "transferring leadership to a server with free disk space that keeps up",
+                extra=pairs(id=successor, reason=storage and storage.reason),
+            )
+
+    def _is_better(self, peer: Progress, cause: str, has_replied: bool) -> bool:
+        """Whether a voter would be of use in a quorum that does without this leader."""
+        core, kinds = self._raft.core, self._peers.kinds_of(peer.id)
+        if cause == DISK_FULL:  # however slow it is
+            stores = peer.match > core.persisted_index or (has_replied and DISK_STALLED not in kinds)
+            return stores and DISK_FULL not in kinds and core.is_in_contact(peer)
+        if cause == LOSSY:  # its report would need the lossy link
+            return kinds <= {BEHIND} and core.is_in_contact(peer)
+        # On a shared host, all may be starved in turn. Followers that run, and wait for this leader, would do better.
+        return has_replied and (kinds == {BEHIND} if cause == STARVED else kinds <= {BEHIND})

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -19,7 +21,7 @@ from pyconsul.model import acl as model
 from pyconsul.model.acl import AclRecord, Policy, Role, Token
 from pyconsul.model.common import time_from_msgpack
 from pyconsul.server.backend import ConsensusApi
-from pyconsul.server.secondary.primary import Primary
+from pyconsul.server.secondary.primary import TRANSFER_SECONDS, Primary
 from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
 from pyconsul.state.archive.legacy_tokens import POLICY_PREFIX, policy_id, policy_with, read_token
 from pyconsul.state.fsm.commands import AclDelete, AclSet
@@ -27,6 +29,8 @@ from pyconsul.system.log import pairs
 from pyconsul.system.time_slices import in_steps
 
 READ_BATCH = 250
+READ_AHEAD = 2
+"""In batches."""
 WRITE_BATCH = 32
 """Leaves room for other writes."""
 DELETE_BATCH = 1000
@@ -41,7 +45,7 @@ class AclRecordKind(NamedTuple):
     """How one kind of ACL record is replicated.
 
     ``list_method`` lists stubs of all records, ``batch_method`` reads full ones; empty: the list has full records.
-    ``field``: the reply's field with the records. ``local``: the local records that come from the primary.
+    ``field``: the reply's field with the records. ``is_shared``: whether a local record comes from the primary.
     """
 
     noun: str
@@ -52,7 +56,7 @@ class AclRecordKind(NamedTuple):
     ids_field: str
     field: str
     id_field: str
-    local: Callable[[AclTables], Iterable[Any]]
+    is_shared: Callable[[Any], bool]
     id_of: Callable[[Any], str]
     read: Callable[[Any], Policy | Role | Token]
 
@@ -73,19 +77,27 @@ def _legacy_policies(tokens: Iterable[Any]) -> list[Policy]:
 
 POLICY = AclRecordKind(
     "policy", POLICIES, "ACL.PolicyList", {}, "ACL.PolicyBatchRead", "PolicyIDs", "Policies", "ID",
-    lambda acl: [policy for policy in acl.policies.values() if not _is_for_legacy_rules(policy)],
-    lambda policy: policy.id, policy_from_msgpack,
+    lambda policy: not _is_for_legacy_rules(policy), lambda policy: policy.id, policy_from_msgpack,
 )  # fmt: skip
 ROLE = AclRecordKind(
     "role", ROLES, "ACL.RoleList", {}, "", "", "Roles", "ID",
-    lambda acl: acl.roles.values(), lambda role: role.id, model.ROLE.from_msgpack,
+    lambda role: True, lambda role: role.id, model.ROLE.from_msgpack,
 )  # fmt: skip
 TOKEN = AclRecordKind(
     "token", TOKENS, "ACL.TokenList", {"IncludeGlobal": True, "IncludeLocal": False},
     "ACL.TokenBatchRead", "AccessorIDs", "Tokens", "AccessorID",
-    lambda acl: [token for token in acl.tokens.values() if not token.local],
-    lambda token: token.accessor, _token,
+    lambda token: not token.local, lambda token: token.accessor, _token,
 )  # fmt: skip
+
+
+class AclDiff(NamedTuple):
+    """``wanted``: the primary's records that are missing or different here; only their IDs, if it lists stubs.
+    ``changed``: how many of them are different. ``gone``: the records that exist only here.
+    """
+
+    wanted: list[Any]
+    changed: int
+    gone: list[AclRecord]
 
 
 class AclRound:
@@ -107,10 +119,9 @@ class AclRound:
                 extra=pairs(**{"from": last, "to": index}),
             )
             return 0  # that server may only have been stale: the next round queries the leader
-        wanted, gone = await self._diff(listed)
+        wanted, _, gone = await self._diff(listed)
         await self._delete(gone)
-        for at in range(0, len(wanted), READ_BATCH):
-            await self._fetch_and_write(wanted[at : at + READ_BATCH])
+        await self._copy(wanted)
         if kind is TOKEN and (wanted or gone):
             await self._delete_unused_policies()
         if wanted or gone:
@@ -122,25 +133,27 @@ class AclRound:
         """Whether every local record exists unchanged in the primary."""
         kind = self._kind
         listed = (await self._primary.follow(kind.list_method, 0, **kind.options))[kind.field] or []
-        wanted, gone = await self._diff(listed)
-        local = {kind.id_of(record) for record in kind.local(self._acl)}
-        return not gone and not any(record[kind.id_field] in local for record in wanted)
+        diff = await self._diff(listed)
+        return not diff.gone and not diff.changed
 
-    async def _diff(self, listed: Sequence[dict[str, Any]]) -> tuple[list[dict[str, Any]], list[AclRecord]]:
-        """The primary's records that are missing or different here, and those that exist only here.
+    async def _diff(self, listed: list[dict[str, Any]]) -> AclDiff:
+        """Empties ``listed`` step by step: to free a long list at once would block the event loop.
 
         Indexes do not show what has changed: a restored snapshot brings back records with old ones.
         """
         kind = self._kind
-        local = {kind.id_of(record): record for record in kind.local(self._acl)}
-        wanted = []
-        async for record in in_steps(listed):
+        rows = self._acl.tables[kind.table].unsorted_values()
+        local = {kind.id_of(row): row async for row in in_steps(rows) if kind.is_shared(row)}
+        wanted, changed = [], 0
+        listed.reverse()
+        async for record in in_steps(listed.pop() for _ in range(len(listed))):
             old = local.pop(record[kind.id_field], None)
             if not record[kind.id_field]:
                 continue  # a legacy token, until the primary has given it an accessor
             if old is None or not self._is_same(record, old):
-                wanted.append(record)
-        return wanted, list(local.values())
+                wanted.append(record[kind.id_field] if kind.batch_method else record)
+                changed += old is not None
+        return AclDiff(wanted, changed, list(local.values()))
 
     def _is_same(self, listed: dict[str, Any], old: Any) -> bool:
         kind = self._kind
@@ -154,14 +167,33 @@ class AclRound:
     def _acl(self) -> AclTables:
         return self._consensus.store.acl
 
-    async def _fetch_and_write(self, listed: Sequence[dict[str, Any]]) -> None:
+    async def _copy(self, wanted: Sequence[Any]) -> None:
+        """Fetches the next batches while it writes one, so that the link and the disk work at the same time."""
+        fetches: deque[asyncio.Task[Sequence[dict[str, Any]]]] = deque()
+        try:
+            for at in range(0, len(wanted), READ_BATCH):
+                fetches.append(asyncio.create_task(self._fetch(wanted[at : at + READ_BATCH])))
+                if len(fetches) > READ_AHEAD:
+                    await self._write(await fetches.popleft())
+            while fetches:
+                await self._write(await fetches.popleft())
+        finally:
+            for fetch in fetches:
+                fetch.cancel()
+            await asyncio.gather(*fetches, return_exceptions=True)  # the round ends with its first error
+
+    async def _fetch(self, wanted: Sequence[Any]) -> Sequence[dict[str, Any]]:
         kind = self._kind
-        if kind.batch_method:
-            ids: dict[str, Any] = {kind.ids_field: [record[kind.id_field] for record in listed]}
-            found = await self._primary.call(kind.batch_method, **ids)
-            listed = found[kind.field] or []
-            if any(record.get("SecretID") == HIDDEN for record in listed):
-                raise CallerError("the replication token may not see the secrets of tokens: it needs acl:write", 500)
+        if not kind.batch_method:
+            return wanted
+        found = await self._primary.call(kind.batch_method, seconds_max=TRANSFER_SECONDS, **{kind.ids_field: wanted})
+        records = found[kind.field] or []
+        if any(record.get("SecretID") == HIDDEN for record in records):
+            raise CallerError("the replication token may not see the secrets of tokens: it needs acl:write", 500)
+        return records
+
+    async def _write(self, listed: Sequence[dict[str, Any]]) -> None:
+        kind = self._kind
         read = asyncio.get_running_loop().run_in_executor
         records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
         if kind is TOKEN:
@@ -170,10 +202,11 @@ class AclRound:
                     await self._consensus.write(AclSet(policy))
             records = [record for record in records if not self._has_token(record)]
         while records:
-            free = [record for record in records if self._conflicting(record) is None][:WRITE_BATCH]
+            free = list(islice((record for record in records if self._conflicting(record) is None), WRITE_BATCH))
             if free:
                 await asyncio.gather(*(self._consensus.write(AclSet(record)) for record in free))
-                records = [record for record in records if record not in free]
+                for record in free:
+                    records.remove(record)
             else:  # a cycle of renames
                 await self._delete([self._conflicting(records[0])])
 
@@ -185,8 +218,8 @@ class AclRound:
         acl = self._acl
         unused = [
             policy.id
-            async for policy in in_steps(acl.policies.values())
-            if _is_for_legacy_rules(policy) and not acl.tokens.find("policy", policy.id)
+            async for policy in in_steps(acl.policies.freeze())
+            if _is_for_legacy_rules(policy) and not acl.tokens.has("policy", policy.id)
         ]
         if unused:
             await self._consensus.write(AclDelete(POLICIES, unused))
@@ -205,7 +238,7 @@ class AclRound:
 
     async def _delete(self, records: Sequence[AclRecord]) -> None:
         table = self._acl.tables[self._kind.table]
-        keys = [table.key_of(record) for record in records]
+        keys = [table.key_of(record) async for record in in_steps(records)]
         for at in range(0, len(keys), DELETE_BATCH):
             await self._consensus.write(AclDelete(self._kind.table, keys[at : at + DELETE_BATCH]))
 

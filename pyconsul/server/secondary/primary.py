@@ -14,6 +14,8 @@ BLOCKING_SECONDS = 300.0
 """The wait time of blocking queries."""
 JITTER_SECONDS = 30.0
 """Blocking queries return up to a sixteenth later, because of jitter."""
+TRANSFER_SECONDS = 120.0
+"""For a long list to be built and to cross a slow link. Keepalive pings find a server that hangs much sooner."""
 
 
 class Datacenters(Protocol):
@@ -40,6 +42,8 @@ class Primary:
         self.token = token
         self.is_awaited = is_needed
         """It is needed, and none of its servers has been alive since this one's start."""
+        self.resolves_tokens = True
+        """False from a failure to resolve a token there until the next success."""
         self._datacenters = datacenters
         self._server_joined = asyncio.Event()
 
@@ -51,7 +55,7 @@ class Primary:
         """A blocking query after ``index``. 0: the leader replies at once, because another server may be stale."""
         wait = {"AllowStale": index > 0, "MinQueryIndex": index, "MaxQueryTime": int(BLOCKING_SECONDS * SECOND)}
         argument = {"Token": self.token(), **wait, **fields}
-        seconds_max = BLOCKING_SECONDS + JITTER_SECONDS
+        seconds_max = BLOCKING_SECONDS + JITTER_SECONDS + TRANSFER_SECONDS
         return await self._datacenters.call(self.datacenter, method, argument, seconds_max=seconds_max)
 
     async def pause(self, seconds: float) -> None:

@@ -12,6 +12,10 @@ from pyconsul.server.verification.messages import Outcome, ReplicaStatus
 ALONE = "no other server of its version was compared"
 NOT_CONFIRMED = "the second comparison did not confirm or refute it, so nothing is replaced"
 NO_MAJORITY = "no majority of the voters with its version has the same state, so nothing is replaced"
+"""This detail marks the parties of a dispute, also in the outcomes of older leaders. So its text must stay."""
+DISPUTED = "no majority of the voters agreed at index {}, so nothing is replaced until an operator decides"
+NOW_EQUAL = "it now equals the servers that were compared"
+REMOVED = "it is no Raft peer any more: start it, or run force-leave -prune"
 REPAIRING = "it is out of service, and is being repaired"
 WAITING = "it is out of service, and is repaired after another server"
 REPAIR_OFF = "it is out of service, and is not repaired because raft_verification.repair is false"
@@ -30,15 +34,22 @@ class Replica(msgspec.Struct):
     tables: Mapping[str, bytes] | None = None
     why_not: str = ""
 
+    @property
+    def counts(self) -> bool:
+        """A quarantined server's hashes are only checked against the others."""
+        return self.status is not None and not self.status.is_quarantined
+
 
 class Comparison:
     """The hashes of all servers at one ``index``.
 
     ``differing``: the tables of each server that differs: from the ``majority`` if that has its version (then it is
     ``outvoted``), else from any other server of its version. ``compared``: those that had a counterpart.
+
+    ``is_disputed``: nobody is outvoted then, because a majority may consist of copies of one wrong state.
     """
 
-    def __init__(self, index: int, replicas: Sequence[Replica]) -> None:
+    def __init__(self, index: int, replicas: Sequence[Replica], is_disputed: bool = False) -> None:
         self.index = index
         self.replicas = replicas
         self.majority: list[str] = []
@@ -50,17 +61,20 @@ class Comparison:
             if each.status is not None and each.tables is not None:
                 by_release.setdefault(each.status.release, {})[each.id] = each.tables
         for hashes in by_release.values():
-            self._compare(hashes)
+            self._compare(hashes, is_disputed)
 
-    def _compare(self, hashes: Mapping[str, Mapping[str, bytes]]) -> None:
+    def _compare(self, hashes: Mapping[str, Mapping[str, bytes]], is_disputed: bool) -> None:
         """``hashes``: by server, all of one version."""
         voters = [each.id for each in self.replicas if each.is_voter]
-        votes = [hashes[voter] for voter in voters if voter in hashes]
-        agreed = next((each for each in votes if 2 * votes.count(each) > len(voters)), None)
-        if len(hashes) > 1 or agreed is not None:
-            self.compared += hashes
+        counted = {each.id: hashes[each.id] for each in self.replicas if each.id in hashes and each.counts}
+        votes = [counted[voter] for voter in voters if voter in counted]
+        agreed = next((each for each in votes if 2 * votes.count(each) > len(voters) and not is_disputed), None)
+        if votes and all(hashes.get(each.id) == votes[0] for each in self.replicas):
+            agreed = votes[0]  # no server has another state, and a voter in service vouches for this one
         for id_, own in hashes.items():
-            others = list(hashes.values()) if agreed is None else [agreed]
+            others = [counted[other] for other in counted if other != id_] if agreed is None else [agreed]
+            if others:
+                self.compared.append(id_)
             tables = {name for other in others for name in (*own, *other) if own.get(name) != other.get(name)}
             if tables:
                 self.differing[id_] = sorted(tables)
@@ -75,6 +89,11 @@ def conclude(first: Comparison, second: Comparison, before: Outcome | None, at_n
     """
     outvoted = [each for each in second.outvoted if each in first.outvoted]
     repair = _in_repair(second.replicas, before) or _next_repair(second.replicas, outvoted)
+    tied = [each.id for each in second.replicas if each.counts and each.id in second.differing]
+    tied = [each for each in tied if each not in second.outvoted]
+    is_confirmed = any(each in first.differing for each in tied)
+    if is_confirmed:  # also if the servers of another version are a majority
+        outvoted, repair = [], ""
     earlier = {} if before is None else {each.id: each for each in before.verification.servers}
     verdicts = []
     for replica in second.replicas:
@@ -86,8 +105,7 @@ def conclude(first: Comparison, second: Comparison, before: Outcome | None, at_n
             found, detail = DIFFERS, _quarantine_detail(replica, id_ in outvoted, repair)
             tables = tables or (last.tables if last is not None else [])
         elif tables:
-            is_tie = id_ in second.compared and id_ not in second.outvoted
-            found, detail = DIFFERS, NO_MAJORITY if is_tie else NOT_CONFIRMED
+            found, detail = DIFFERS, NO_MAJORITY if is_confirmed and id_ in tied else NOT_CONFIRMED
         elif id_ in second.compared:
             found, detail = AGREES, ""
         else:
@@ -95,6 +113,26 @@ def conclude(first: Comparison, second: Comparison, before: Outcome | None, at_n
         copies = status.copies if status is not None else []
         verdicts.append(ServerVerdict(id_, replica.node, found, tables, detail, in_service, copies))
     return Outcome(Verification(second.index, at_ns, verdicts), second.majority, outvoted, repair)
+
+
+def parties(verification: Verification) -> list[ServerVerdict]:
+    """The servers with a confirmed difference without a majority. If there are any, a dispute begins."""
+    return [each for each in verification.servers if each.detail == NO_MAJORITY]
+
+
+def in_dispute(verification: Verification, dispute: Verification) -> Verification:
+    """A verification as it is reported in a dispute: the parties differ, whatever has become of them."""
+    if verification.index <= dispute.index:
+        return dispute
+    disputed = DISPUTED.format(dispute.index)
+    verdicts = {each.id: each for each in verification.servers}
+    for party in parties(dispute):
+        now = verdicts.get(party.id, ServerVerdict(party.id, party.node, UNVERIFIED, detail=REMOVED))
+        if now.status != DIFFERS:
+            detail = f"{disputed}; {now.detail or NOW_EQUAL}"
+            verdicts[party.id] = msgspec.structs.replace(now, status=DIFFERS, tables=party.tables, detail=detail)
+    verdicts |= {each.id: msgspec.structs.replace(each, detail=disputed) for each in parties(verification)}
+    return msgspec.structs.replace(verification, servers=list(verdicts.values()))
 
 
 def _in_repair(replicas: Sequence[Replica], before: Outcome | None) -> str:

@@ -8,7 +8,7 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FORMAT_5
+from pyconsul.formats import FORMAT_5, FORMAT_6
 from pyconsul.model.verification import Verification
 from pyconsul.net.method import Method
 from pyconsul.raft.messages import Number, SnapshotMeta
@@ -91,6 +91,12 @@ VERIFY = Method[None, Verification]("verification.verify", FORMAT_5)
 
 READ_SNAPSHOT = Method[SnapshotRequest, SnapshotPart | None]("verification.read-snapshot", FORMAT_5)
 """Result: None while the server is taking that snapshot."""
+
+EXCHANGE_DISPUTE = Method[Verification | None, Verification | None]("verification.exchange-dispute", FORMAT_6)
+"""Argument and result: the verification that began the dispute which the sender remembers."""
+
+END_DISPUTE = Method[int, None]("verification.end-dispute", FORMAT_6)
+"""Argument: the index of the operator's verification in which all servers agree."""
 
 
 async def ask(pool: RpcPool, address: str, method: Method[A, R], argument: A) -> R:

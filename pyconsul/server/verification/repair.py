@@ -13,6 +13,7 @@ from importlib import import_module
 from pathlib import Path
 
 from pyconsul.errors import PeerError, PyconsulError, RetryError, StorageError
+from pyconsul.model.verification import DISPUTE_COPY, REPAIR_COPY
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import SnapshotMeta
 from pyconsul.raft.progress import Progress
@@ -21,7 +22,9 @@ from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.server.rpc_replies import ReplyTasks
+from pyconsul.server.verification.dispute import Dispute
 from pyconsul.server.verification.messages import READ_SNAPSHOT, SnapshotPart, SnapshotRequest, ask
+from pyconsul.state.store import Contents
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.system.clock import Clock
 from pyconsul.system.gil import next_step
@@ -43,8 +46,8 @@ class Repair:
     """
 
     def __init__(
-        self, raft: RaftLoop, snapshots: Snapshotter, files: QuarantineFiles, pool: RpcPool, clock: Clock, tasks: Tasks,
-        logger: logging.Logger,
+        self, raft: RaftLoop, snapshots: Snapshotter, files: QuarantineFiles, dispute: Dispute, pool: RpcPool,
+        clock: Clock, tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self.is_quarantined = False
         self.is_running = False
@@ -56,6 +59,8 @@ class Repair:
         self._raft = raft
         self._snapshots = snapshots
         self._files = files
+        self._dispute = dispute
+        self._copying = asyncio.Lock()
         self._pool = pool
         self._clock = clock
         self._tasks = tasks
@@ -136,10 +141,12 @@ class Repair:
         try:
             await self._until(lambda: not self._raft.is_leader, TRANSFER_SECONDS_MAX, "leadership is transferred")
             async with self._snapshots.paused():
-                copy = await self._save_copy()
-                self._logger.info("saved a copy of this server's state", extra=pairs(file=copy))
+                async with self._copying:
+                    await self._save_copy(self._files.copy_path(REPAIR_COPY, self._raft.machine.store.state_index))
                 meta = await self._download()
                 await self._until_stored(meta)
+                if self._dispute.origin is not None:
+                    raise RetryError("the other servers have come to differ without a majority")
                 await self._snapshots.replace_state(meta)
         except PyconsulError as error:
             if self._raft.has_failed:
@@ -154,33 +161,44 @@ class Repair:
         finally:
             self.is_running = False
 
-    async def _save_copy(self) -> Path:
-        """Writes the paused state as an archive, like ``snapshot save``. Raises StorageError."""
+    async def save_disputed_state(self, dispute_index: int) -> None:
+        """Once for a dispute. Raft still gives the leader's snapshot to a follower that falls far behind."""
+        path = self._files.copy_path(DISPUTE_COPY, dispute_index)
+        try:
+            async with self._copying:
+                if str(path) not in await self.copies():
+                    await self._save_copy(path)
+        except StorageError as error:
+            self._logger.error("failed to save a copy of this server's disputed state", extra=pairs(error=error))
+
+    async def _save_copy(self, path: Path) -> None:
+        """Writes the state as an archive, like ``snapshot save``. Raises StorageError."""
         for name in ("container", "state_writer"):  # rarely needed, and slow to import
             await self._in_thread(import_module, f"pyconsul.state.archive.{name}")
         from pyconsul.state.archive.container import ArchiveWriter, Meta
         from pyconsul.state.archive.state_writer import write_state
 
         store = self._raft.machine.store
-        index = store.state_index
+        index, measured, written = store.state_index, store.freeze(), store.freeze()
 
-        async def pieces() -> AsyncIterator[bytes]:
+        async def pieces(contents: Contents) -> AsyncIterator[bytes]:
             try:
-                for piece in write_state(store.freeze(), index):
+                for piece in write_state(contents, index):
                     yield piece
                     await next_step()
-            except Exception as error:  # this state is known to be wrong, and may be so in any way
+            except Exception as error:  # this state may be wrong in any way
                 raise StorageError(f"the state cannot be saved: {describe(error)}") from None
 
         meta = Meta(id=f"1-{index}-{int(self._clock.wall() * 1000)}", index=index, term=1)
-        meta.size = sum([len(piece) async for piece in pieces()])  # the archive begins with it
+        meta.size = sum([len(piece) async for piece in pieces(measured)])  # the archive begins with it
         archive, file = ArchiveWriter(int(self._clock.wall())), await self._in_thread(self._files.begin_copy)
         try:
             await self._in_thread(file.write, archive.begin(meta))
-            async for piece in pieces():
+            async for piece in pieces(written):
                 await self._in_thread(file.write, await self._in_thread(archive.write, piece))
             await self._in_thread(file.write, archive.end())
-            return await self._in_thread(self._files.keep_copy, file, index)
+            await self._in_thread(self._files.keep_copy, file, path)
+            self._logger.info("saved a copy of this server's state", extra=pairs(file=path))
         finally:
             await self._in_thread(file.close)
 

@@ -1,26 +1,40 @@
 """Schedules verifications, runs them at the leader, and acts on their outcome at every server.
 
-A verification writes only no-op entries, which every version applies. So it needs no new data format.
+A verification writes only no-op entries, which every version applies. So it never rules out a downgrade.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable, Sequence
+
+import msgspec
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.config.sections import RaftVerification
-from pyconsul.errors import NotLeaderError, NotYetError, OverloadedError, PyconsulError, RetryError, RpcError
+from pyconsul.errors import (
+    CallerError,
+    NotLeaderError,
+    NotYetError,
+    OverloadedError,
+    PyconsulError,
+    RetryError,
+    RpcError,
+)
 from pyconsul.formats import FORMAT
 from pyconsul.model.verification import AGREES, DIFFERS, Verification
-from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.net.rpc import RpcServer
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
 from pyconsul.server.verification.checkpoints import Checkpoints
-from pyconsul.server.verification.comparison import Comparison, Replica, conclude
+from pyconsul.server.verification.comparison import Comparison, Replica, conclude, in_dispute, parties
+from pyconsul.server.verification.dispute import Dispute
 from pyconsul.server.verification.messages import (
     CHECKPOINT,
     CONCLUDE,
+    END_DISPUTE,
+    EXCHANGE_DISPUTE,
     PREPARE,
     START,
     VERIFY,
@@ -52,16 +66,31 @@ REACH_SECONDS_MAX = 10.0
 HASH_SECONDS_MAX = 300.0
 POLL = RetryPolicy(0.01, 0.5)
 
+LAST_IN_SERVICE = (
+    "refusing to remove the last voter in service: the other voters are out of service, because their state differs "
+    "(pyconsul operator raft verify)"
+)
+
 
 class Verifier:
-    """``last``: the newest outcome that this server has heard of. ``settings``: may be replaced."""
+    """``last``: the newest outcome that this server has heard of. ``settings``: may be replaced.
+
+    ``is_in_service(id)``: what another server has reported to this leader; None if it has not.
+    """
 
     def __init__(
-        self, consensus: Consensus, repair: Repair, settings: RaftVerification, clock: Clock, logger: logging.Logger
-    ) -> None:
+        self, consensus: Consensus, repair: Repair, dispute: Dispute, is_in_service: Callable[[str], bool | None],
+        settings: RaftVerification, clock: Clock, logger: logging.Logger,
+    ) -> None:  # fmt: skip
         self.last: Outcome | None = None
         self.settings = settings
         self.repair = repair
+        self.dispute = dispute
+        self._is_in_service = is_in_service
+        self._suspects: list[str] = []
+        """Those that are outvoted in the verification that this leader is running."""
+        self._exchanged_term = 0
+        self._copied_for: Verification | None = None
         self._consensus = consensus
         self._raft = consensus.raft
         self._clock = clock
@@ -76,6 +105,13 @@ class Verifier:
         self._failures = 1 if repair.is_quarantined else 0
         """The wait for the next verification if something is wrong, else 0."""
         repair.on_done = self._request
+        self._raft.core.check_remaining = self._check_remaining
+
+    @property
+    def verification(self) -> Verification | None:
+        """The newest result. It shows a dispute also after a restart, and under a leader that does not know of it."""
+        last = None if self.last is None else self.last.verification
+        return last if self.dispute.origin is None else in_dispute(last or self.dispute.origin, self.dispute.origin)
 
     @property
     def hash_seconds(self) -> float:
@@ -88,10 +124,14 @@ class Verifier:
         await self.repair.stop()
 
     async def verify(self) -> Verification:
-        """Has the leader run a new verification. Raises like ``Consensus.at_leader``, and NotYetError."""
+        """Has the leader run a new verification for an operator, which ends a dispute if all servers agree.
+
+        Raises like ``Consensus.at_leader``, and NotYetError.
+        """
         if self._has_old_leader():
             raise NotYetError("the leader has to be upgraded first: versions before 0.4.0 cannot verify their state")
-        return await self._consensus.at_leader(VERIFY, None, self._verify_here)
+        found = await self._consensus.at_leader(VERIFY, None, self._verify_here)
+        return found if self.dispute.origin is None else in_dispute(found, self.dispute.origin)
 
     def _has_old_leader(self) -> bool:
         leader = self._raft.core.leader_id
@@ -102,10 +142,26 @@ class Verifier:
     def tick(self) -> None:
         """Call it periodically."""
         self.repair.tick()
+        core = self._raft.core
+        if core.term != self._exchanged_term and core.leader_id and self._remembers_disputes(core.leader_id):
+            self._exchanged_term = core.term
+            if not self._raft.is_leader:
+                self._tasks.start(self._exchange_with(core.leader_id))
         wait = self._wait_seconds() * (1 if self._raft.is_leader else FOLLOWER_FACTOR)
         is_due = wait and self._clock.monotonic() - self._since >= wait
         if is_due and self._raft.core.leader_id and not self._has_old_leader():
             self._request()
+
+    def _remembers_disputes(self, server_id: str) -> bool:
+        return self._consensus.format_gate.format_of(server_id) >= EXCHANGE_DISPUTE.since
+
+    async def _exchange_with(self, leader_id: str) -> None:
+        """So a rebuilt server learns of a dispute when it copies a state, and a new leader when it is elected."""
+        try:
+            await self.dispute.exchange(self._address(leader_id))
+        except PyconsulError as error:
+            self._logger.debug("failed to ask the leader for a dispute, trying again", extra=pairs(error=error))
+            self._exchanged_term = 0
 
     def _wait_seconds(self) -> float:
         """Between two verifications; 0: none follows.
@@ -140,24 +196,42 @@ class Verifier:
 
     async def _verify_unattended(self) -> None:
         try:
-            await self._verify_here()
+            await self._verify_here(for_operator=False)
         except PyconsulError as error:
             self._logger.warning("a verification was interrupted", extra=pairs(error=error))
 
     # At the leader
 
-    async def _verify_here(self) -> Verification:
+    async def _verify_here(self, for_operator: bool = True) -> Verification:
         async with self._running:
             first = second = await self._compare()
-            if first.differing:
-                names = [each.node for each in first.replicas if each.id in first.differing]
-                self._logger.warning("servers differ, comparing again", extra=pairs(index=first.index, servers=names))
-                second = await self._compare()
-            outcome = conclude(first, second, self.last, int(self._clock.wall() * SECOND))
-            others = [each for each in second.replicas if each.status is not None and each.id != self._raft.core.id]
-            await asyncio.gather(*(self._send_outcome(each, outcome) for each in others))
-            self._concluded(outcome)
-            return outcome.verification
+            self._suspects = first.outvoted
+            try:
+                if names := [each.node for each in first.replicas if each.id in first.differing]:
+                    fields = pairs(index=first.index, servers=names)
+                    self._logger.warning("servers differ, comparing again", extra=fields)
+                    second = await self._compare()
+                return await self._conclude(first, second, for_operator)
+            finally:
+                self._suspects = []
+
+    async def _conclude(self, first: Comparison, second: Comparison, for_operator: bool) -> Verification:
+        outcome, origin = conclude(first, second, self.last, int(self._clock.wall() * SECOND)), self.dispute.origin
+        ends_dispute = for_operator and origin is not None and self._is_settled(origin, second)
+        if ends_dispute:
+            await self.dispute.end()
+        elif origin is not None:
+            outcome = msgspec.structs.replace(outcome, verification=in_dispute(outcome.verification, origin))
+        self.dispute.learn(outcome.verification)
+        others = [each for each in second.replicas if each.status is not None and each.id != self._raft.core.id]
+        await asyncio.gather(self.dispute.save(), *(self._send_outcome(each, outcome, ends_dispute) for each in others))
+        await self._conclude_here(outcome)
+        return outcome.verification
+
+    def _is_settled(self, origin: Verification, comparison: Comparison) -> bool:
+        """Whether all servers agree. A party that autopilot has removed may be right, so it counts while a member."""
+        members = [each.id for each in parties(origin) if self._consensus.describe_peer(each.id)]
+        return {*members, *(each.id for each in comparison.replicas)} <= set(comparison.majority)
 
     async def _compare(self) -> Comparison:
         """Raises NotLeaderError or another RetryError."""
@@ -181,7 +255,7 @@ class Verifier:
             raise NotLeaderError
         if core.commit_index < index:
             raise RetryError("the servers cannot be compared while no entries are committed")
-        return Comparison(index, replicas)
+        return Comparison(index, replicas, self.dispute.origin is not None)
 
     async def _prepare(self, replica: Replica, after: int) -> None:
         if self._consensus.format_gate.format_of(replica.id) < PREPARE.since:
@@ -191,7 +265,10 @@ class Verifier:
             if replica.id == self._raft.core.id:
                 replica.status = await self._prepare_here(after)
             else:
-                replica.status = await ask(self._consensus.pool, self._address(replica), PREPARE, after)
+                status = await ask(self._consensus.pool, self._address(replica.id), PREPARE, after)
+                if status.release == RELEASE or self._remembers_disputes(replica.id):  # gossip may lag
+                    await self.dispute.exchange(self._address(replica.id))
+                replica.status = status
         except RpcError as error:
             replica.why_not = f"it does not reply: {error}"
         else:
@@ -207,7 +284,7 @@ class Verifier:
                 if replica.id == self._raft.core.id:
                     checkpoint = self._checkpoints.current
                 else:
-                    checkpoint = await ask(self._consensus.pool, self._address(replica), CHECKPOINT, None)
+                    checkpoint = await ask(self._consensus.pool, self._address(replica.id), CHECKPOINT, None)
             except RpcError as error:
                 replica.why_not = f"it does not reply: {error}"
                 return
@@ -222,17 +299,31 @@ class Verifier:
             elif waited >= HASH_SECONDS_MAX:
                 replica.why_not = "it has not hashed its state in time"
 
-    async def _send_outcome(self, replica: Replica, outcome: Outcome) -> None:
+    async def _send_outcome(self, replica: Replica, outcome: Outcome, ends_dispute: bool) -> None:
         try:
-            await ask(self._consensus.pool, self._address(replica), CONCLUDE, outcome)
+            if ends_dispute:
+                await ask(self._consensus.pool, self._address(replica.id), END_DISPUTE, outcome.verification.index)
+            await ask(self._consensus.pool, self._address(replica.id), CONCLUDE, outcome)
         except RpcError as error:  # if it differs, the next verification follows soon
             self._logger.warning("failed to send a verification's outcome", extra=pairs(to=replica.node, error=error))
 
-    def _address(self, replica: Replica) -> str:
-        address = self._raft.peers.address_of(replica.id)
+    def _address(self, server_id: str) -> str:
+        address = self._raft.peers.address_of(server_id)
         if address is None:
             raise RpcError("it has been removed", sent=False)
         return address
+
+    def _check_remaining(self, voters: Sequence[str]) -> None:
+        """Refuses a configuration without a voter in service: it would serve nothing, and could repair nobody."""
+        own, verdicts = self._raft.core.id, () if self.last is None else self.last.verification.servers
+        outvoted = {each.id for each in verdicts if not each.in_service}  # their reports take up to a second
+        serving = {id_: id_ not in outvoted and self._is_in_service(id_) for id_ in voters}
+        if own in voters:
+            serving[own] = not self.repair.is_quarantined
+        if all(each is False for each in serving.values()):
+            raise CallerError(LAST_IN_SERVICE)
+        if not any(serves for id_, serves in serving.items() if id_ not in self._suspects):
+            raise RetryError("none of the remaining voters is known to be in service")
 
     # At every server
 
@@ -241,7 +332,9 @@ class Verifier:
         server.register(START, lambda _, reply: self._replies.start(self._start_here(), reply))
         server.register(PREPARE, lambda after, reply: self._replies.start(self._prepare_here(after), reply))
         server.register(CHECKPOINT, lambda _, reply: send_reply(reply, self._checkpoints.current))
-        server.register(CONCLUDE, self._on_conclude)
+        server.register(CONCLUDE, lambda outcome, reply: self._replies.start(self._conclude_here(outcome), reply))
+        server.register(EXCHANGE_DISPUTE, lambda other, reply: self._replies.start(self.dispute.merge(other), reply))
+        server.register(END_DISPUTE, lambda index, reply: self._replies.start(self._end_dispute_here(index), reply))
         self.repair.register(server)
 
     async def _prepare_here(self, after: int) -> ReplicaStatus:
@@ -252,19 +345,25 @@ class Verifier:
             RELEASE, repair.is_quarantined, repair.is_running, self.settings.repair, repair.error, copies
         )
 
-    def _on_conclude(self, outcome: Outcome, reply: Reply) -> None:
-        self._concluded(outcome)
-        send_reply(reply, None)
+    async def _end_dispute_here(self, index: int) -> None:
+        if self._checkpoints.is_of_present_state(index):  # else the request is late
+            await self.dispute.end()
 
-    def _concluded(self, outcome: Outcome) -> None:
+    async def _conclude_here(self, outcome: Outcome) -> None:
         verification, own, repair = outcome.verification, self._raft.core.id, self.repair
         if self.last is not None and verification.index <= self.last.verification.index:
             return  # repeated, or overtaken
         self.last, self._since = outcome, self._clock.monotonic()
-        self._log(verification)
+        self.dispute.learn(verification)
+        origin = self.dispute.origin
+        self._log(verification if origin is None else in_dispute(verification, origin))
         if self._checkpoints.is_of_present_state(verification.index) and not repair.is_running:
             if own in outcome.majority:
                 repair.release()
+            elif origin is not None:  # an older leader may still call this server outvoted
+                if origin is not self._copied_for:
+                    self._copied_for = origin
+                    self._tasks.start(repair.save_disputed_state(origin.index))
             elif own in outcome.outvoted:
                 repair.quarantine(outcome.majority)
                 if own == outcome.repair and self.settings.repair:
@@ -273,6 +372,7 @@ class Verifier:
             self._failures += 1
         else:
             self._failures = 0
+        await self.dispute.save()
 
     def _log(self, verification: Verification) -> None:
         index = verification.index

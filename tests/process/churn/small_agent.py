@@ -44,7 +44,6 @@ LIMITS = {
     "server.tokens.CACHE_MAX": 4 * ENTRIES,
     "state.changed_rows.CHANGES_MAX": ENTRIES,
     "state.feed.BUFFER_BYTES_MAX": 4 * BYTES,
-    "state.history.COALESCED_KEYS_MAX": ENTRIES,
     "state.history.OPEN_MAX": 8 * ENTRIES,
     "state.recent_changes.RECENT_BYTES_MAX": BYTES,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,

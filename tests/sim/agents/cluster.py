@@ -31,6 +31,7 @@ class Setting:
     """What a seed decides before anything happens. Consecutive seeds begin with each fault in turn."""
 
     loss = duplication = 0.0
+    stabilization_seconds = 1
     segment_bytes = 1 << 16
 
     def __init__(self, seed: int, faults: Sequence[str] | None) -> None:
@@ -76,6 +77,10 @@ class AgentSimulation:
     def log(self, who: str, text: str) -> None:
         if self.story is not None:
             self.story.append(f"{self.runtime.now:9.4f} {who} {text}")
+
+    def more_settings(self, machine: AgentMachine) -> str:
+        """HCL that its agent reads at each start and reload."""
+        return ""
 
     def new_value(self) -> bytes:
         return b"<value %d>" % next(self._values)

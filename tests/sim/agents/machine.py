@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import json
-from functools import cache
+from collections.abc import Callable
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -32,10 +34,12 @@ def host_of(number: int) -> str:
     return f"10.0.0.{number}"
 
 
-@cache
-def configuration(name: str, host: str, is_server: bool, snapshot_threshold: int) -> RuntimeConfig:
+@lru_cache
+def configuration(
+    name: str, host: str, is_server: bool, snapshot_threshold: int, stabilization_seconds: int, more: str = ""
+) -> RuntimeConfig:
     """The defaults, also of all timeouts, except for what the simulator lacks and for how long a new server waits for
-    its vote. The Connect CA is off because its keys cannot be derived from a seed.
+    its vote. The Connect CA is off because its keys cannot be derived from a seed. ``more``: HCL on top of that.
     """
     settings = [
         "ports { dns = -1, serf_wan = -1 }", "connect { enabled = false }",
@@ -43,12 +47,13 @@ def configuration(name: str, host: str, is_server: bool, snapshot_threshold: int
     ]  # fmt: skip
     if is_server:
         settings += [
-            "server = true", f"bootstrap_expect = {SERVERS}", 'autopilot { server_stabilization_time = "1s" }',
+            "server = true", f"bootstrap_expect = {SERVERS}",
+            f'autopilot {{ server_stabilization_time = "{stabilization_seconds}s" }}',
             f"raft_snapshot_threshold = {snapshot_threshold}", f"raft_trailing_logs = {snapshot_threshold}",
             'raft_snapshot_interval = "2s"',
         ]  # fmt: skip
     flags = ["-node", name, "-bind", host, "-client", host, "-data-dir", str(DATA), "-hcl", "\n".join(settings)]
-    return load(flags)
+    return load([*flags, "-hcl", more] if more else flags)
 
 
 class Machine:
@@ -74,7 +79,7 @@ class Machine:
 
 
 class AgentMachine(Machine):
-    """``agent``: None while it is down."""
+    """``agent``: None while it is down. ``sync_seconds``: tells how long a sync takes, beyond ``disk_seconds``."""
 
     def __init__(self, cluster: AgentSimulation, name: str, number: int) -> None:
         super().__init__(cluster, name, number)
@@ -83,13 +88,15 @@ class AgentMachine(Machine):
         self.agent: ServerAgent | ClientAgent | None = None
         self.storage: RaftStorage | None = None
         self.disk_is_full = False
+        self.sync_seconds: Callable[[], float] = lambda: 0.0
         self.is_recovering = False
         self.files: SimFiles
         self.replace_disk()
 
     def replace_disk(self) -> None:
+        self.disk_since = self.cluster.runtime.now
         self.files = SimFiles()
-        self.files.on_operation = self._refuse_if_full
+        self.files.on_operation = self._on_disk_operation
 
     def write_peers_file(self) -> None:
         """It names this server alone."""
@@ -102,11 +109,16 @@ class AgentMachine(Machine):
         self.files.owner_dead = False
         self.boot().spawn(self._live)
 
+    def _configuration(self) -> RuntimeConfig:
+        setting, more = self.cluster.setting, self.cluster.more_settings(self)
+        return configuration(
+            self.name, self.host, self.is_server, setting.snapshot_threshold, setting.stabilization_seconds, more
+        )
+
     async def _live(self) -> None:
-        runtime = self.cluster.runtime
-        config = configuration(self.name, self.host, self.is_server, self.cluster.setting.snapshot_threshold)
+        runtime, config = self.cluster.runtime, self._configuration()
         kind = ServerAgent if self.is_server else ClientAgent
-        agent = kind(config, self.node_id, DATA, AGENT_LOG, clock=self.process, random=runtime.random)
+        agent = kind(config, self.node_id, DATA, AGENT_LOG, self._configuration, self.process, runtime.random)
         try:
             await agent.start()
         except Exception as error:
@@ -116,6 +128,14 @@ class AgentMachine(Machine):
         await agent.ended.wait()
         note_exception(agent.failure)
         runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
+
+    async def terminate(self) -> None:
+        """As by SIGTERM."""
+        stopping = self.process.loop.create_task(self.agent.stop())
+        while not stopping.done():
+            await asyncio.sleep(0.05)
+        stopping.result()
+        self.kill()
 
     def kill(self, power: bool = False) -> None:
         """``power``: the whole machine goes silent, and loses a part of what was not synced."""
@@ -135,6 +155,8 @@ class AgentMachine(Machine):
     def leads(self) -> bool:
         return self.agent is not None and self.agent.consensus.is_leader
 
-    def _refuse_if_full(self, operation: str, after: bool) -> None:
+    def _on_disk_operation(self, operation: str, after: bool) -> None:
         if self.disk_is_full and not after and operation in ("write", "create"):
             raise os_error(errno.ENOSPC)
+        if after and operation in ("sync", "sync_dir") and asyncio._get_running_loop() is None:
+            self.process.syncing_seconds += self.sync_seconds()

@@ -15,6 +15,8 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from pyconsul.server.config import TICK_SECONDS
+from pyconsul.server.replication.sick_leader import HUNG_TICKS
 from tests.sim.agents.http import request
 from tests.sim.agents.machine import SERVERS, AgentMachine
 from tests.sim.runtime import Violation
@@ -39,6 +41,7 @@ class Nemesis:
 
     def __init__(self, cluster: AgentSimulation) -> None:
         self.fault = "no fault"
+        self._is_first_fault = True
         self._cluster = cluster
         self._runtime, self._network, self._liveness = cluster.runtime, cluster.network, cluster.liveness
 
@@ -52,6 +55,7 @@ class Nemesis:
             cluster.count(f"nemesis: {kind}")
             await getattr(self, f"_{kind.replace('-', '_')}")(victim)
             cluster.log("--", "nemesis: healed")
+            self._is_first_fault = False
             await self.settle()
 
     async def settle(self) -> None:
@@ -129,7 +133,11 @@ class Nemesis:
 
     async def _hung_disk(self, victim: AgentMachine) -> None:
         victim.process.hang_disk()
-        await self._while_it_cannot_store(victim)
+        if victim.leads and self._is_first_fault:  # after another one, the leader may have to back off
+            await asyncio.sleep(HUNG_TICKS * TICK_SECONDS)
+            await self._while_it_cannot_store(victim)
+        else:
+            await self._while_sick()
         victim.process.release_disk()
 
     async def _slow_disk(self, victim: AgentMachine) -> None:

@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 from unittest import mock
 
+from pyconsul.dns import server as dns_server
 from pyconsul.gossip.pool import keyring_file, pool, snapshot_file
 from pyconsul.local import persistence
-from pyconsul.net import connection, listener
+from pyconsul.net import connection, listener, retransmission
 from pyconsul.net.http import server as http_server
 from pyconsul.server import archives, consensus_server
 from pyconsul.server.replication import startup
@@ -57,7 +58,7 @@ def _log_of(cluster: AgentSimulation) -> Iterator[None]:
         AGENT_LOG.setLevel(level)
 
 
-def _bind(host: str, port: int) -> SimSocket:
+def _bind(host: str, port: int, one_family: bool = False) -> SimSocket:
     return SimSocket((host, port))
 
 
@@ -91,7 +92,10 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
             (listener, "bind_tcp", _bind),
             (connection, "in_flight", lambda sock: sock.stream.in_flight()),
+            (retransmission, "_send_queue_bytes", lambda sock: sock.stream.send_queue_bytes()),
             (http_server, "_listen", _bind),
+            (dns_server, "bind_tcp", _bind),
+            (dns_server, "bind_udp", _bind),
             (pool, "bind_both", bind_both),
             (history, "PACE_MAX", history.PACE_MAX if cluster.setting.coalesces else history.LOCK_PACE - 1),
             (uuid, "uuid4", lambda: uuid.UUID(int=ids.getrandbits(128), version=4)),

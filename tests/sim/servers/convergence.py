@@ -38,6 +38,7 @@ def calm_down(cluster: ServerSimulation) -> None:
     for each in cluster.leading():
         each.damage_snapshot()
     cluster.operator.hand_over_in_vain()
+    cluster.defects.decide_disputes(setting.quiet_seconds - 2.0)
     cluster.defects.stop_verifying(setting.quiet_seconds - 2.0)
     runtime.push(setting.quiet_seconds - REPAIR_SECONDS, IO, partial(_repair_one, cluster))
     for number, each in enumerate(cluster.nodes.values()):

@@ -10,6 +10,7 @@ from unittest import mock
 
 import msgspec
 
+from pyconsul.errors import PyconsulError
 from pyconsul.formats import FORMAT_5
 from pyconsul.model.kv import KVEntry
 from pyconsul.raft.core import Raft
@@ -109,6 +110,35 @@ class Defects:
 
         return judged
 
+    def decide_disputes(self, seconds: float) -> None:
+        """For so long, an operator gives all servers the right state if they are in a dispute, and verifies it.
+
+        It edits their memory, because a restore would take back writes of the clients.
+        """
+
+        async def verify(node: Node) -> None:
+            try:
+                await node.server.verifier.verify()
+            except PyconsulError as error:
+                self.cluster.log(node, f"cannot verify: {error}")
+
+        def decide() -> None:
+            if self._disputing():
+                self.cluster.checker.count("decided dispute")
+                for each in self.cluster.nodes.values():
+                    if each.running:
+                        each.raft.machine.store.kv._rows.remove_under(PHANTOM)
+                for each in self.cluster.leading():
+                    each.process.spawn(partial(verify, each))
+
+        for second in range(int(seconds) if self.has_corrupted else 0):
+            self.cluster.runtime.push(second, IO, decide)
+
+    def _disputing(self) -> list[str]:
+        return [
+            each.name for each in self.cluster.nodes.values() if each.running and each.server.verifier.dispute.origin
+        ]
+
     def stop_verifying(self, after_seconds: float) -> None:
         """So that no entry is under way at the end."""
 
@@ -125,8 +155,10 @@ class Defects:
         nodes = self.cluster.nodes.values()
         if survivors := sorted(process.name for process in self.doomed if not process.dead):
             raise Violation(f"{survivors} run on after an unexpected exception")
-        if out := [each.name for each in nodes if each.raft.out_of_service]:
-            raise Violation(f"{out} are still out of service")
+        if disputing := self._disputing():
+            raise Violation(f"{disputing} are in a dispute at the end")
         if len({b"".join(each.raft.machine.snapshot()) for each in nodes}) > 1:
             corrupted = [each.name for each in nodes if is_corrupted(each.raft.machine.store)]
             raise Violation(f"the replicas differ at the end; corrupted: {corrupted}")
+        if out := [each.name for each in nodes if each.raft.out_of_service]:
+            raise Violation(f"{out} are still out of service")

@@ -143,7 +143,7 @@ class SimPool:
         self._owner = current_node()
         self._clients: dict[str, SimRpcClient] = {}
 
-    def client(self, address: str) -> SimRpcClient:
+    def client(self, address: str, size: int = 0) -> SimRpcClient:
         client = self._clients.get(address)
         if client is None:
             client = self._clients[address] = SimRpcClient(self._owner, address)
@@ -212,8 +212,8 @@ class SimDiskWriter(DiskWriter):
         if pause is not None and self._stopping.is_set():
             self._running = False
             return
-        if pause is not None:
-            self._process.runtime.push(pause, THREAD, self._go, self._process)
+        if busy_seconds := (pause or 0.0) + self._process.syncing_seconds:
+            self._process.runtime.push(busy_seconds, THREAD, self._go, self._process)
             return
         self._running = False
         if self._waiting:

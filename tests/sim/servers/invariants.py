@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import structs
 
 from pyconsul.raft.core import RaftRole
-from pyconsul.raft.messages import NORMAL, AnyMessage, Entry, Ready
+from pyconsul.raft.messages import NORMAL, AnyMessage, Entry, Ready, VoteReply, VoteRequest
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.effects import SessionEnded
@@ -86,8 +86,12 @@ class Checker:
         self.votes.loses_disk(node.name, node.raft.core.term)
         self.count("lost log")
 
-    def sends(self, message: AnyMessage) -> None:
+    def sends(self, node: Node, message: AnyMessage) -> None:
+        """A vote is on disk before it leaves its server."""
         self.votes.sent(message)
+        if isinstance(message, VoteRequest | VoteReply) and node.storage is not None:
+            stored = node.storage._wal.hard_state
+            self.votes.remembers(message.sender, stored.term, stored.vote)
 
     def ready(self, node: Node, ready: Ready) -> None:
         core = node.raft.core

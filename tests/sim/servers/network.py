@@ -20,7 +20,7 @@ Answered = Callable[[RpcFailure | RpcError | None, bytes], None]
 
 class Network:
     """``blocked``: pairs of names (from, to) between which nothing arrives. ``late``: pairs between which all that
-    sockets send takes so many seconds longer."""
+    sockets send takes so many seconds longer. ``rates``: pairs whose streams share so many bytes per second."""
 
     def __init__(self, cluster: ServerSimulation) -> None:
         self.runtime = cluster.runtime
@@ -28,6 +28,8 @@ class Network:
         self.setting = cluster.setting
         self.blocked: set[tuple[str, str]] = set()
         self.late: dict[tuple[str, str], float] = {}
+        self.rates: dict[tuple[str, str], float] = {}
+        self._busy_until: dict[tuple[str, str], float] = {}
         self.by_host = {each.host: each for each in cluster.nodes.values()}
         self.by_address = {each.address: each for each in cluster.nodes.values()}
 
@@ -43,6 +45,15 @@ class Network:
 
     def lateness(self, sender: Node, target: Node) -> float:
         return self.late.get((sender.name, target.name), 0.0)
+
+    def is_thin(self, sender: Node, target: Node) -> bool:
+        return (sender.name, target.name) in self.rates
+
+    def transmit(self, sender: Node, target: Node, size: int, arrive: Callable[[], None]) -> None:
+        """Over a thin link, after what already waits for it."""
+        link, now = (sender.name, target.name), self.runtime.now
+        self._busy_until[link] = max(now, self._busy_until.get(link, now)) + size / self.rates[link]
+        self.runtime.push(self._busy_until[link] - now, IO, arrive)
 
     def copies(self) -> int:
         """How many times a message comes out of the network's other end: usually once."""

@@ -131,7 +131,7 @@ class Node:
             handle(ready)
 
         def watched_send(message: AnyMessage) -> None:
-            checker.sends(message)
+            checker.sends(self, message)
             self.cluster.maybe_crash(self)
             send(message)
 

@@ -3,8 +3,8 @@
 A datagram is lost, late, doubled or cut off like any message. A stream keeps its order: what is lost is sent again
 after 0.2 s, then twice as long each time, a connection that does not come about after 1 s; what is cut off waits until
 it is not, or until its ``TCP_USER_TIMEOUT``. A process that dies resets its connections, a machine that loses power is
-silent until it runs again. Not in the model: limits of windows and of backlogs, keepalive probes, the time that bytes
-take on the wire.
+silent until it runs again. Bytes take time only on a thin link, where streams send a segment each in turn. Not in the
+model: limits of windows and of backlogs, congestion control, keepalive probes.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 SYN_RETRY = 1.0
 DATA_RETRY = 0.2
 RETRY_MAX = 4.0
+SEGMENT_BYTES = 4096
 SPLIT_CHANCE = 0.1
 """How often a piece of a stream arrives as two."""
 
@@ -83,7 +84,7 @@ class Sockets:
 
     async def create_server(self, factory: Callable[[], Any], sock: SimSocket) -> SimServer:
         self.servers[sock.address[1]] = factory
-        return SimServer(self, sock.address[1])
+        return SimServer(self, sock)
 
     async def create_connection(self, factory: Callable[[], Any], host: str, port: int) -> Any:
         """Raises ConnectionRefusedError."""
@@ -108,9 +109,10 @@ class Sockets:
 
 
 class SimServer:
-    def __init__(self, sockets: Sockets, port: int) -> None:
+    def __init__(self, sockets: Sockets, sock: SimSocket) -> None:
+        self.sockets = [sock]
         self._sockets = sockets
-        self._port = port
+        self._port = sock.address[1]
 
     def close(self) -> None:
         self._sockets.servers.pop(self._port, None)
@@ -251,7 +253,10 @@ class SimStream(asyncio.Transport):
             return
         runtime = self.sockets.network.runtime
         cut = runtime.random.randrange(1, len(data)) if len(data) > 1 and runtime.chance(SPLIT_CHANCE) else len(data)
-        for piece in (data[:cut], data[cut:]):
+        pieces = [data[:cut], data[cut:]]
+        if self.sockets.network.is_thin(self.sockets.owner, self.peer.sockets.owner):
+            pieces = [data[at : at + SEGMENT_BYTES] for at in range(0, len(data), SEGMENT_BYTES)]
+        for piece in pieces:
             if piece:
                 self._send(partial(self.peer._receive, bytes(piece)), len(piece))
 
@@ -277,12 +282,17 @@ class SimStream(asyncio.Transport):
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """The network takes everything at once."""
 
+    def send_queue_bytes(self) -> int:
+        return sum(size for _, size, _ in self._outgoing)
+
     def in_flight(self) -> InFlight | None:
         """What the kernel would tell. All that has arrived counts as acknowledged."""
         if not self._outgoing:
             return None
-        network, size = self.sockets.network, sum(size for _, size, _ in self._outgoing)
-        return InFlight(size, network.runtime.now - self._delivered_at, network.setting.slow_network)
+        network, size = self.sockets.network, self.send_queue_bytes()
+        here, there = self.sockets.owner, self.peer.sockets.owner
+        distance = min(network.lateness(here, there), network.lateness(there, here))  # a delay one way is a queue
+        return InFlight(size, network.runtime.now - self._delivered_at, network.setting.slow_network + 2 * distance)
 
     def pause_reading(self) -> None:
         self._reading = False
@@ -324,9 +334,12 @@ class SimStream(asyncio.Transport):
         if network.lost():
             network.runtime.push(retry, IO, again)
             return
-        sent_at = self._outgoing[0][0] if self._outgoing else 0.0
-        left = sent_at + network.lateness(self.sockets.owner, self.peer.sockets.owner) - network.runtime.now
-        network.runtime.push(max(0.0, left) + network.delay(), IO, partial(self._arrive, retry, again))
+        sent_at, size = self._outgoing[0][:2] if self._outgoing else (0.0, 0)
+        link, arrive = (self.sockets.owner, self.peer.sockets.owner), partial(self._arrive, retry, again)
+        if network.is_thin(*link):
+            arrive = partial(network.transmit, *link, size, arrive)
+        left = sent_at + network.lateness(*link) - network.runtime.now
+        network.runtime.push(max(0.0, left) + network.delay(), IO, arrive)
 
     def _arrive(self, retry: float, again: Callable[[], None]) -> None:
         network, peer = self.sockets.network, self.peer

@@ -10,6 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pyconsul.api import request_limits
+from pyconsul.codec.duration import SECOND
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import LeaderRateLimitError, RateLimitError
 from pyconsul.rpc.wire.grpc_status import RESOURCE_EXHAUSTED, GrpcStatusError
@@ -111,12 +113,54 @@ async def test_requests_above_the_limit_are_not_forwarded_to_another_datacenter(
 
 
 @pytest.mark.access_control
+async def test_token_resolution_above_the_limit_is_forwarded_to_the_primary_datacenter() -> None:
+    router = Mock(datacenter="dc1", forwarded_secret=str)
+    agent = MemoryAgent(limited(read_rate=0), wan_router=router)
+    reply = agent.call("ACL.TokenRead", TokenID="a", TokenIDType="secret", AllowStale=True, Datacenter="dc2")
+    on_reply = router.begin.call_args.args[3]
+    on_reply({"Token": None})
+    assert not (await reply).error
+
+
+@pytest.mark.access_control
 async def test_connect_services_on_a_server_keep_authorizing_connections() -> None:
     agent = MemoryAgent(limited(read_rate=0, write_rate=0))
     domain = (await agent.ask("GET", "/v1/agent/connect/ca/roots"))["TrustDomain"]
     connection = {"Target": "db", "ClientCertURI": f"spiffe://{domain}/ns/default/dc/dc1/svc/web"}
     assert (await agent.ask("POST", "/v1/agent/connect/authorize", connection))["Authorized"]
     assert (await agent.call("ConnectCA.Roots")).error == ELSEWHERE
+
+
+@pytest.mark.access_control
+async def test_agents_resolve_tokens_above_the_limit_but_their_clients_cannot_read_them() -> None:
+    agent = await MemoryAgent(limited(read_rate=0)).with_acls()
+    token = await agent.create_token("")
+    own = {"Token": token["SecretID"], "TokenID": token["SecretID"], "TokenIDType": "secret", "ACL": token["SecretID"]}
+    for method in ("ACL.TokenRead", "ACL.PolicyResolve", "ACL.RoleResolve", "ACL.GetPolicy"):
+        assert not (await agent.call(method, AllowStale=True, **own)).error
+    for other in ({"AllowStale": False}, {"MinQueryIndex": 1}, {"TokenIDType": "accessor"}):
+        assert (await agent.call("ACL.TokenRead", **{"AllowStale": True, **own, **other})).error == ELSEWHERE
+    assert (await agent.forward("GET", "/v1/acl/token/self?stale")).status == 429
+
+
+@pytest.mark.access_control
+async def test_caches_of_intentions_have_a_reserve_for_each_token_and_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(request_limits, "RESERVE_READS", 3)
+    agent = await MemoryAgent(limited(read_rate=0)).with_acls()
+    other = (await agent.create_token('service "db" { policy = "write" }'))["SecretID"]
+
+    async def admitted(**fields: Any) -> int:
+        refresh = {"Match": {"Type": "destination", "Entries": [{"Name": "db"}]}, "MaxQueryTime": 600 * SECOND}
+        return sum([(await agent.call("Intention.Match", **refresh | fields)).error != ELSEWHERE for _ in range(5)])
+
+    await agent.ask("GET", "/v1/connect/intentions/match?by=destination&name=db&wait=10m", status=429)
+    assert await admitted(MaxQueryTime=0) == 0
+    assert [await admitted(Token=each) for each in (other, other, "guess", "another guess")] == [3, 0, 3, 0]
+    assert await admitted() == 3
+    await agent.ask("PUT", "/v1/config", {"Kind": "service-defaults", "Name": "unrelated"})
+    assert await admitted() == 3
+    await asyncio.sleep(request_limits.RESERVE_SECONDS)
+    assert await admitted() == 3
 
 
 async def test_a_subscription_above_the_limit_gets_resource_exhausted() -> None:

@@ -115,6 +115,7 @@ def test_doctor_fails_for_a_difference_and_starts_no_verification(run: Run, clos
         (403, b"Permission denied", "Note: Whether all servers have the same state could not be read"),
         (200, result(**UNVERIFIED), "Note: The state of b was not compared: it does not reply."),
         (200, result(Copies=["/d/s.snap"]), "Note: b was repaired. Its former state is on that host in /d/s.snap."),
+        (200, result(Copies=["/d/disputed-7.snap"]), "Note: b has saved its state in a dispute."),
     ],
 )
 def test_doctor_has_at_most_a_note_without_a_difference(

@@ -143,10 +143,10 @@ def test_broken_answers_have_a_reason(serve: Serve, answer: bytes, reason: str) 
 
 
 def test_endless_headers_and_chunk_lines_are_bounded(serve: Serve) -> None:
-    client = Client(Settings(serve([b"HTTP/1.1 200 OK\r\nX: " + b"a" * 100_000])))
+    client = Client(Settings(serve([b"HTTP/1.1 200 OK\r\nX: " + b"a" * 131_072])))
     with pytest.raises(RequestError, match="headers exceeded"):
         client.get("/")
-    client = Client(Settings(serve([b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1" * 1000])))
+    client = Client(Settings(serve([b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"1" * 131_072])))
     with pytest.raises(RequestError, match="chunk length too large"):
         client.get("/")
 

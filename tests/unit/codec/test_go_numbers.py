@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from pyconsul.codec.go_numbers import INT64_MAX, RangeError, parse_duration, parse_int, parse_int_literal
 from pyconsul.codec.quote import quote
+from tests.support.steps import Steps
 
 S = 1_000_000_000
 
@@ -74,3 +75,11 @@ def test_a_very_long_number_is_out_of_range_at_once() -> None:
 
 def test_quote_escapes_a_string_as_go_does() -> None:
     assert quote('a"b\\c\n\x01é') == '"a\\"b\\\\c\\n\\x01é"'
+
+
+def test_quoting_takes_no_step_of_python_for_each_character():
+    assert quote("\\x07\a'\"\x85\udc85é") == r""""\\x07\a'\"\u0085\x85é" """.strip()
+    text = "".join(map(chr, range(20_000)))
+    with Steps() as steps, pytest.raises(ValueError, match="invalid duration"):
+        parse_duration(quote(text))
+    assert steps.longest < len(text) / 4

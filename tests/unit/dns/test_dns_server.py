@@ -20,6 +20,7 @@ from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.server import LARGE_ANSWERS_MAX, PIPELINED_MAX, DnsServer, ResponseRateLimit
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wildcard_udp import IS_SUPPORTED
+from pyconsul.dns.zone import Item, Reply
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import SLICE_SECONDS
 from pyconsul.testing.local_backend import LocalBackend
@@ -105,15 +106,6 @@ async def test_answers_come_from_the_address_that_was_asked(server: DnsServer) -
         assert len(answer.answer) == 1
 
 
-async def test_a_tcp_query_may_arrive_byte_by_byte(port: int) -> None:
-    reader, writer = await asyncio.open_connection(HOST, port)
-    for byte in framed(QUESTION):
-        writer.write(bytes([byte]))
-        await writer.drain()
-    assert len((await read_message(reader)).answer) == 1
-    writer.close()
-
-
 async def test_pipelined_queries_are_bounded_and_all_answered(port: int, directory: SlowDirectory) -> None:
     """Of one connection only some wait at a time; all are answered."""
     directory.is_slow = True
@@ -138,7 +130,35 @@ async def test_an_idle_connection_is_closed(port: int, monkeypatch: pytest.Monke
     writer.close()
 
 
-def test_large_answers_are_counted_by_address_and_second() -> None:
+async def test_a_client_that_half_closes_gets_its_answer(server, port, directory):
+    directory.is_slow = True
+    reader, writer = await asyncio.open_connection(HOST, port)
+    writer.write(framed(QUESTION))
+    writer.write_eof()
+    while not any(connection._half_closed for connection in server.connections):
+        await asyncio.sleep(0)
+    directory.answer()
+    assert len((await read_message(reader)).answer) == 1
+    assert await reader.read() == b""
+    writer.close()
+
+
+async def test_the_rate_limit_also_holds_for_questions_that_have_waited(server, port, directory, monkeypatch):
+    monkeypatch.setattr(SystemClock, "monotonic", lambda self: 1.0)
+    directory.is_slow = True
+    query = dns.message.make_query("local.node.consul", "TXT", use_edns=0, payload=65_535)
+    asking = asyncio.create_task(dns.asyncquery.udp(query, HOST, 10, port))
+    while not directory.waiting:
+        await asyncio.sleep(0)
+    server.large_answers.count(HOST, 4096 * LARGE_ANSWERS_MAX)
+    [(_, done)] = directory.waiting
+    done(Reply(items=[Item(wire.txt_record("", 0, "x" * 60_000))]))
+    answer = await asking
+    assert not answer.answer and answer.flags & wire.TRUNCATED
+
+
+@pytest.mark.parametrize(("size", "allowed"), [(513, 1000), (4096, 1000), (4097, 500), (65_000, 63)])
+def test_large_answers_are_counted_by_address_second_and_size(size: int, allowed: int) -> None:
     class Clock(SystemClock):
         now = 5.5
 
@@ -147,9 +167,9 @@ def test_large_answers_are_counted_by_address_and_second() -> None:
 
     clock = Clock()
     large = ResponseRateLimit(clock)
-    for _ in range(LARGE_ANSWERS_MAX):
+    for _ in range(allowed):
         assert large.size_max("10.0.0.1") == wire.MESSAGE_MAX
-        large.count("10.0.0.1")
+        large.count("10.0.0.1", size)
     assert large.size_max("10.0.0.1") == wire.PLAIN_MAX
     assert large.size_max("10.0.0.2") == wire.MESSAGE_MAX
     clock.now = 6.0

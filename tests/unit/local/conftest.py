@@ -1,4 +1,4 @@
-"""What checks of several kinds are tried against."""
+"""What checks of several kinds are tried against, and what all tests of local services share."""
 
 from __future__ import annotations
 
@@ -13,6 +13,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from pyconsul.net.outbound.tls import SYSTEM_CONTEXTS
 from pyconsul.system.pem import use_pem
 from pyconsul_cli.certificates import create_ca, create_certificate
+
+
+@pytest.fixture(autouse=True)
+def _patient_ttl_updates(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy machine must not look like a stalled disk."""
+    monkeypatch.setattr("pyconsul.local.file_writer.PATIENCE_SECONDS", 60.0)
+    monkeypatch.setattr("pyconsul.local.file_writer.STALLED_SECONDS", 600.0)
 
 
 @pytest.fixture

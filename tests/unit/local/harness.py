@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import errno
 import logging
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from unittest import mock
 
 from pyconsul.errors import NoLeaderError
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.persistence import LocalFiles
+from pyconsul.local.persistence import LocalFiles, hashes_of
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
+from pyconsul.local.sync_plan import SyncPlan
 from pyconsul.model.catalog import CONSUL_SERVICE, PASSING, SERF_CHECK_ID, Check, Node, Service
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.commands import Command, Register
+from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
+from pyconsul.storage.files import Files
 from pyconsul.system.clock import Clock, SystemClock, seeded_random
 
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", {}, {})
@@ -71,6 +78,12 @@ def state() -> LocalState:
     return LocalState("here", seeded_random(1))
 
 
+async def planned(here: LocalState, node: Node = NODE) -> list[Register | Deregister]:
+    plan = SyncPlan(here, node)
+    await plan.make()
+    return plan.commands
+
+
 class WallClock:
     """The hands are moved by the test; what is monotonic goes on."""
 
@@ -92,3 +105,43 @@ def local(
         state(), lambda: replicated, lambda: NODE, clock or SystemClock(), seeded_random(1),
         logging.getLogger("agent"), files, scripts,
     )  # fmt: skip
+
+
+@contextmanager
+def full_disk() -> Iterator[None]:
+    with mock.patch.object(Files, "write", side_effect=OSError(errno.ENOSPC, "No space left on device")):
+        yield
+
+
+def passing(check_id: str, service_id: str) -> CheckDefinition:
+    return ttl(check_id, 1e6, service_id, status=PASSING)
+
+
+class AgentOnDisk:
+    """Can be restarted. ``register`` adds a healthy service, whose check has an ID of its own."""
+
+    here: LocalServices
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.catalog, self.clock = folder, Replicated(), WallClock()
+
+    async def start(
+        self, services: Sequence[tuple[Service, list[CheckDefinition]]] = (), checks: Sequence[CheckDefinition] = ()
+    ) -> set[str]:
+        self.here = local(self.catalog, LocalFiles(self.folder), self.clock)
+        await self.here.load()
+        await self.here.configure(services, checks)
+        assert await self.here.sync.sync_full() and await self.here.sync.sync_full()
+        return self.healthy()
+
+    async def register(self, id_: str) -> set[str]:
+        await self.here.register_service(service(id_, id_), [passing(f"of-{id_}", id_)])
+        return self.healthy()
+
+    def healthy(self) -> set[str]:
+        checks = self.catalog.store.catalog.checks_of_node("here")
+        failing = {each.service_id for each in checks if each.status != PASSING}
+        return set() if "" in failing else self.catalog.services().keys() - failing
+
+    def file(self, folder: str, id_: str) -> Path:
+        return self.folder / folder / f"{hashes_of(id_)[0]}.json"

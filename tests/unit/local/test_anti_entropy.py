@@ -6,13 +6,13 @@ import msgspec
 import pytest
 
 from pyconsul.errors import ApplyError, CallerError
-from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_synced, next_command
+from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_synced
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.server.rpc_methods import error_of, failure_of
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.testing.local_backend import LocalBackend
-from tests.unit.local.harness import NODE, Replicated, local, service, state, ttl
+from tests.unit.local.harness import NODE, Replicated, local, planned, service, state, ttl
 
 
 def alias(check_id: str, of: str, **more: str) -> CheckDefinition:
@@ -174,7 +174,7 @@ async def test_each_sync_step_reduces_the_pending_changes() -> None:
     here.add_service(service(), [ttl("a"), ttl("b")], 0.0)
     here.add_check(ttl("n", service_id=""), 0.0)
     steps = 0
-    while (command := next_command(here, NODE)) is not None:
+    for command in await planned(here):
         replicated.apply(command)
         mark_synced(here, command, NODE)
         steps += 1

@@ -6,8 +6,7 @@ import errno
 import logging
 import random
 import shutil
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 
@@ -20,13 +19,11 @@ from pyconsul.gossip.pool.keyring_file import open_keyring, save_keyring
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.local.agent_tokens import FILE, AgentTokenStore
 from pyconsul.local.definitions import CheckDefinition
-from pyconsul.local.persistence import LocalFiles, hashes_of
-from pyconsul.local.services import REAP_SECONDS, LocalServices
 from pyconsul.model.catalog import CRITICAL, PASSING, Service
 from pyconsul.state.fsm.commands import Command
 from pyconsul.storage.files import Files
 from pyconsul.storage.text_file import TextFile
-from tests.unit.local.harness import Replicated, WallClock, local, service, ttl
+from tests.unit.local.harness import AgentOnDisk, full_disk, passing, service, ttl
 
 pytestmark = pytest.mark.storage
 
@@ -51,49 +48,9 @@ def _no_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Files, "sync_dir", lambda self, path: None)
 
 
-@contextmanager
-def full_disk() -> Iterator[None]:
-    with mock.patch.object(Files, "write", side_effect=OSError(errno.ENOSPC, "No space left on device")):
-        yield
-
-
-def passing(check_id: str, service_id: str) -> CheckDefinition:
-    return ttl(check_id, 1e6, service_id, status=PASSING)
-
-
-class Agent:
-    """One with the healthy services ``web`` and ``db``, whose checks have IDs of their own."""
-
-    here: LocalServices
-
-    def __init__(self, folder: Path) -> None:
-        self.folder, self.catalog, self.clock = folder, Replicated(), WallClock()
-
-    async def start(
-        self, services: Sequence[tuple[Service, list[CheckDefinition]]] = (), checks: Sequence[CheckDefinition] = ()
-    ) -> set[str]:
-        self.here = local(self.catalog, LocalFiles(self.folder), self.clock)
-        await self.here.load()
-        await self.here.configure(services, checks)
-        assert await self.here.sync.sync_full() and await self.here.sync.sync_full()
-        return self.healthy()
-
-    async def register(self, id_: str) -> set[str]:
-        await self.here.register_service(service(id_, id_), [passing(f"of-{id_}", id_)])
-        return self.healthy()
-
-    def healthy(self) -> set[str]:
-        checks = self.catalog.store.catalog.checks_of_node("here")
-        failing = {each.service_id for each in checks if each.status != PASSING}
-        return set() if "" in failing else self.catalog.services().keys() - failing
-
-    def file(self, folder: str, id_: str) -> Path:
-        return self.folder / folder / f"{hashes_of(id_)[0]}.json"
-
-
 @pytest.fixture
-async def agent(tmp_path: Path) -> Agent:
-    made = Agent(tmp_path)
+async def agent(tmp_path: Path) -> AgentOnDisk:
+    made = AgentOnDisk(tmp_path)
     await made.start()
     await made.register("web")
     await made.register("db")
@@ -101,7 +58,7 @@ async def agent(tmp_path: Path) -> Agent:
 
 
 async def test_a_service_whose_check_is_lost_is_critical_until_it_is_registered(
-    agent: Agent, damage: Damage, caplog: pytest.LogCaptureFixture
+    agent: AgentOnDisk, damage: Damage, caplog: pytest.LogCaptureFixture
 ) -> None:
     path = agent.file("checks", "of-web")
     damage(path)
@@ -113,7 +70,9 @@ async def test_a_service_whose_check_is_lost_is_critical_until_it_is_registered(
     assert await agent.register("web") == await agent.start() == {"web", "db"}
 
 
-async def test_the_service_is_not_healthy_between_two_writes(agent: Agent, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_service_is_not_healthy_between_two_writes(
+    agent: AgentOnDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await agent.here.update_ttl("of-web", CRITICAL, "")
     agent.file("checks", "of-web").write_bytes(b"")
     apply = agent.catalog.apply
@@ -128,7 +87,7 @@ async def test_the_service_is_not_healthy_between_two_writes(agent: Agent, monke
     assert set(agent.catalog.statuses()) == {"of-db", "new"}
 
 
-async def test_registering_the_lost_check_is_enough(agent: Agent) -> None:
+async def test_registering_the_lost_check_is_enough(agent: AgentOnDisk) -> None:
     agent.file("checks", "of-web").write_bytes(b"")
     await agent.start()
     await agent.here.register_check(passing("another", "web"))
@@ -140,7 +99,7 @@ async def test_registering_the_lost_check_is_enough(agent: Agent) -> None:
 @pytest.mark.parametrize(("service_id", "left"), [("web", {"db"}), ("given", {"web", "db"}), ("", set())])
 @pytest.mark.parametrize("is_old", [False, True])
 async def test_lost_maintenance_lasts_until_it_is_switched_off(
-    agent: Agent, service_id: str, left: set[str], is_old: bool
+    agent: AgentOnDisk, service_id: str, left: set[str], is_old: bool
 ) -> None:
     given: list[tuple[Service, list[CheckDefinition]]] = [(service("given"), [])] if service_id == "given" else []
     everything = await agent.start(given)
@@ -153,14 +112,14 @@ async def test_lost_maintenance_lasts_until_it_is_switched_off(
     assert agent.healthy() == await agent.start(given) == everything
 
 
-async def test_all_services_are_critical_if_the_lost_check_may_be_anybodys(agent: Agent) -> None:
+async def test_all_services_are_critical_if_the_lost_check_may_be_anybodys(agent: AgentOnDisk) -> None:
     shutil.rmtree(agent.folder / "checks" / "owners")
     agent.file("checks", "of-web").write_bytes(b"")
     assert await agent.start() == await agent.start() == set()
     assert await agent.register("db") == {"db"}
 
 
-async def test_a_damaged_stand_in_is_replaced_too(agent: Agent) -> None:
+async def test_a_damaged_stand_in_is_replaced_too(agent: AgentOnDisk) -> None:
     check_id = "of-web"
     for _ in range(2):
         agent.file("checks", check_id).write_bytes(b"")
@@ -168,14 +127,14 @@ async def test_a_damaged_stand_in_is_replaced_too(agent: Agent) -> None:
         [check_id] = [each.record.check_id for each in agent.here.state.checks_of("web")]
 
 
-async def test_a_service_that_is_lost_with_its_check_takes_no_other_along(agent: Agent, damage: Damage) -> None:
+async def test_a_service_that_is_lost_with_its_check_takes_no_other_along(agent: AgentOnDisk, damage: Damage) -> None:
     damage(agent.file("services", "web"))
     damage(agent.file("checks", "of-web"))
     assert await agent.start() == {"db"} and set(agent.catalog.services()) == {"db"}
     assert await agent.register("web") == await agent.start() == {"web", "db"}
 
 
-async def test_a_lost_service_comes_back_with_its_maintenance_and_configured_checks(agent: Agent) -> None:
+async def test_a_lost_service_comes_back_with_its_maintenance_and_configured_checks(agent: AgentOnDisk) -> None:
     await agent.here.set_maintenance("web", True, "")
     agent.file("services", "web").write_bytes(b"")
     configured = [ttl("given", 1e6)]
@@ -184,7 +143,7 @@ async def test_a_lost_service_comes_back_with_its_maintenance_and_configured_che
     assert set(agent.catalog.statuses()) == {"of-db", "of-web", "given", "_service_maintenance:web"}
 
 
-async def test_a_lost_update_is_critical_until_the_next(agent: Agent, damage: Damage) -> None:
+async def test_a_lost_update_is_critical_until_the_next(agent: AgentOnDisk, damage: Damage) -> None:
     await agent.here.update_ttl("of-web", CRITICAL, "")
     damage(agent.file("checks/state", "of-web"))
     assert await agent.start() == await agent.start() == {"db"}
@@ -192,7 +151,7 @@ async def test_a_lost_update_is_critical_until_the_next(agent: Agent, damage: Da
     assert await agent.start() == {"web", "db"}
 
 
-async def test_a_newer_or_unreadable_file_stops_the_start_and_stays(agent: Agent) -> None:
+async def test_a_newer_or_unreadable_file_stops_the_start_and_stays(agent: AgentOnDisk) -> None:
     path = agent.file("checks", "of-web")
     failing = mock.patch.object(Files, "read", side_effect=OSError(errno.EIO, "Input/output error"))
     with failing, pytest.raises(StorageError, match="Input/output error"):
@@ -203,17 +162,16 @@ async def test_a_newer_or_unreadable_file_stops_the_start_and_stays(agent: Agent
     assert not list(agent.folder.rglob("*.damaged"))
 
 
-async def test_a_damaged_check_stays_until_its_stand_in_is_saved(agent: Agent) -> None:
+async def test_a_damaged_check_stays_until_its_stand_in_is_saved(agent: AgentOnDisk) -> None:
     path = agent.file("checks", "of-web")
     path.write_bytes(b"")
     with full_disk():
         assert await agent.start() == await agent.start() == {"db"} and path.exists()
-    agent.clock.passed += REAP_SECONDS
-    await agent.here.catch_up()
+    await agent.here.repair_files()
     assert not path.exists() and await agent.start() == {"db"}
 
 
-async def test_a_failure_and_a_drain_reach_the_catalog_with_a_full_disk(agent: Agent) -> None:
+async def test_a_failure_and_a_drain_reach_the_catalog_with_a_full_disk(agent: AgentOnDisk) -> None:
     await agent.here.update_ttl("of-web", PASSING, "")
     with full_disk():
         with pytest.raises(DiskFullError):
@@ -223,16 +181,15 @@ async def test_a_failure_and_a_drain_reach_the_catalog_with_a_full_disk(agent: A
         assert agent.healthy() == await agent.start() == set()
 
 
-async def test_maintenance_is_saved_when_there_is_space_again(agent: Agent) -> None:
+async def test_maintenance_is_saved_when_there_is_space_again(agent: AgentOnDisk) -> None:
     with full_disk():
         await agent.here.set_maintenance("", True, "why")
-    agent.clock.passed += REAP_SECONDS
-    await agent.here.catch_up()
+    await agent.here.repair_files()
     await agent.start()
     assert agent.here.state.checks["_node_maintenance"].record.notes == "why"
 
 
-async def test_a_deregistration_reaches_the_catalog_with_a_broken_disk(agent: Agent) -> None:
+async def test_a_deregistration_reaches_the_catalog_with_a_broken_disk(agent: AgentOnDisk) -> None:
     failing = mock.patch.object(Files, "remove", side_effect=OSError(errno.EROFS, "Read-only file system"))
     with failing, pytest.raises(StorageError):
         await agent.here.deregister_service("web")

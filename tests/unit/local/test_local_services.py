@@ -264,7 +264,8 @@ async def test_a_broken_disk_keeps_no_service_in_the_catalog(tmp_path: Path, cap
     clock.passed += 100.0
     await here.catch_up()
     assert set(replicated.services()) == {"other"} and replicated.statuses() == {"other": CRITICAL}
-    assert "failed to remove a service from the disk" in [each.message for each in caplog.records]
+    await here.writer.flush()
+    assert "failed to save services or checks, which is retried" in caplog.messages
 
 
 # Configuration files

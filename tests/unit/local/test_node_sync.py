@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from pyconsul.errors import NoLeaderError
-from pyconsul.local.catalog_diff import mark_differences, mark_synced, next_command
+from pyconsul.local.catalog_diff import mark_differences, mark_synced
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
 from pyconsul.model.catalog import Node, Service
@@ -17,7 +17,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock, seeded_random
-from tests.unit.local.harness import state
+from tests.unit.local.harness import planned, state
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", LAN, {"rack": "1"})
@@ -91,7 +91,7 @@ async def test_the_node_is_written_only_if_it_differs_from_the_catalog(there: No
     replicated, here = Replicated(there), state()
     await mark_differences(here, NODE, replicated.store.catalog)
     assert here.has_changes == is_written
-    assert next_command(here, NODE) == (Register(NODE) if is_written else None)
+    assert await planned(here, NODE) == [Register(NODE)] * is_written
 
 
 async def test_no_map_and_an_empty_one_are_the_same() -> None:
@@ -104,16 +104,15 @@ async def test_a_node_that_is_missing_is_left_to_the_leader() -> None:
     here = state()
     here.dirty_node = True
     await mark_differences(here, NODE, Store().catalog)
-    assert next_command(here, NODE) is None
+    assert await planned(here, NODE) == []
 
 
-def test_the_node_is_written_before_its_services() -> None:
+async def test_the_node_is_written_before_its_services() -> None:
     here = state()
     here.add_service(Service("here", "web", "web"), [], 0.0)
     here.dirty_node = True
-    assert next_command(here, NODE) == Register(NODE)
-    mark_synced(here, Register(NODE), NODE)
-    last = next_command(here, NODE)
+    first, last = await planned(here, NODE)
+    assert first == Register(NODE)
     assert isinstance(last, Register) and last.service is not None and last.skip_node_update
 
 

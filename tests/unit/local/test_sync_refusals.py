@@ -58,9 +58,19 @@ async def test_a_newcomer_leaves_the_live_node_alone(holder: dict[str, str], riv
     replicated = held_by(**holder)
     here = local(replicated)
     here.sync.rivals = lambda: rivals
+    here.sync.holds_name = mock.AsyncMock(return_value=bool(rivals or holder.get("id")))  # a split pool may say so
     await sync_in_every_way(here)
     assert replicated.written == [] and here.sync.is_left_out and here.sync.status.is_failing
     assert NODE.address in here.sync.problem() and (rivals or [holder["address"]])[0] in here.sync.problem()
+
+
+@pytest.mark.parametrize("rivals", [[], ["10.0.0.2:8301"]])
+async def test_another_address_is_no_rival_while_the_servers_know_the_agent(rivals: list[str]) -> None:
+    replicated = held_by(id="", address="here.example.test")
+    here = local(replicated)
+    here.sync.rivals, here.sync.holds_name = lambda: rivals, mock.AsyncMock(return_value=True)
+    await here.register_service(service(), [])
+    assert await here.sync.sync_full() and set(replicated.services()) == {"web"} and not here.sync.is_left_out
 
 
 @pytest.mark.access_control
@@ -165,6 +175,19 @@ async def test_a_missing_leader_is_a_problem_once_it_lasts() -> None:
     assert here.sync.problem() == "No cluster leader"
     replicated.leader = True
     assert await here.sync.sync_full() and not here.sync.status.is_failing
+
+
+async def test_a_write_without_a_reply_is_a_problem_once_it_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
+    replicated, clock, problems = Replicated(), WallClock(), list[str]()
+    here = local(replicated, clock=clock)
+
+    async def write(command: Command[bool]) -> None:
+        clock.passed += LASTING_SECONDS
+        problems.append(here.sync.problem())
+
+    monkeypatch.setattr(replicated, "write", write)
+    await here.register_service(service(), [])
+    assert problems == ["a write to the catalog gets no reply"] and not here.sync.problem()
 
 
 async def test_a_read_that_a_sick_server_holds_moves_to_the_leader() -> None:

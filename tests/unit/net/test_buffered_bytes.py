@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.net.buffer_budget import SECONDS_MAX, BufferBudget
+from pyconsul.net.buffer_budget import PROGRESS_BYTES, SECONDS_MAX, BufferBudget
 
 
 def made(bytes_max: int = 100) -> tuple[BufferBudget[str], list[str]]:
@@ -49,3 +49,15 @@ def test_a_frame_that_takes_too_long_is_given_up() -> None:
     assert dropped == []
     held.expire(SECONDS_MAX)
     assert (dropped, held.bytes) == (["slow"], 1)
+
+
+def test_progress_restarts_the_time_of_a_frame_and_a_trickle_does_not() -> None:
+    held, dropped = made()
+    for connection, size in ("steady", PROGRESS_BYTES // 2), ("trickling", 1):
+        held.update(connection, 0, 1, 0.0)
+        for now in 1.0, 2.0:
+            held.note_progress(connection, size, now)
+    held.expire(SECONDS_MAX)
+    assert dropped == ["trickling"]
+    held.expire(SECONDS_MAX + 2)
+    assert dropped == ["trickling", "steady"]

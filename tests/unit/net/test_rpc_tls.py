@@ -291,3 +291,20 @@ async def test_a_closed_connection_is_freed_without_the_collector(port: Port, ce
     await client.invoke(READ, b"1", None)
     async with freed_without_collector(port.listener):
         client.close()
+
+
+@pytest.mark.parametrize("who", [PLAIN, "client"])
+async def test_what_waits_below_tls_does_not_count_as_delivered(
+    port: Port, certificates: Certificates, who: str
+) -> None:
+    client, data = RpcClient(port.address, dialler(certificates, who)), bytes(4_000_000)
+    await client.invoke(READ, b"", None)
+    connection, replies = client.connection, []
+    connection._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 200_000)
+    client.call(READ, data, lambda *reply: replies.append(reply))
+    connection._flush()  # the server has had no turn to read
+    at_first = connection.delivered_bytes
+    await until(lambda: replies, "the reply")
+    at_last = connection.delivered_bytes
+    client.close()
+    assert at_first < len(data) / 2 and at_last >= len(data)

@@ -101,6 +101,15 @@ def test_a_dial_that_was_refused_is_repeated_after_a_backoff(link):
     assert len(link.pending) == 1
 
 
+@pytest.mark.parametrize(
+    ("size", "silent_seconds", "moves"), [(10**6, 0.01, True), (10**6, 1, False), (99, 0.01, False)]
+)
+def test_only_a_large_backlog_that_is_being_acknowledged_counts_as_progress(link, size, silent_seconds, moves):
+    link.transport.on_progress = Mock()
+    link.stall(link.connect(), InFlight(size, silent_seconds, 0.001))
+    assert link.transport.on_progress.called is moves
+
+
 def test_a_stalled_connection_is_used_until_a_new_one_replaces_it(link):
     old = link.connect()
     link.stall(old)

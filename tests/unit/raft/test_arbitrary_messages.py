@@ -209,7 +209,9 @@ class Run:
 
 
 def state_of(raft: Raft) -> bytes:
-    return pickle.dumps({name: value for name, value in vars(raft).items() if name != "random"})
+    return pickle.dumps(
+        {name: value for name, value in vars(raft).items() if name not in ("random", "check_remaining")}
+    )
 
 
 def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:

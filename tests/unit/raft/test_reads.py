@@ -35,6 +35,19 @@ def test_6_4_many_reads_share_one_round_and_the_next_ones_gather() -> None:
     assert [state.context for state in bench.reads] == [1, 2, 3, 4]
 
 
+def test_a_read_does_not_wait_for_a_round_that_began_in_an_earlier_tick() -> None:
+    bench = Bench().lead()
+    bench.raft.read_index(1)
+    bench.drain().tick().forget()
+    earlier = bench.raft.rounds.newest
+    bench.raft.read_index(2)
+    assert {message.read_round for message in bench.take(AppendRequest)} == {earlier + 1}
+    bench.ack("b", read_round=earlier)
+    assert [state.context for state in bench.reads] == [1]
+    bench.ack("b", read_round=earlier + 1)
+    assert [state.context for state in bench.reads] == [1, 2]
+
+
 def test_6_4_a_refusal_of_entries_confirms_a_round_as_well() -> None:
     bench = Bench().lead()
     bench.raft.read_index(1)

@@ -7,7 +7,7 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.model.autopilot import DEFAULTS, AutopilotServer
-from pyconsul.model.server_health import DISK_STALLED, Problem
+from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE, STARVED, Problem
 from pyconsul.server.leadership.autopilot import (
     FAILED,
     LEFT,
@@ -71,10 +71,20 @@ class TestHealth:
         assert [server.id for server in state.servers if not server.healthy] == [sick]
         assert autopilot.removals(POLICY, unknown_are_gone=True, at_once=True) == []
 
-    def test_a_newcomer_with_a_problem_is_not_promoted(self) -> None:
-        autopilot, problems = Autopilot(0), {"b": [Problem(DISK_STALLED, "slow", WALL)]}
+    @pytest.mark.parametrize(
+        ("kind", "promoted"),
+        [(DISK_FULL, "c"), (OUT_OF_SERVICE, "c"), (DISK_STALLED, "cb"), (STARVED, "cb"), (BEHIND, "cb")],
+    )
+    def test_a_slow_newcomer_is_promoted_after_healthy_ones_and_a_broken_one_is_not(self, kind, promoted) -> None:
+        autopilot, problems = Autopilot(0), {"b": [Problem(kind, "sick", WALL)]}
         autopilot.update(0, WALL, [LEADER, newcomer("b"), newcomer("c")], POLICY, problems)
-        assert autopilot.promotions(0, POLICY) == ["c"]
+        assert autopilot.promotions(0, POLICY) == list(promoted)
+
+    def test_a_newcomer_with_a_stalled_disk_is_promoted_only_when_it_stores_entries(self) -> None:
+        autopilot, problems = Autopilot(0), {"b": [Problem(DISK_STALLED, "slow", WALL)]}
+        for seconds, index, promoted in (20, 990, []), (25, 991, []), (30, 991, []), (31, 992, ["b"]):
+            autopilot.update(seconds * SECOND, WALL, [LEADER, newcomer(last_index=index)], POLICY, problems)
+            assert autopilot.promotions(seconds * SECOND, POLICY) == promoted
 
     def test_just_within_the_limits_is_healthy(self) -> None:
         edge = follower("b", last_contact_ns=SECOND // 5, last_index=750)

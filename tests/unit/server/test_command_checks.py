@@ -74,3 +74,9 @@ async def test_the_leader_logs_no_forwarded_command_that_would_stop_it(cluster: 
             await follower.consensus._call(follower.consensus.leader_address(), rpc_methods.APPLY, c.encode(command))
     assert await follower.consensus.write(c.KVSet(b"a", b"b"))
     assert not cluster.fatal
+
+
+def test_a_command_that_is_too_large_for_the_log_is_refused() -> None:
+    """A small request can expand to such a command, and the leader would stop when it writes the entry."""
+    with pytest.raises(CallerError, match="too large for an entry"):
+        as_logged(c.encode(c.Deregister("a" * 64 * 2**20, "", "")))

@@ -19,9 +19,9 @@ from pyconsul.testing.clocks import SetClock
 async def test_a_report_that_times_out_is_a_problem_until_one_arrives_and_a_broken_connection_is_none(seconds, reasons):
     clock, replies = SetClock(), [HealthReport()]
     core = SimpleNamespace(
-        id="a", ticks=0, config=SimpleNamespace(election_ticks=10),
+        id="a", is_in_contact=lambda peer: True,
         configuration=SimpleNamespace(servers=[SimpleNamespace(id="b", address="b:1")]),
-        progress=lambda: {"b": SimpleNamespace(last_contact=0)},
+        progress=lambda: {"b": SimpleNamespace()},
     )  # fmt: skip
 
     async def fail(*call):

@@ -33,7 +33,7 @@ class Raft:
         self.core = SimpleNamespace(is_alone=False, leader_id="other")
         self.is_leader = False
         self.lease_is_valid = False
-        self.heard_from_leader = True
+        self.heard_from_leader = self.has_state = True
         self.out_of_service = ""
         self.last_contact = 0.0
         self.reads = SimpleNamespace(begun=0)

@@ -29,7 +29,7 @@ async def test_each_cause_of_not_being_ready_is_reported(cluster: Cluster, monke
         await until_readiness(other, "")
     with monkeypatch.context() as patch:
         patch.setattr(leader.raft, "disk_full", True)
-        patch.setattr(leader._sick_leader, "_transfer", lambda *arguments: None)
+        patch.setattr(leader._sick_leader, "_end_term", lambda *arguments: None)
         await until_readiness(follower, readiness.LEADER_DISK_FULL)
     with monkeypatch.context() as patch:
         patch.setattr(follower.snapshots, "installing", True)

@@ -1,16 +1,18 @@
-"""A hung disk in a cluster of three, as autopilot, readiness and the metrics report it."""
+"""A hung disk in a cluster of three, as it is reported, and what a new term does to the timers of sessions."""
 
 from __future__ import annotations
 
 import asyncio
+from uuid import UUID
 
 import pytest
 
 from pyconsul.agent.gauges import ServerGauges
 from pyconsul.formats import FORMAT_4
 from pyconsul.model.server_health import DISK_STALLED
+from pyconsul.model.session import Session
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.state.fsm.commands import KVSet
+from pyconsul.state.fsm.commands import KVSet, SessionCreate
 from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
@@ -58,8 +60,28 @@ async def test_a_leader_with_a_stalled_disk_is_ready_while_writes_are_committed(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leader = await cluster.start_voters()
-    monkeypatch.setattr(leader._sick_leader, "_transfer", lambda *arguments: None)
+    monkeypatch.setattr(leader._sick_leader, "_end_term", lambda *arguments: None)
     monkeypatch.setattr(leader.raft.writer, "save", lambda batch: None)
     await leader.consensus.write(KVSet(b"a", b"", 0))
     await until(lambda: leader.health.storage is not None, "a stalled disk")
     await until_readiness(leader, "")
+
+
+@pytest.mark.parametrize(("is_reelected", "seconds_left"), [(True, 50), (False, 60)])
+async def test_only_another_leader_restarts_the_ttl_of_a_session(cluster: Cluster, is_reelected, seconds_left) -> None:
+    leader = await cluster.start_voters()
+    await until_readiness(leader, "", node="n0")
+    await leader.consensus.write(
+        SessionCreate(Session(str(UUID(int=1)), "", "n0", 0, "release", "30s", None, None, []))
+    )
+    await until(lambda: max(leader._expiry.session_times().values()) < 50, "ten seconds")
+    core, term = leader.raft.core, leader.raft.core.term
+    if is_reelected:
+        core.stand_for_next_term()
+    else:
+        core.transfer_leadership(None)
+    await until(lambda: core.term > term, "the next term")
+    leader = await cluster.leader()
+    [left] = (await leader.consensus.session_times()).values()
+    assert left == pytest.approx(seconds_left, abs=1)
+    assert leader._expiry.restarted_until >= leader._clock.monotonic() + left - 1

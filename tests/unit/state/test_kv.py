@@ -8,7 +8,9 @@ import pytest
 
 from pyconsul.errors import ApplyError
 from pyconsul.model.kv import KVEntry
+from pyconsul.model.txn import KVOp
 from pyconsul.state.fsm import commands as c
+from pyconsul.state.tombstones import SEARCHED_BYTES_MAX
 
 SID = "a0000000-0000-4000-8000-000000000001"
 OTHER = "a0000000-0000-4000-8000-000000000002"
@@ -122,6 +124,30 @@ def test_deleting_everything_leaves_no_trace(driver: Any) -> None:
     driver.set(b"a")
     driver.do(c.KVDeleteTree(b""))
     assert len(driver.kv.tombstones) == 0 and driver.kv.index == driver.index
+
+
+@pytest.mark.parametrize("later_keys", [[], [b"z"]])
+@pytest.mark.parametrize("parent", [b"", b"a/"])
+@pytest.mark.parametrize("folder", [b"a/b/", b"a/" * SEARCHED_BYTES_MAX], ids=["short", "long"])
+def test_a_folder_has_the_index_of_its_parents_delete_also_after_a_restart(driver, folder, parent, later_keys) -> None:
+    driver.set(folder + b"1")
+    driver.set(folder + b"2")
+    driver.do(c.KVDelete(folder + b"1"))
+    driver.do(c.KVDeleteTree(parent))
+    deleted = driver.index
+    for key in later_keys:
+        driver.set(key)
+    assert driver.kv.index_of_prefix(folder) == deleted
+    driver.machine.restore([driver.snapshot_bytes()])
+    assert deleted <= driver.kv.index_of_prefix(folder) < driver.set(b"unrelated")
+
+
+def test_a_delete_of_all_keys_that_is_rolled_back_moves_no_index(driver: Any) -> None:
+    driver.set(b"a/1")
+    driver.set(b"z")
+    driver.do(c.KVDelete(b"a/1"))
+    assert driver.do(c.Txn([KVOp("delete-tree", b""), KVOp("get", b"z")])).errors
+    assert driver.kv.index_of_prefix(b"a/") == driver.index - 1
 
 
 def test_deletes_of_nothing_move_nothing(driver: Any) -> None:

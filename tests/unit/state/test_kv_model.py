@@ -20,7 +20,7 @@ class Model:
     def __init__(self) -> None:
         self.keys: dict[bytes, list[Any]] = {}
         self.traces: list[tuple[bytes, int]] = []
-        self.last = 0
+        self.last = self.cleared = 0
 
     def write(self, index: int, name: bytes, value: bytes, flags: int, lock: int, session: str) -> None:
         old = self.keys.get(name)
@@ -37,6 +37,8 @@ class Model:
             self.last = index
             if trace:
                 self.traces = [t for t in self.traces if t[0] != trace] + [(trace, index)]
+            else:
+                self.cleared = index
 
     def apply(self, index: int, command: Any) -> Any:
         old = self.keys.get(getattr(command, "key", b""))
@@ -89,6 +91,8 @@ class Model:
             return self.last or 1
         found = [entry[3] for name, entry in self.keys.items() if name.startswith(prefix)]
         found += [index for trace, index in self.traces if trace.startswith(prefix)]
+        if found and not self.names(prefix, b""):
+            found += [self.cleared, *(index for trace, index in self.traces if prefix.startswith(trace))]
         return max(found, default=self.last or 1)
 
     def names(self, prefix: bytes, separator: bytes) -> list[bytes]:

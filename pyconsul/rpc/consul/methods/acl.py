@@ -12,7 +12,7 @@ from pyconsul.errors import AclNotFoundError, CallerError
 from pyconsul.net.http.response import Response, json_response, text_response
 from pyconsul.rpc.consul import replication, responses, shapes, token_resolution
 from pyconsul.rpc.consul.methods import render
-from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding
+from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, primary_may_serve
 from pyconsul.rpc.consul.methods.mappings import (
     FieldMap,
     Fields,
@@ -176,7 +176,7 @@ _TOKEN_BODY, _METHOD_BODY = body("ACLToken", _decode_record), body("AuthMethod",
 _OF_POLICY, _OF_METHOD = text("policy", "Policy"), text("authmethod", "AuthMethod")
 _ALLOWED = responses.form("Resource Segment? Access Allow")
 
-ROWS: Rows = (
+ROWS: Rows = primary_may_serve(
     _new_token("ACL.BootstrapTokens", "PUT /v1/acl/bootstrap",
                body("", lambda argument: filled({"BootstrapSecret": argument.text("BootstrapSecret")}) or b"")),
     RpcBinding("ACL.ReplicationStatus", "GET /v1/acl/replication",

@@ -32,12 +32,14 @@ class RpcBinding:
       meta. None: the value is the reply. ``join``: makes the reply of value and query meta, where no field would do.
     - ``shape``: converts the value, or each item of a list. ``may_miss``: 404 is an empty value, not an error.
       A handler that encodes MessagePack itself (``Call.body_format``) needs no ``shape``, but must have a ``field``.
+    - ``request_limit``: if it is not that of the endpoint.
     - ``error_for_404``: the error of the reply, if Consul words it differently than over HTTP.
 
     Forwarding a request:
 
     - ``respond``: makes the response of the reply. None: the row only serves. ``on_error``: the same for an error.
-    - ``repeatable``: the next server may be tried after one has got the call. True for every GET.
+    - ``repeatable``: the next server may be tried after one has got the call. True for every GET, and if the
+      endpoint declares it.
     - ``pack``: makes the argument of its fields, if it is no map.
     """
 
@@ -51,6 +53,7 @@ class RpcBinding:
         join: Callable[[Any, Fields], Any] | None = None,
         shape: Shape = same,
         may_miss: bool = False,
+        request_limit: str | None = None,
         error_for_404: str = "",
         respond: Respond | None = None,
         on_error: Callable[[Call, CallerError], Response] = Call.failed,
@@ -61,8 +64,12 @@ class RpcBinding:
         self.field, self.join, self.shape, self.may_miss = field, join, shape, may_miss
         self.error_for_404 = error_for_404
         self.respond, self.on_error, self.pack = respond, on_error, pack
-        self.repeatable = repeatable or endpoint.startswith("GET ")
-        self.declared = {*ENDPOINTS[endpoint].parameters, *ENDPOINTS[self.served_by].parameters}
+        served = ENDPOINTS[self.served_by]
+        self.forwarding = served.forwarding
+        self.request_limit = served.request_limit if request_limit is None else request_limit
+        self.repeatable = repeatable or self.forwarding.repeatable or endpoint.startswith("GET ")
+        self.primary_may_serve = False
+        self.declared = {*ENDPOINTS[endpoint].parameters, *served.parameters}
         implied = [mapping for name, mapping in (("filter", _FILTER), ("stale", _OPTIONS)) if name in self.declared]
         self.mappings = (*implied, *mappings)
         self._conditions = [each.serves for each in self.mappings if each.serves]
@@ -119,6 +126,16 @@ class Refusal(NamedTuple):
 
 
 Rows = Sequence[RpcBinding | Refusal]
+
+
+def primary_may_serve(*rows: RpcBinding | Refusal) -> Rows:
+    """Marks rows about the primary datacenter's data. A server that is cut off does not refuse their calls at once:
+    some need no leader here, and the others are held before they fail.
+    """
+    for row in rows:
+        if isinstance(row, RpcBinding):
+            row.primary_may_serve = True
+    return rows
 
 
 def empty_reply(value: Any) -> Fields:

@@ -18,6 +18,7 @@ from pyconsul.api.keys.kv import check_delete, check_put, parse_number, value_of
 from pyconsul.api.keys.kv_pages import parse_page_size
 from pyconsul.api.keys.sessions import NEW_SESSION, session_of
 from pyconsul.api.keys.txn import txn_warnings
+from pyconsul.api.request_limits import READ
 from pyconsul.codec import json
 from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import CHECK, NODE, SERVICE
@@ -228,7 +229,7 @@ ROWS: Rows = (
     Refusal("KVS.Apply", "Invalid KVS operation '{}'", "Op"),
 
     RpcBinding("Txn.Read", "PUT /v1/txn", FieldMap(forwards=_only_reads), _OPERATIONS,
-               field="", shape=_RESULTS, respond=_results, repeatable=True),
+               field="", shape=_RESULTS, respond=_results, repeatable=True, request_limit=READ),
     RpcBinding("Txn.Apply", "PUT /v1/txn", _OPERATIONS, shape=_RESULTS, respond=_results),
 
     RpcBinding("Session.Apply", "PUT /v1/session/create", fixed("Op", "create"),
@@ -237,7 +238,7 @@ ROWS: Rows = (
                shape=id_reply, respond=render.true),
     Refusal("Session.Apply", "Invalid session operation '{}'", "Op"),
     RpcBinding("Session.Renew", "PUT /v1/session/renew/{id}", path("SessionID"),
-               field="Sessions", shape=shapes.SESSION, may_miss=True, respond=_renewed, repeatable=True),
+               field="Sessions", shape=shapes.SESSION, may_miss=True, respond=_renewed),
     RpcBinding("Session.Get", "GET /v1/session/info/{id}", path("SessionID"),
                field="Sessions", shape=shapes.SESSION, respond=_SESSIONS),
     RpcBinding("Session.List", "GET /v1/session/list", field="Sessions", shape=shapes.SESSION, respond=_SESSIONS),

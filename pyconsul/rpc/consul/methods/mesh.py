@@ -24,7 +24,7 @@ from pyconsul.rpc.consul import (
     shapes,
 )
 from pyconsul.rpc.consul.methods import render
-from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply, id_reply
+from pyconsul.rpc.consul.methods.binding import Refusal, Rows, RpcBinding, empty_reply, id_reply, primary_may_serve
 from pyconsul.rpc.consul.methods.mappings import (
     FieldMap,
     Fields,
@@ -210,15 +210,7 @@ _NO_FEDERATION_STATES = (
     "this server keeps no federation states: mesh gateways between datacenters find nobody through it"
 )
 
-ROWS: Rows = (
-    RpcBinding("ConnectCA.Roots", "GET /v1/connect/ca/roots", in_response("pem"),
-               field="", shape=ROOTS, respond=_roots_or_pem),
-    RpcBinding("ConnectCA.Roots", "GET /v1/agent/connect/ca/roots", respond=render.read(responses.ROOTS)),
-    RpcBinding("ConnectCA.ConfigurationGet", "GET /v1/connect/ca/configuration",
-               respond=render.plain(responses.CA_CONFIG)),
-    RpcBinding("ConnectCA.ConfigurationSet", "PUT /v1/connect/ca/configuration", body("Config"),
-               shape=empty_reply, respond=render.no_body),
-
+_ENTRIES_AND_INTENTIONS = primary_may_serve(
     RpcBinding("ConfigEntry.Get", f"GET {_ENTRY}", _NAMED, join=config_entries.get_reply, may_miss=True,
                respond=_entry),
     RpcBinding("ConfigEntry.List", f"GET {_ENTRY}", _OF_KIND, join=config_entries.list_reply, respond=_entries),
@@ -248,7 +240,18 @@ ROWS: Rows = (
                field="Matches", shape=_matches_reply, respond=_matches),
     RpcBinding("Intention.Check", f"GET {_INTENTIONS}/check", _ends("Check"),
                field="", respond=render.read(responses.form("Allowed"))),
+)  # fmt: skip
 
+ROWS: Rows = (
+    RpcBinding("ConnectCA.Roots", "GET /v1/connect/ca/roots", in_response("pem"),
+               field="", shape=ROOTS, respond=_roots_or_pem),
+    RpcBinding("ConnectCA.Roots", "GET /v1/agent/connect/ca/roots", respond=render.read(responses.ROOTS)),
+    RpcBinding("ConnectCA.ConfigurationGet", "GET /v1/connect/ca/configuration",
+               respond=render.plain(responses.CA_CONFIG)),
+    RpcBinding("ConnectCA.ConfigurationSet", "PUT /v1/connect/ca/configuration", body("Config"),
+               shape=empty_reply, respond=render.no_body),
+
+    *_ENTRIES_AND_INTENTIONS,
     *(RpcBinding("DiscoveryChain.Get", f"{verb} {_CHAIN}", path("Name"), text("compile-dc", "EvaluateInDatacenter"),
                  body("", _decode_overrides, _encode_overrides), field="", shape=shapes.CHAIN, repeatable=True,
                  respond=render.read(lambda reply: {"Chain": responses.chain(reply["Chain"])}))

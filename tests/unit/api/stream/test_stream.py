@@ -29,6 +29,7 @@ from pyconsul.state.fsm.commands import (
     Register,
     Txn,
 )
+from pyconsul.state.history_pages import VALUE_MAX
 from pyconsul.telemetry.names import FEED_ENCODED
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent, headers_of
@@ -285,17 +286,18 @@ async def test_an_invalid_stream_request_is_refused(
 
 
 @pytest.mark.parametrize(
-    ("command", "level", "require_write", "resets"),
+    ("command", "level", "require_write", "reason"),
     [
-        (None, "read", False, False),
-        (None, "read", True, True),
-        (None, "write", True, False),
-        (HistoryForget(b"a/1", False), "write", False, True),
-        (HistoryExclude([b"a/"], 0), "write", False, True),
-        (HistoryKeep(False), "write", False, True),
+        (None, "read", False, ""),
+        (None, "read", True, subscription.FORMER_VALUES),
+        (None, "write", True, ""),
+        (HistoryForget(b"a/1", False), "write", False, subscription.FORGOTTEN),
+        (HistoryExclude([b"a/"], 0), "write", False, subscription.EXCLUDED_KEY),
+        (HistoryKeep(False), "write", False, subscription.HISTORY_OFF),
+        (HistoryKeep(False), "read", True, subscription.HISTORY_OFF),
     ],
 )
-async def test_a_resume_shows_no_former_value_that_the_history_hides(follow, command, level, require_write, resets):
+async def test_a_resume_shows_no_former_value_that_the_history_hides(follow, command, level, require_write, reason):
     server = guarded(f'key_prefix "" {{ policy = "{level}" }}')
     server.app.configure(agent_config(key_history={"require_write": require_write}))
     live, before = await follow(server, token="t"), server.consensus.store.state_index
@@ -303,45 +305,40 @@ async def test_a_resume_shows_no_former_value_that_the_history_hides(follow, com
         server.apply(each)
     readers = [live, *[await follow(server, f"kv=a/&index={before + skipped}", "t") for skipped in (0, 1)]]
     await until(lambda: all(("a/2",) in reader.view for reader in readers))
-    assert [reader.names.count("change") for reader in readers] == [3, 0 if resets else 3, 2]
-    assert not resets or (await readers[1].got("reset")).data == {"Reason": subscription.FORMER_VALUES}
+    assert [reader.names.count("change") for reader in readers] == [3, 0 if reason else 3, 2]
+    assert not reason or (await readers[1].got("reset")).data == {"Reason": reason}
 
 
 def rewrites(count: int) -> list[KVSet]:
     return [KVSet(b"a/1", b"%d" % number) for number in range(count)]
 
 
-LARGE = b"x" * (history.VALUE_MAX + 1)
+LARGE = b"x" * (VALUE_MAX + 1)
+COALESCED = rewrites(4 * history.PACE_MAX)
 MISSED = {
-    "the largest value that is kept": ([KVSet(b"a/1", LARGE[1:]), KVDelete(b"a/1")], False),
-    "a large value that is still there": ([KVSet(b"a/1", LARGE)], False),
-    "a large value": ([KVSet(b"a/1", LARGE), KVSet(b"a/1", b"")], True),
-    "a large value in a deleted folder": ([KVSet(b"a/1", LARGE), KVDeleteTree(b"a/")], True),
-    "rapid changes": (rewrites(history.PACE_MAX), False),
-    "coalesced changes": (rewrites(history.PACE_MAX + 1), True),
-    "coalesced changes of other keys": ([*(KVSet(b"b", b"%d" % n) for n in range(20)), *rewrites(2)], False),
-    "a value within a transaction": ([Txn([KVOp("set", b"a/1", b"1"), KVOp("set", b"a/1", b"2")])], True),
-    "a value of a key that was excluded": ([HistoryExclude([b"a/"], 0), *rewrites(2), HistoryExclude([], 0)], True),
-    "a value from before the history": ([HistoryKeep(False), *rewrites(2), HistoryKeep(True)], True),
+    "the largest value that is kept": ([KVSet(b"a/1", LARGE[1:]), KVDelete(b"a/1")], ""),
+    "a large value that is still there": ([KVSet(b"a/1", LARGE)], ""),
+    "a large value": ([KVSet(b"a/1", LARGE), KVSet(b"a/1", b"")], subscription.LARGE_VALUE),
+    "a large value in a deleted folder": ([KVSet(b"a/1", LARGE), KVDeleteTree(b"a/")], subscription.LARGE_VALUE),
+    "coalesced changes": (COALESCED, ""),
+    "coalesced changes that were forgotten": ([*COALESCED, HistoryForget(b"a/1", False)], subscription.FORGOTTEN),
+    "a value within a transaction": ([Txn([KVOp("set", b"a/1", b"1"), KVOp("set", b"a/1", b"2")])], ""),
+    "a value of a key that was excluded": (
+        [HistoryExclude([b"a/"], 0), *rewrites(2), HistoryExclude([], 0)],
+        subscription.BEFORE_HISTORY,
+    ),
+    "a value before the history": ([HistoryKeep(False), *rewrites(2), HistoryKeep(True)], subscription.BEFORE_HISTORY),
 }
 
 
-@pytest.mark.parametrize(("commands", "resets"), MISSED.values(), ids=MISSED)
-async def test_a_resume_shows_no_former_value_that_the_history_lacks(server, follow: Follow, commands, resets) -> None:
-    """Otherwise a former secret would be readable through a stream."""
+@pytest.mark.parametrize(("commands", "reason"), MISSED.values(), ids=MISSED)
+async def test_a_resume_replays_every_value_unless_a_rule_keeps_it_out_of_the_history(server, follow, commands, reason):
     for each in (*commands, KVSet(b"a/last", b"")):
         server.apply(each)
     reader = await follow(server, "kv=a/&index=10")
     await until(lambda: reader.last_id == server.consensus.store.state_index)
-    assert set(reader.names) == ({"reset", "snapshot", "end-of-snapshot"} if resets else {"change"})
-
-
-async def test_coalesced_values_stay_hidden_when_their_keys_are_too_many(server, follow: Follow, monkeypatch) -> None:
-    monkeypatch.setattr(history, "COALESCED_KEYS_MAX", 4)
-    for key in (b"a/1", b"b", b"c", b"d", b"e", b"f"):
-        server.apply(Txn([KVOp("set", key, b"1"), KVOp("set", key, b"2")]))
-    assert b"a/1" not in server.consensus.store.history._coalesced
-    assert (await follow(server, "kv=a/&index=10")).names[0] == "reset"
+    assert reader.names == (["reset", "snapshot", "end-of-snapshot"] if reason else ["change"] * (len(commands) + 1))
+    assert not reason or (await reader.got("reset")).data == {"Reason": reason}
 
 
 async def test_a_resume_does_not_name_a_forgotten_key(server, follow: Follow) -> None:

@@ -109,6 +109,8 @@ async def test_files_come_as_they_were_compressed_beforehand(agent: MemoryAgent)
     assert gzip.decompress(zipped.body) == SCRIPT and zipped.headers["content-encoding"] == "gzip"
     assert smaller.body == b"as brotli" and smaller.headers["content-encoding"] == "br"
     assert browse(agent, path, accept_encoding="br;q=0, gzip;q=0").body == SCRIPT
+    assert len({answer.headers["etag"] for answer in (plain, zipped, smaller)}) == 3
+    assert browse(agent, path, accept_encoding="gzip", if_none_match=zipped.headers["etag"]).status == 304
     for answer in (plain, zipped, smaller):
         assert answer.headers["vary"] == "Accept-Encoding"
         assert answer.headers["cache-control"] == "public, max-age=31536000, immutable"

@@ -157,3 +157,11 @@ async def test_a_dns_forwarding_loop_ends_after_one_round(
         answer = await ask(address, wire.write_question("nobody.example", wire.A))
         assert answer[3] & 0xF == wire.SERVFAIL
         assert container.asked <= 2  # the question, and perhaps already our answer to its own one
+
+
+def test_the_answer_for_a_long_name_fits_into_512_bytes():
+    answers = []
+    server = NameServer(lambda client, name: NAMES["all"], seeded_random(1), None, lambda client: False)
+    server.respond(wire.write_question(f"{'c' * 63}.{'n' * 63}", wire.AAAA), False, answers.append)
+    assert len(answers[0]) <= 512
+    assert len(wire.read_records(answers[0])) == 13

@@ -16,6 +16,7 @@ from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.head import HeaderBlock, InvalidRequest
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response
+from pyconsul.net.http.style import header_lines
 from pyconsul.system.clock import SystemClock
 
 Seen = tuple[bytes, bytes, bytes | None]
@@ -135,6 +136,22 @@ def test_ambiguous_requests_are_refused(data: bytes, pieces: int) -> None:
     found, sent = requests_in(data + put(b"/hidden", b"1"), pieces)
     assert found == []
     assert sent.startswith((b"HTTP/1.1 400 ", b"HTTP/1.1 501 "))
+
+
+@pytest.mark.parametrize("body", [b"1;%b\r\nx\r\n0\r\n\r\n", b"0\r\nA: %b\r\n\r\n"], ids=["extension", "trailer"])
+@pytest.mark.parametrize(("size", "accepted"), [(4000, 1), (9000, 0)])
+def test_the_limits_of_a_chunked_body_do_not_depend_on_its_packets(body, size, accepted):
+    for pieces in (1, 7, 1000):
+        assert len(requests_in(CHUNKED + body % (b"a" * size), pieces)[0]) == accepted
+
+
+@pytest.mark.parametrize(("value", "accepted"), [(b"", 1), (b"100-Continue, 100-continue", 1), (b"200-ok", 0)])
+def test_only_an_unknown_expectation_is_refused(value, accepted):
+    assert len(requests_in(put(b"/a", b"1", b"Expect: " + value))[0]) == accepted
+
+
+def test_configured_headers_are_sent_with_valid_characters_only():
+    assert header_lines({"x-(a)b": "1\0\r\n\x7f\t2", "ü": "no name"}) == b"X-Ab: 1    \t2\r\n"
 
 
 def test_headers_are_parsed_once_while_only_the_length_changes(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from unittest.mock import Mock
+
+import pytest
 
 from pyconsul.api.app import App
 from pyconsul.net.buffer_budget import BufferBudget
@@ -12,7 +15,7 @@ from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.state.fsm.commands import KVSet
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import local_server
-from tests.kit.virtual_time import until
+from tests.kit.virtual_time import elapsed, until
 from tests.unit.net.http.wire import DEADLINE_S, http_port
 
 
@@ -205,3 +208,19 @@ async def test_a_client_that_waits_for_its_turn_cannot_send_on() -> None:
         while not line.reads:
             await asyncio.sleep(0)
     protocol.connection_lost(None)
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("sending", "closed_at"), [(0, 0.5), (10, 10.5), (60, 30.5)])
+async def test_a_refused_body_is_drained_while_it_arrives_so_that_its_sender_sees_the_response(sending, closed_at):
+    async with http_port() as here:
+        transport, connection = Mock(get_extra_info=lambda name, default=None: default), HttpProtocol(here.server)
+        connection.connection_made(transport)
+        connection.data_received(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 9000000\r\n\r\n")
+        while not transport.close.called and elapsed() < 100:
+            await asyncio.sleep(0.1)
+            if elapsed() < sending:
+                connection.data_received(bytes(1448))
+        assert transport.write.call_args.args[0].startswith(b"HTTP/1.1 413 ")
+        assert elapsed() == pytest.approx(closed_at, abs=0.7)
+        connection.connection_lost(None)

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 
 import pytest
 
 from pyconsul.rpc.consul import large_replies
 from pyconsul.rpc.wire.calls import pack
-from pyconsul.rpc.wire.yamux import DATA, SYN, WINDOW, header
+from pyconsul.rpc.wire.yamux import DATA, HEADER, SYN, WINDOW, header
 from pyconsul.state.fsm.commands import KVSet
+from pyconsul.system.clock import SystemClock
+from pyconsul.system.time_slices import TimeSlices
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
 
@@ -75,3 +77,42 @@ async def test_a_cancelled_large_reply_delays_no_other(client: ConsulClient) -> 
         await client.call("Status.Ping", {})
         client.end(stream)
     assert len((await client.call("KVS.List", LIST))["Entries"]) == KEYS
+
+
+@pytest.mark.virtual_time
+async def test_one_unread_large_reply_delays_no_call_and_a_second_one_pauses_the_connection(port: Port) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port.number)
+
+    async def reply_begins(stream: int, method: str) -> None:
+        call = pack({"ServiceMethod": method, "Seq": 1}) + pack(LIST)
+        writer.write(header(WINDOW, SYN, stream, 0) + header(DATA, 0, stream, len(call)) + call)
+        async with asyncio.timeout(5):
+            while True:
+                _, kind, _, number, length = HEADER.unpack(await reader.readexactly(HEADER.size))
+                if kind == DATA and await reader.readexactly(length) and number == stream:
+                    return
+
+    with closing(writer):
+        writer.write(b"\x04")
+        for stream, method in ((1, "KVS.List"), (3, "Status.Ping"), (5, "KVS.List")):
+            await reply_begins(stream, method)
+        with pytest.raises(TimeoutError):
+            await reply_begins(7, "Status.Ping")
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("bytes_per_second", "waits"), [(2_500_000, True), (1000, False)])
+async def test_a_large_reply_waits_for_room_while_earlier_ones_cross_a_slow_link(
+    bytes_per_second: int, waits: bool
+) -> None:
+    loop, limit = asyncio.get_running_loop(), large_replies.BYTES_MAX
+    began = loop.time()
+
+    def unread() -> int:
+        return int(limit - (loop.time() - began) * bytes_per_second)
+
+    async def fill(reply: bytearray, pause: large_replies.Pause) -> None:
+        reply += bytes(20_000_000)
+
+    reply = await large_replies.LargeReplies(unread).build(b"", fill, TimeSlices(SystemClock()))
+    assert (unread() + len(reply) <= limit) is waits

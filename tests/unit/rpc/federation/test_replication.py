@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from functools import partial
 from typing import Any
@@ -24,7 +23,7 @@ from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.calls import as_wire_string, pack
 from pyconsul.server import certificates
 from pyconsul.server.backend import resolve_token
-from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRecordKind, AclRound
+from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN
 from pyconsul.server.secondary.ca import SecondaryCa
 from pyconsul.server.secondary.config_entry_replication import ConfigEntryRound
 from pyconsul.server.secondary.primary import Primary
@@ -38,27 +37,9 @@ from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul.testing.memory_server import MovableClock
 from tests.kit.memory import MANAGEMENT
 from tests.support.paths import ROOT
-from tests.unit.rpc.federation.two_datacenters import LOGGER, PrimaryInMemory
+from tests.unit.rpc.federation.two_datacenters import LOGGER, PrimaryInMemory, Secondary, there
 
-
-@pytest.fixture
-async def there() -> AsyncIterator[PrimaryInMemory]:
-    there = await PrimaryInMemory.made()
-    yield there
-    there.backend.consensus.close()
-
-
-class Secondary:
-    def __init__(self, there: PrimaryInMemory, secret: str = MANAGEMENT) -> None:
-        self.consensus = LocalConsensus(SystemClock(), "n", "", "")
-        self.primary = Primary("dc1", there, lambda: secret)
-        self.acl = self.consensus.store.acl
-        self.reached = {kind.noun: 0 for kind in (POLICY, ROLE, TOKEN)}
-
-    async def follow(self, *kinds: AclRecordKind) -> None:
-        for kind in kinds or (POLICY, ROLE, TOKEN):
-            one_round = AclRound(kind, self.primary, self.consensus, LOGGER)
-            self.reached[kind.noun] = await one_round(self.reached[kind.noun])
+__all__ = ["there"]
 
 
 def said(records: list[Any]) -> list[Any]:

@@ -3,11 +3,18 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import AsyncIterator
 from typing import Any
+
+import pytest
 
 from pyconsul.errors import RpcError
 from pyconsul.peer_errors import remote_error
+from pyconsul.server.secondary.acl_replication import POLICY, ROLE, TOKEN, AclRecordKind, AclRound
+from pyconsul.server.secondary.primary import Primary
+from pyconsul.system.clock import SystemClock
 from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalConsensus
 from tests.kit.memory import MANAGEMENT, MemoryAgent, call_rpc
 
 
@@ -36,6 +43,26 @@ class PrimaryInMemory:
     async def do(self, method: str, **argument: Any) -> Any:
         """As an operator of the primary does."""
         return await self.call("dc1", method, {"Token": MANAGEMENT, **argument})
+
+
+@pytest.fixture
+async def there() -> AsyncIterator[PrimaryInMemory]:
+    there = await PrimaryInMemory.made()
+    yield there
+    there.backend.consensus.close()
+
+
+class Secondary:
+    def __init__(self, there: PrimaryInMemory, secret: str = MANAGEMENT) -> None:
+        self.consensus = LocalConsensus(SystemClock(), "n", "", "")
+        self.primary = Primary("dc1", there, lambda: secret)
+        self.acl = self.consensus.store.acl
+        self.reached = {kind.noun: 0 for kind in (POLICY, ROLE, TOKEN)}
+
+    async def follow(self, *kinds: AclRecordKind) -> None:
+        for kind in kinds or (POLICY, ROLE, TOKEN):
+            one_round = AclRound(kind, self.primary, self.consensus, LOGGER)
+            self.reached[kind.noun] = await one_round(self.reached[kind.noun])
 
 
 LOGGER = logging.getLogger("test")

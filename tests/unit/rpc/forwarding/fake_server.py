@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
+from pyconsul.api.router import Router
+from pyconsul.api.routes import ROUTES
 from pyconsul.net.frames import RPC_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc import RpcServer
@@ -92,3 +94,12 @@ def client_of(*servers: ServerInfo, hold_seconds: float = 5.0) -> ClientRpc:
     for server in servers:
         known.update([*known._servers, server])
     return ClientRpc(known, SystemClock(), seeded_random(2), hold_seconds)
+
+
+def forward(rpc: ClientRpc, method: bytes, target: bytes, body: bytes = b"") -> list[Any]:
+    """Sends a request as its endpoint declares. The returned list gets its result and its streamed body."""
+    results: list[Any] = []
+    route, _ = Router(ROUTES).find(target.partition(b"?")[0])
+    declared = route.endpoints[method].forwarding
+    rpc.http("client", method, target, {}, body, len(body), lambda *result: results.extend(result), None, declared)
+    return results

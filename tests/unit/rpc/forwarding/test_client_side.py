@@ -20,7 +20,7 @@ from pyconsul.system.clock import seeded_random
 from tests.kit.memory import in_progress
 from tests.kit.virtual_time import until
 from tests.support.cycles import freed_without_collector
-from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, info
+from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, forward, info
 
 Start = Callable[[str], Awaitable[FakeServer]]
 
@@ -71,7 +71,7 @@ async def test_a_request_times_out_unless_it_is_meant_to_wait(start: Start) -> N
     client = client_of(info("slow", slow.port), info("other", other.port))
     client.timeout_seconds = 0.001
     targets = (b"/v1/kv/a?raw&index=7", b"/v1/snapshot")
-    waiting = [asyncio.ensure_future(client.request("n", b"GET", target)) for target in targets]
+    waiting = [forward(client, b"GET", target) for target in targets]
     await until(lambda: len(slow.waiting) == 2, "they were sent")
     with pytest.raises(RpcError, match="rpc error making call: i/o deadline reached"):
         await client.request("n", b"GET", b"/v1/kv/index=7?index=0")
@@ -80,7 +80,8 @@ async def test_a_request_times_out_unless_it_is_meant_to_wait(start: Start) -> N
     assert (await client.request("n", b"GET", b"/now")).body == b"other"
     for _, done in slow.waiting[:2]:
         done(HttpAnswer(200, b"", False, b""), None)
-    assert [(await each).status for each in waiting] == [200, 200]
+    await until(lambda: all(waiting), "the responses")
+    assert [each[0].status for each in waiting] == [200, 200]
     client.pool.close()
 
 

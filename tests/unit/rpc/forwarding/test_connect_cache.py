@@ -22,6 +22,7 @@ from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenHandlers, TokenR
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.telemetry.metrics import Metrics
+from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, Reply
 from tests.kit.virtual_time import poll
 from tests.unit.rpc.forwarding.client_and_server import Pair, connected
@@ -112,6 +113,39 @@ async def test_changes_arrive_without_a_read_also_after_hours(pair: Pair) -> Non
         await until(lambda: asyncio.sleep(0, waiting in pair.calls[-1].target), True)  # noqa: B023
     pair.disconnect()
     assert not await is_allowed(pair)
+
+
+def refuse_all_reads(pair: Pair) -> None:
+    config = agent_config(limits={"request_limits": {"mode": "enforcing", "read_rate": 0}})
+    pair.server.api.request_limits.configure(config.limits)
+
+
+@pytest.mark.access_control
+async def test_no_rate_limit_delays_an_intention_although_clients_cannot_read_decisions(pair: Pair) -> None:
+    refuse_all_reads(pair)
+    pair.app.configure(agent_config(cache={"entry_fetch_rate": 0.001, "entry_fetch_max_burst": 1}))
+    assert await is_allowed(pair)
+    for action in ("deny", "allow", "deny"):
+        await intend(pair, "web", action)
+        await until(lambda: is_allowed(pair), action == "allow")
+    assert (await authorize(pair)).headers["X-Cache"] == "HIT"
+    for agent in (pair.client, pair.server):
+        imitation = await agent.fetch("GET", f"{DECISIONS}?name=db&stale", b"", MANAGEMENT, headers={"Fills-Cache": ""})
+        assert imitation.status == 429
+
+
+@pytest.mark.access_control
+async def test_a_deleted_token_loses_its_cached_results_although_reads_are_refused(pair: Pair) -> None:
+    token = await pair.server.create_token(WRITES_DB)
+
+    async def status() -> int:
+        pair.clock.now += pair.client.api.config.acl.token_ttl_seconds
+        return (await pair.ask("/v1/catalog/services?cached", token=token["SecretID"])).status
+
+    assert await status() == 200
+    refuse_all_reads(pair)
+    await pair.server.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}")
+    await until(status, 403)
 
 
 async def test_an_entry_that_is_no_longer_refreshed_is_dropped(pair: Pair) -> None:

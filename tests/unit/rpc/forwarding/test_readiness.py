@@ -12,6 +12,7 @@ from tests.unit.rpc.forwarding.client_and_server import connected
 
 async def test_an_older_server_is_asked_for_its_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(readiness, "REPLY_SECONDS_MAX", 60.0)
+    monkeypatch.setattr(readiness, "POLL_AFTER_SECONDS", 60.0)
     async with connected(acls=True) as pair:
         assert await ask_server(pair.rpc, "client") == ""
         monkeypatch.setattr(pair.backend.consensus, "leader_address", lambda: "")

@@ -12,45 +12,18 @@ import pytest
 from pyconsul.api.query import with_less_wait
 from pyconsul.errors import RpcError
 from pyconsul.formats import FORMAT_5
-from pyconsul.model.server_health import BEHIND, DISK_STALLED, NO_LEADER, HealthReport, Problem
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
 from pyconsul.rpc.forwarding import server_monitor
 from pyconsul.rpc.forwarding.http_messages import HttpAnswer
 from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
-from pyconsul.server.rpc_methods import SERVER_HEALTH
-from pyconsul.server.rpc_replies import send_reply
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.clocks import SetClock
 from tests.kit.memory import in_progress
 from tests.kit.virtual_time import until
-from tests.unit.rpc.forwarding.fake_server import FakeServer, client_of, info
+from tests.unit.rpc.forwarding.fake_server import client_of, info
+from tests.unit.rpc.forwarding.polled_server import REPORTS, PolledServer, waiting_at
 
 pytestmark = pytest.mark.virtual_time
-
-REPORTS = {
-    "behind": HealthReport(reads=Problem(BEHIND, "behind", 0)),
-    "stalled": HealthReport(storage=Problem(DISK_STALLED, "stalled", 0)),
-    "leaderless": HealthReport(reads=Problem(NO_LEADER, "no leader", 0)),
-    "silent": None,
-}
-
-
-class PolledServer(FakeServer):
-    """``report``: None for no reply."""
-
-    def __init__(self, name):
-        super().__init__(name, logging.getLogger("test"))
-        self.report, self.polls = HealthReport(), 0
-        self.rpc.register_for_clients(SERVER_HEALTH, self._on_poll)
-
-    def _on_poll(self, argument, reply):
-        self.polls += 1
-        if self.report is not None:
-            send_reply(reply, self.report)
-
-    async def polled(self, times=3):
-        polls = self.polls + times
-        await until(lambda: self.polls >= polls, "polls")
 
 
 @pytest.fixture
@@ -72,14 +45,6 @@ async def agent(monkeypatch):
     rpc.pool.close()
     for server in servers:
         await server.listener.stop()
-
-
-async def waiting_at(rpc, server, method, target):
-    """Sends a request that the server does not answer. The returned list gets its result and its body."""
-    results, count = [], len(server.waiting)
-    rpc.http("client", method, target, {}, b"", 0, lambda *result: results.extend(result))
-    await until(lambda: len(server.waiting) > count, "the request")
-    return results
 
 
 @pytest.mark.parametrize("sickness", REPORTS)

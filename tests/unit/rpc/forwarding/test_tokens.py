@@ -9,10 +9,11 @@ import pytest
 from pyconsul.acl.resolver import LocalTokenError, ResolvedToken, UnknownTokenError
 from pyconsul.errors import CallerError, NoLeaderError, NoServersError, PyconsulError
 from pyconsul.model.acl import Rule
-from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RETRY, RemoteResolver, TokenRules
+from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RECHECK_SECONDS, RETRY, RemoteResolver, TokenRules
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
+from tests.kit.virtual_time import elapsed
 
 pytestmark = pytest.mark.access_control
 
@@ -101,6 +102,28 @@ async def test_without_servers_the_down_policy_decides(policy: str, known: bool,
         server.clock.now += RETRY.first_seconds
         assert (await resolved(tokens)).allows("key:read", "a") is known
         assert (await resolved(tokens, f"never seen {error}")).allows("key:read", "a") is unknown
+    await tokens.stop()
+
+
+@pytest.mark.parametrize("policy", ["extend-cache", "async-cache", "deny"])
+async def test_a_denial_for_lack_of_servers_ends_with_the_outage(policy: str) -> None:
+    server = TokenSource()
+    tokens = server.tokens(policy)
+    for says in (NoServersError(), NoLeaderError(), READS):
+        server.says = says
+        assert (await resolved(tokens)).allows("key:read", "a") is (says is READS)
+
+
+@pytest.mark.virtual_time
+async def test_only_the_first_request_with_an_unresolved_token_waits_long_during_an_outage() -> None:
+    async def ask(secret: str) -> TokenRules:
+        await asyncio.sleep(7)
+        raise NoLeaderError
+
+    tokens = RemoteResolver(ask, SetClock(), 30.0, "extend-cache", default=False, metrics=Metrics())
+    for _ in range(11):
+        assert not (await resolved(tokens)).allows("key:read", "a")
+    assert elapsed() < 7.1 + 10 * RECHECK_SECONDS
     await tokens.stop()
 
 

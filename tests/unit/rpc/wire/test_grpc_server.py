@@ -102,7 +102,7 @@ def test_a_request_gets_its_reply(piece: int) -> None:
         stream, headers, body = pair.start()
         assert (headers, body) == ({name.encode(): value.encode() for name, value in REQUEST}, b"question")
         stream.write(b"answer")
-        stream.end(3, "nö 100%\ud800")
+        stream.end(3, " nö 100%\ud800 ")
         stream.write(b"too late")
         stream.end(0, "")
         trailers = pair.seen(events.TrailersReceived)[-1]

@@ -411,3 +411,18 @@ async def test_too_large_an_answer_is_an_error_with_its_remedy(
         await wan_router.call("dc1", "KVS.List", {"Key": "a"})
     assert end.value.status == 500
     assert len((await wan_router.call("dc1", "KVS.Get", {"Key": "a1"}))["Entries"]) == 1
+
+
+@pytest.mark.parametrize(("limited", "limit"), [(caller, "REPLY_BYTES_MAX"), (caller._SizeScanner, "VALUES_MAX")])
+def test_a_list_for_replication_may_be_larger_than_other_replies(
+    monkeypatch: pytest.MonkeyPatch, limited: object, limit: str
+) -> None:
+    def is_read(method: str, rows: int) -> bool:
+        reply, data = caller._PartialReply(), caller.pack({"ServiceMethod": method}) + caller.pack([[0] * 9] * rows)
+        return any(reply.feed(data[at : at + 1000]) for at in range(0, len(data), 1000))
+
+    monkeypatch.setattr(limited, limit, 10_000)
+    assert is_read("ACL.TokenList", 2500)
+    for method, rows, size in (("KVS.List", 2500, 10_000), ("ACL.TokenList", 3500, 30_000)):
+        with pytest.raises(caller.DecodeError, match=f" {size} "):
+            is_read(method, rows)

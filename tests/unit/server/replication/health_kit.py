@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyconsul.errors import RpcError
-from pyconsul.formats import FORMAT
+from pyconsul.formats import FORMAT, FORMAT_4
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.replication.sick_leader import SickLeader
@@ -28,20 +28,26 @@ class Disks:
         self.asked: list[str] = []
         self.delays: dict[str, float] = {}
         self.peers: dict[str, PeerHealth] = {}
+        self.timers_until = 0.0
         self._cluster = cluster
         self._older = set(older)
         self._handlers: dict[str, dict[Any, Callable[..., None]]] = {}
         for server in cluster.servers.values():
             self._equip(server)
 
+    def keep_reports_current(self) -> None:
+        for server in self._cluster.servers.values():
+            server.spawn(self.peers[server.id].watch())
+
     def _equip(self, server: Replica) -> None:
         raft, clock = server.raft, server.process
         pool: Any = SimpleNamespace(client=lambda to: SimpleNamespace(invoke=partial(self._invoke, to)))
         health = ServerHealth(raft, clock, LOGGER)
         health.update()
-        raft.on_tick, raft.on_soft_state = health.tick, lambda soft: health.update()
-        peers = PeerHealth(raft, health, pool, lambda id_: FORMAT - (id_ in self._older), clock, LOGGER)
-        disk = SickLeader(raft, health, peers, server.path.parent, clock, Tasks(server.failures.append), LOGGER)
+        peers = PeerHealth(raft, health, pool, lambda id_: FORMAT_4 if id_ in self._older else FORMAT, clock, LOGGER)
+        tasks = Tasks(server.failures.append)
+        disk = SickLeader(raft, health, peers, lambda: self.timers_until, server.path.parent, clock, tasks, LOGGER)
+        raft.on_tick, raft.on_soft_state = lambda: (health.tick(), disk.tick()), lambda soft: health.update()
         self.peers[server.id], server.on_full = peers, disk.set_full
         handlers = self._handlers[server.id] = {}
         peers.register(SimpleNamespace(register=handlers.__setitem__))

@@ -62,18 +62,19 @@ def logged(caplog: Any, text: str) -> list[dict[str, Any]]:
 
 
 class Thread:
-    """Runs jobs in order. After ``hold``, they wait for ``step`` or ``release``."""
+    """Runs jobs in order, ``seconds`` late. After ``hold``, they wait for ``step`` or ``release``."""
 
     def __init__(self, server: Replica) -> None:
         self.jobs: deque[Callable[[], None]] = deque()
         self._process, self._settle = server.process, server.cluster.settle
         self._held = False
+        self.seconds = 0.0
 
     def submit(self, job: Callable[[], None]) -> None:
         if self._held:
             self.jobs.append(job)
         else:
-            self._process.runtime.push(0.0, THREAD, job, self._process)
+            self._process.runtime.push(self.seconds, THREAD, job, self._process)
 
     def hold(self) -> None:
         self._held = True

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, NO_LEADER, OUT_OF_SERVICE, STARVED
-from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest
+from pyconsul.raft.messages import AppendRequest, ReadIndexReply, ReadIndexRequest, TimeoutNow
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.health import (
     BEHIND_TICKS,
@@ -220,10 +220,36 @@ def test_a_server_out_of_service_refuses_every_mode_with_its_reason(cluster, thr
 
 def test_a_delay_around_the_threshold_does_not_flap():
     threshold, states = Threshold(10), []
-    for delay in [9, 10, *[0, 0, 5] * RECOVERY_TICKS]:
+    for delay in [9, 10, *[0, 9, 10] * RECOVERY_TICKS]:
         threshold.tick(delay)
         states.append(threshold.is_exceeded)
     assert states == [False] + [True] * (len(states) - 1)
+
+
+def test_a_delay_that_stays_just_below_the_threshold_ends_the_problem():
+    threshold = Threshold(10)
+    for delay in [10, *[9] * RECOVERY_TICKS]:
+        threshold.tick(delay)
+    assert not threshold.is_exceeded
+
+
+def test_an_idle_server_that_misses_every_other_tick_is_not_starved(cluster):
+    [server] = cluster.start("a")
+    server.process.cpu = lambda: 0.0
+    health = health_of(server)
+    for _ in range(100):
+        cluster.block(2 * TICK)
+        cluster.settle()
+    assert kinds(health) == (None, None)
+
+
+def test_rounds_confirm_a_leader_that_has_given_up_its_lease(cluster, three):
+    leader, follower, leading, following = three
+    cluster.hold(lambda message: type(message) is TimeoutNow)
+    leader.call(leader.core.transfer_leadership, follower.id)
+    cluster.tick(FAR_BEHIND_TICKS)
+    assert not leader.raft.lease_is_valid
+    assert leading.staleness_seconds == 0 and kinds(leading) == kinds(following) == (None, None)
 
 
 def test_a_follower_that_receives_one_large_message_for_long_keeps_its_leader_and_is_behind(cluster, three):

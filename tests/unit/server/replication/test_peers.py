@@ -6,10 +6,9 @@ import msgspec
 import pytest
 
 from pyconsul.raft.config import AddNonVoter, MembershipChange, RemoveServer
-from pyconsul.raft.messages import AppendRequest, TimeoutNow, VoteReply
+from pyconsul.raft.messages import AppendRequest, VoteReply
 from pyconsul.raft.progress import SendState
 from pyconsul.server.config import ELECTION_TICKS
-from pyconsul.server.replication.peers import LOSSY_TIMEOUTS
 from tests.unit.server.replication.kit import Replica, ReplicaSet, address
 
 
@@ -132,49 +131,12 @@ def test_a_new_address_in_the_configuration_replaces_the_connection_and_is_annou
     assert seen == [{address("b"), "moved:8300"}]
 
 
-def lose_packets(server: Replica, to: str) -> None:
-    for each in to:
-        server.call(server.transport.on_lossy, address(each))
-
-
-@pytest.mark.parametrize(
-    ("ids", "lossy", "stays"),
-    [("abc", "bc", False), ("abc", "b", True), ("abcde", "bcd", False), ("abcde", "bc", True), ("ab", "b", True)],
-)
-def test_a_leader_transfers_leadership_if_each_quorum_needs_one_of_its_lossy_links(
-    cluster: ReplicaSet, ids: str, lossy: str, stays: bool
-) -> None:
-    leader, *others = cluster.start(ids)
-    lose_packets(leader, lossy)
-    cluster.tick(2)
-    assert (leader.raft.is_leader, any(each.raft.is_leader for each in others)) == (stays, not stays)
-
-
-def test_a_link_that_was_lossy_long_ago_does_not_count_towards_a_transfer(cluster: ReplicaSet) -> None:
+def test_a_leader_stays_without_a_lease_while_a_quorum_receives_large_messages(cluster: ReplicaSet) -> None:
     leader, *_ = cluster.start()
-    lose_packets(leader, "b")
-    cluster.tick(LOSSY_TIMEOUTS * ELECTION_TICKS)
-    lose_packets(leader, "c")
-    cluster.tick(2)
-    assert leader.raft.is_leader
-
-
-def test_leadership_does_not_circulate_while_all_links_are_lossy(cluster: ReplicaSet) -> None:
-    first, *others = servers = cluster.start()
-    term = first.core.term
-    for _ in range(2 * LOSSY_TIMEOUTS):
-        for server in servers:
-            lose_packets(server, "abc".replace(server.id, ""))
-        cluster.tick(ELECTION_TICKS)
-    assert [each.core.term for each in others if each.raft.is_leader] == [term + 1]
-
-
-def test_a_leader_with_lossy_links_accepts_writes_between_transfers_that_fail(cluster: ReplicaSet) -> None:
-    leader, *_ = cluster.start()
-    cluster.hold(lambda message: isinstance(message, TimeoutNow))
-    transferring = []
-    for _ in range(LOSSY_TIMEOUTS + 1):
-        lose_packets(leader, "bc")
-        cluster.tick(ELECTION_TICKS)
-        transferring.append(leader.core.transferring)
-    assert transferring == [True, False, False, False, True]
+    cluster.hold(lambda message: True)
+    for _ in range(3 * ELECTION_TICKS):
+        leader.call(leader.transport.on_progress, address("b"))
+        cluster.tick(1)
+    assert leader.raft.is_leader and not leader.core.has_lease()
+    cluster.tick(ELECTION_TICKS)
+    assert not leader.raft.is_leader

@@ -211,6 +211,20 @@ def test_a_restarted_server_has_not_heard_from_a_leader_until_it_follows_or_lead
     assert follower.raft.heard_from_leader and leader.raft.heard_from_leader
 
 
+def test_a_server_that_has_only_bootstrapped_has_no_state_until_the_snapshot_is_installed(cluster: ReplicaSet) -> None:
+    cluster.hold(lambda message: message.to == "c")
+    leader, _, late = cluster.start()
+    cluster.leave_behind(leader, late)
+    late.restart()
+    cluster.heal()
+    cluster.hold(lambda message: type(message) is SnapshotChunk)
+    cluster.until(lambda: late.raft.heard_from_leader and cluster.held)
+    assert leader.raft.has_state and not late.raft.has_state
+    cluster.release()
+    cluster.until(lambda: late.raft.has_state)
+    assert late.value(b"missed")
+
+
 # Out of service
 
 

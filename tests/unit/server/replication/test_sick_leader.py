@@ -1,4 +1,4 @@
-"""A leader with a full or stalled disk transfers leadership, but only if a healthy quorum can elect its successor."""
+"""A leader ends its term only for a lasting cause, and only if a quorum can elect its successor."""
 
 from __future__ import annotations
 
@@ -7,16 +7,17 @@ import logging
 
 import pytest
 
-from pyconsul.errors import OverloadedError
+from pyconsul.errors import NotLeaderError, OverloadedError
 from pyconsul.raft.config import DemoteVoter
 from pyconsul.raft.messages import AppendRequest, ReadIndexRequest, TimeoutNow
 from pyconsul.server.config import ELECTION_TICKS
-from pyconsul.server.health import RECOVERY_TICKS, STALLED_TICKS
+from pyconsul.server.health import STALLED_TICKS
 from pyconsul.server.peer_health import CALL_SECONDS_MAX
 from pyconsul.server.replication import sick_leader
-from pyconsul.server.replication.sick_leader import FULL_FOLLOWER, FULL_LEADER, RETRY
+from pyconsul.server.replication.peers import LOSSY_TIMEOUTS
+from pyconsul.server.replication.sick_leader import FULL_FOLLOWER, FULL_LEADER, HUNG_TICKS, RETRY_SECONDS
 from tests.unit.server.replication.health_kit import Disks
-from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Replica, ReplicaSet, logged, types
+from tests.unit.server.replication.kit import SEGMENT_BYTES, TICK, Replica, ReplicaSet, address, logged, types
 
 
 def report_full(*servers: Replica, full: bool = True) -> None:
@@ -82,9 +83,9 @@ def test_the_leader_asks_again_until_a_quorum_has_space(cluster: ReplicaSet) -> 
     Disks(cluster)
     report_full(follower, leader)
     report_full(follower, full=False)
-    cluster.wait(RETRY.first_seconds - 0.25)
+    cluster.wait(RETRY_SECONDS - 0.25)
     assert successors(cluster) == []
-    cluster.wait(0.25)
+    cluster.wait(0.25 + TICK)
     assert successors(cluster) == [follower.id]
 
 
@@ -93,7 +94,7 @@ def test_a_disk_that_fills_repeatedly_causes_one_round_of_queries_per_interval(c
     disks = Disks(cluster)
     for full in (True, False, True, False):
         report_full(leader, full=full)
-    cluster.wait(2 * RETRY.first_seconds)
+    cluster.wait(2 * RETRY_SECONDS)
     assert disks.asked == [follower.id] and leader.write(b"k") == [True]
     report_full(leader)
     assert disks.asked == [follower.id] * 2
@@ -105,7 +106,7 @@ def test_a_follower_with_a_full_disk_asks_nobody_until_it_is_elected(cluster: Re
     report_full(follower)
     assert disks.asked == []
     leader.call(leader.core.transfer_leadership, follower.id)
-    cluster.wait(RETRY.first_seconds)
+    cluster.wait(RETRY_SECONDS)
     assert disks.asked == [leader.id, other.id] and leader.raft.is_leader
 
 
@@ -123,7 +124,7 @@ def test_a_leader_that_has_space_again_before_the_responses_arrive_stays(cluster
     Disks(cluster).delays[slow.id] = 0.5
     report_full(leader)
     report_full(leader, full=False)
-    cluster.wait(RETRY.first_seconds)
+    cluster.wait(RETRY_SECONDS)
     assert successors(cluster) == [] and leader.raft.is_leader
 
 
@@ -181,11 +182,11 @@ def test_a_server_that_is_out_of_service_does_not_get_the_leadership(cluster: Re
 
 
 def stall(cluster: ReplicaSet, leader: Replica, *others: Replica) -> list[object]:
-    """Holds their disks until they count as stalled. Returns the outcome of the write that waits for them."""
+    """Holds their disks until they count as hung. Returns the outcome of the write that waits for them."""
     for server in (leader, *others):
         server.disk.hold()
     outcome = leader.write(b"k")
-    cluster.tick(STALLED_TICKS + 1)
+    cluster.tick(HUNG_TICKS + 4)
     return outcome
 
 
@@ -201,29 +202,36 @@ def test_a_leader_with_a_hung_disk_transfers_leadership_and_says_why(
     assert line["id"] == successor.id and "stalled" in line["reason"]
 
 
+def test_a_leader_whose_writes_commit_stays_through_repeated_stalls(cluster: ReplicaSet) -> None:
+    leader, *_ = cluster.start()
+    Disks(cluster)
+    for _ in range(5):
+        leader.disk.hold()
+        assert leader.write(b"k") == [True]
+        cluster.tick(2 * STALLED_TICKS)
+        leader.disk.release()
+    assert successors(cluster) == []
+
+
 def test_writes_in_flight_are_committed_before_the_successor_takes_over(cluster: ReplicaSet) -> None:
     leader, successor, slower = cluster.start()
-    Disks(cluster)
     leader.disk.hold()
-    leader.write(b"k")
-    cluster.tick(STALLED_TICKS - 1)
     slower.disk.hold()
     outcome = leader.write(b"in flight")
-    cluster.until(lambda: leader.core.transferring or successors(cluster))
+    leader.call(leader.core.transfer_leadership, successor.id)
+    cluster.tick(ELECTION_TICKS - 1)
     slower.disk.release()
     assert outcome == [True] and successor.raft.is_leader
 
 
-def test_a_write_that_cannot_be_committed_does_not_prevent_a_transfer(cluster: ReplicaSet) -> None:
+def test_a_transfer_is_given_up_and_keeps_the_lease_if_no_quorum_stores_entries(cluster: ReplicaSet) -> None:
     leader, successor, hung = cluster.start()
     leader.disk.hold()
     hung.disk.hold()
     leader.write(b"k")
     leader.call(leader.core.transfer_leadership, successor.id)
-    cluster.tick(ELECTION_TICKS // 2 - 1)
-    assert successors(cluster) == []
-    cluster.tick()
-    assert successors(cluster) == [successor.id]
+    cluster.tick(ELECTION_TICKS)
+    assert successors(cluster) == [] and not leader.core.transferring and leader.raft.lease_is_valid
 
 
 @pytest.mark.parametrize("also_stalled", [1, 2])
@@ -231,54 +239,182 @@ def test_leadership_stays_if_the_disks_of_a_quorum_stall(cluster: ReplicaSet, al
     leader, *followers = cluster.start()
     Disks(cluster)
     stall(cluster, leader, *followers[:also_stalled])
-    cluster.wait(2 * RETRY.first_seconds)
+    cluster.wait(2 * RETRY_SECONDS)
     assert successors(cluster) == [] and leader.raft.lease_is_valid
 
 
-def test_disks_that_stall_a_moment_later_than_that_of_the_leader_do_not_count_as_healthy(cluster: ReplicaSet) -> None:
+def test_a_leader_with_a_hung_disk_stays_until_the_others_store_entries_promptly(cluster: ReplicaSet) -> None:
     leader, *followers = cluster.start()
-    disks = Disks(cluster)
-    for server in (leader, *followers):
-        server.disk.hold()
-    cluster.hold(lambda message: type(message) is AppendRequest)
-    leader.write(b"k")
-    cluster.tick(4)
-    cluster.release()
-    cluster.tick(STALLED_TICKS - 3)
-    assert disks.asked and list(disks.peers[leader.id].problems()) == [leader.id]
+    Disks(cluster)
+    for follower in followers:
+        follower.disk.seconds = (ELECTION_TICKS + 2) * TICK
+    assert stall(cluster, leader) == [True]
+    cluster.wait(3 * RETRY_SECONDS)
     assert successors(cluster) == []
+    for follower in followers:
+        follower.disk.seconds = 0.0
+    cluster.until(lambda: successors(cluster))
 
 
-def test_a_server_whose_disk_stalls_in_each_of_its_terms_waits_longer_each_time(
-    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    first = (STALLED_TICKS + RECOVERY_TICKS) * TICK + 2
-    monkeypatch.setattr(sick_leader, "BACKOFF", sick_leader.BACKOFF._replace(first_seconds=first))
-    slow, other, _ = cluster.start()
-    Disks(cluster)
-    times = []
-    for _ in range(3):
-        stall(cluster, slow)
-        cluster.until(lambda: not slow.raft.is_leader or cluster.tick())
-        times.append(cluster.runtime.now)
-        slow.disk.release()
-        cluster.tick(RECOVERY_TICKS + 1)
-        other.call(other.core.transfer_leadership, slow.id)
-        cluster.until(lambda: slow.raft.leads_and_caught_up)
-    assert first <= times[1] - times[0] <= first + RETRY.first_seconds
-    assert 2 * first <= times[2] - times[1] <= 2 * first + RETRY.first_seconds
-
-
-def test_a_full_disk_does_not_wait_for_the_backoff_of_a_stalled_one(cluster: ReplicaSet) -> None:
-    slow, other, _ = cluster.start()
-    Disks(cluster)
+def succeed_a_slow_leader(cluster: ReplicaSet) -> tuple[Replica, Disks]:
+    slow, successor, _ = cluster.start()
+    disks = Disks(cluster)
+    disks.keep_reports_current()
     stall(cluster, slow)
     slow.disk.release()
-    other.call(other.core.transfer_leadership, slow.id)
-    cluster.until(lambda: slow.raft.leads_and_caught_up)
-    report_full(slow)
-    cluster.wait(RETRY.first_seconds)
-    assert other.raft.is_leader
+    assert successor.raft.is_leader
+    return successor, disks
+
+
+@pytest.mark.parametrize(("backoff", "timers"), [(30, 0), (0, 30)])
+def test_the_successor_of_a_slow_leader_stays_until_the_backoff_and_its_timers_have_run_out(
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, backoff: int, timers: int
+) -> None:
+    monkeypatch.setattr(sick_leader, "BACKOFF_SECONDS", backoff)
+    successor, disks = succeed_a_slow_leader(cluster)
+    disks.timers_until = successor.process.monotonic() + timers
+    successor.disk.hold()
+    successor.write(b"k")
+    cluster.wait(29)
+    assert successor.raft.is_leader
+    cluster.until(lambda: not successor.raft.is_leader)
+
+
+def test_a_disk_that_hangs_for_minutes_does_not_wait_for_the_timer_of_a_long_session(
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sick_leader, "DEAD_DISK_TICKS", 600)
+    successor, disks = succeed_a_slow_leader(cluster)
+    disks.timers_until = successor.process.monotonic() + 86400
+    successor.disk.hold()
+    successor.write(b"k")
+    cluster.wait(29)
+    assert successor.raft.is_leader
+    cluster.until(lambda: not successor.raft.is_leader)
+
+
+def test_a_full_disk_does_not_wait_for_the_backoff(cluster: ReplicaSet) -> None:
+    successor, _ = succeed_a_slow_leader(cluster)
+    cluster.tick(2)
+    successor.fail_disk()
+    successor.write(b"k")
+    assert not successor.raft.is_leader
+
+
+def test_a_transfer_by_an_operator_starts_no_backoff(cluster: ReplicaSet) -> None:
+    first, second, _ = cluster.start()
+    Disks(cluster).keep_reports_current()
+    cluster.tick()
+    first.call(first.core.transfer_leadership, second.id)
+    cluster.until(lambda: second.raft.leads_and_caught_up)
+    stall(cluster, second)
+    assert not second.raft.is_leader
+
+
+@pytest.mark.parametrize(("behind", "successor"), [("b", "c"), ("bc", "b")])
+def test_a_full_leader_hands_over_although_followers_are_behind(cluster: ReplicaSet, behind, successor) -> None:
+    leader, *_ = cluster.start()
+    Disks(cluster)
+    cluster.hold(lambda message: type(message) is ReadIndexRequest and message.sender in behind)
+    cluster.tick(3 * ELECTION_TICKS)
+    report_full(leader)
+    assert successors(cluster) == [successor]
+
+
+def fail_a_transfer(cluster: ReplicaSet, leader: Replica) -> None:
+    cluster.hold(lambda message: type(message) is TimeoutNow)
+    leader.call(leader.core.transfer_leadership, "b")
+    assert not leader.raft.lease_is_valid
+
+
+def test_after_a_failed_transfer_a_new_term_brings_back_the_lease_and_loses_no_write(cluster: ReplicaSet) -> None:
+    leader, *_ = servers = cluster.start()
+    Disks(cluster)
+    term, outcomes = leader.core.term, []
+    for server in servers:
+        server.disk.seconds = 2 * TICK
+    fail_a_transfer(cluster, leader)
+    cluster.until(lambda: outcomes.append(leader.write(b"k")) or leader.raft.lease_is_valid)
+    cluster.release()  # the late TimeoutNow
+    cluster.tick(3 * ELECTION_TICKS)
+    assert leader.raft.lease_is_valid and leader.core.term == term + 1
+    assert {type(outcome) for [outcome] in outcomes} == {bool, NotLeaderError}
+
+
+@pytest.mark.parametrize("slow", ["a", "bc"])
+def test_the_term_that_brings_back_the_lease_waits_for_prompt_disks(cluster: ReplicaSet, slow: str) -> None:
+    leader, *_ = servers = cluster.start()
+    Disks(cluster)
+    term = leader.core.term
+    for server in servers:
+        server.disk.seconds = (ELECTION_TICKS + 2) * TICK * (server.id in slow)
+    fail_a_transfer(cluster, leader)
+    cluster.wait(5 * RETRY_SECONDS)
+    assert leader.core.term == term and not leader.raft.lease_is_valid
+    for server in servers:
+        server.disk.seconds = 0.0
+    cluster.until(lambda: leader.raft.lease_is_valid)
+
+
+def test_a_transfer_to_a_server_that_is_down_does_not_cost_the_lease(cluster: ReplicaSet) -> None:
+    leader, down, _ = cluster.start()
+    down.crash()
+    cluster.tick(ELECTION_TICKS)
+    leader.call(leader.core.transfer_leadership, down.id)
+    cluster.tick(ELECTION_TICKS)
+    assert leader.raft.lease_is_valid
+
+
+def lose_packets(server: Replica, to: str) -> None:
+    for each in to:
+        server.call(server.transport.on_lossy, address(each))
+
+
+@pytest.mark.parametrize(
+    ("ids", "lossy", "stays"),
+    [("abc", "bc", False), ("abc", "b", True), ("abcde", "bcd", False), ("abcde", "bc", True), ("ab", "b", True)],
+)
+def test_a_leader_transfers_leadership_if_each_quorum_needs_one_of_its_lossy_links(
+    cluster: ReplicaSet, ids: str, lossy: str, stays: bool
+) -> None:
+    leader, *others = cluster.start(ids)
+    Disks(cluster)
+    lose_packets(leader, lossy)
+    cluster.tick(4)
+    assert (leader.raft.is_leader, any(each.raft.is_leader for each in others)) == (stays, not stays)
+
+
+def test_a_link_that_was_lossy_long_ago_does_not_count_towards_a_transfer(cluster: ReplicaSet) -> None:
+    leader, *_ = cluster.start()
+    Disks(cluster)
+    lose_packets(leader, "b")
+    cluster.tick(LOSSY_TIMEOUTS * ELECTION_TICKS)
+    lose_packets(leader, "c")
+    cluster.tick(4)
+    assert leader.raft.is_leader
+
+
+def test_leadership_does_not_circulate_while_all_links_are_lossy(cluster: ReplicaSet) -> None:
+    first, *others = servers = cluster.start()
+    Disks(cluster)
+    term = first.core.term
+    for _ in range(20 * LOSSY_TIMEOUTS):
+        for server in servers:
+            lose_packets(server, "abc".replace(server.id, ""))
+        cluster.tick(ELECTION_TICKS)
+    assert [each.core.term for each in others if each.raft.is_leader] == [term + 1]
+
+
+def test_a_leader_with_lossy_links_accepts_writes_between_transfers_that_fail(cluster: ReplicaSet) -> None:
+    leader, *_ = cluster.start()
+    Disks(cluster)
+    cluster.hold(lambda message: type(message) is TimeoutNow)
+    transferring = 0
+    for _ in range(10 * ELECTION_TICKS):
+        lose_packets(leader, "bc")
+        cluster.tick()
+        transferring += leader.core.transferring
+    assert ELECTION_TICKS < transferring < 5 * ELECTION_TICKS
 
 
 @pytest.mark.parametrize(

@@ -113,13 +113,15 @@ async def test_with_repair_off_a_server_serves_nothing_also_after_a_restart_but_
     with pytest.raises(NoLeaderError, match="differs"):
         follower.consensus.store_in_service()
 
-    await cluster.stop(cluster.servers.index(other))
+    await cluster.stop(away := cluster.servers.index(other))
     assert await leader.consensus.write(KVSet(b"needs its vote", b""))
     number = cluster.servers.index(follower)
     await cluster.stop(number)
     follower = await cluster.start(number)
     assert follower.raft.out_of_service
-    # Only its memory was wrong. With the leader, it is a majority.
+    # Only its memory was wrong. But its own hash makes no majority with the leader's.
+    assert not verdict(await (await cluster.leader()).operators.verify(), follower).in_service
+    await cluster.start(away)
     await (await cluster.leader()).operators.verify()
     await follower.consensus.read(ReadMode.DEFAULT)
     assert value(follower) == b"right" and value(follower, b"refused") is None

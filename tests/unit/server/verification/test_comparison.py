@@ -100,7 +100,30 @@ def test_a_server_that_cannot_be_repaired_does_not_hold_up_another(hindrance) ->
     assert outcome("aaabc", s3=hindrance).repair == "s4"
 
 
-def test_a_quarantine_ends_only_with_a_majority() -> None:
-    quarantined = {"is_quarantined": True}
-    assert outcome("aa-", s0=quarantined).verification.servers[0].in_service
-    assert not outcome("aa---", s0=quarantined).verification.servers[0].in_service
+@pytest.mark.parametrize(
+    ("states", "is_released"),
+    [("a", False), ("ab", False), ("aa-", False), ("aab", False), ("aaa--", False), ("aa", True), ("aaaa-", True)],
+)
+def test_a_quarantine_ends_only_by_a_majority_of_other_voters_or_if_all_servers_agree(states, is_released) -> None:
+    found = outcome(states, s0={"is_quarantined": True})
+    assert (found.verification.servers[0].in_service, found.outvoted) == (is_released, [])
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("ab-", "ab-", ["s0", "s1"]),
+        ("aba", "ab-", ["s0", "s1"]),
+        ("ab-", "aba", []),
+        ("ab-", "a--", []),
+        ("aaaabBC", "aaaabBC", ["s5", "s6"]),
+    ],
+)
+def test_a_confirmed_difference_without_a_majority_begins_a_dispute(first, second, expected) -> None:
+    found = outcome(first, second)
+    assert [each.id for each in comparison.parties(found.verification)] == expected
+    assert (found.outvoted, found.repair) == ([], "")
+
+
+def test_a_difference_from_a_quarantined_server_begins_no_dispute() -> None:
+    assert comparison.parties(outcome("ab-", s0={"is_quarantined": True}).verification) == []

@@ -9,7 +9,7 @@ from typing import Any, get_args
 import msgspec
 import pytest
 
-from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, FORMAT_3, RELEASES
+from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, FORMAT_3, LOG_FORMAT, RELEASES
 from pyconsul.model.acl import FOLLOWS, Policy, Rule, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.state.fsm import commands as c
@@ -61,7 +61,7 @@ def test_released_formats_stay_as_they_are() -> None:
         kinds = {layout.name for layout in layouts.read("snapshots") if layout.format <= number}
         assert kinds == {f"kind {kind}" for kind, since in PARTS.items() if since <= number}, number
     numbers = [*COMMANDS.values(), *PARTS.values(), *VERBS.values(), *(max(counts) for counts in FIELDS.values())]
-    assert max(numbers) <= FORMAT == max(RELEASES)
+    assert max(numbers) <= LOG_FORMAT <= FORMAT == max(RELEASES)
 
 
 def check_counts(value: object, fields: Any, number: int) -> None:

@@ -1,0 +1,1 @@
+"""Tests on links like those between real hosts, where a message arrives packet by packet."""

@@ -1,0 +1,1 @@
+"""Strict DNS resolvers: c-ares in Node.js, and Go's own."""

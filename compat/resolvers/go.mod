@@ -1,0 +1,3 @@
+module resolvers
+
+go 1.19

@@ -1,0 +1,1 @@
+"""Conditions that all servers share: slow disks, long and thin links, crowded hosts."""

@@ -1,0 +1,128 @@
+"""Writes the files of services and checks in the background, in the order of the changes, and retries what fails."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from functools import partial
+
+from pyconsul.errors import StorageError
+from pyconsul.local.persistence import FileChanges, LocalFiles
+from pyconsul.storage.file_queue import run_in_file_queue
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+
+PATIENCE_SECONDS = 0.5
+"""Once a write has been queued for this long, most TTL updates are acknowledged without waiting for theirs."""
+STALLED_SECONDS = 10.0
+
+Write = asyncio.Task[StorageError | None]
+
+
+class FileWriter:
+    """``files`` None: nothing is written."""
+
+    def __init__(self, files: LocalFiles | None, clock: Clock, logger: logging.Logger) -> None:
+        self._files = files
+        self._clock = clock
+        self._logger = logger
+        self._running: dict[Write, tuple[float, FileChanges]] = {}
+        """Oldest first, each with the time at which it was queued."""
+        self._deferred: FileChanges = {}
+        self._failed: FileChanges = {}
+        self._error = ""
+        self._last_done = clock.monotonic()
+
+    def write(self, changes: FileChanges) -> Write | None:
+        """Queues the changes. Pass the result to ``written`` to wait for them."""
+        if self._files is None or not changes:
+            return None
+        for key in changes:
+            self._deferred.pop(key, None)
+        write = asyncio.create_task(self._apply(self._files, changes))
+        self._running[write] = self._clock.monotonic(), changes
+        write.add_done_callback(self._on_done)
+        return write
+
+    def defer(self, changes: FileChanges) -> None:
+        """For results of checks. However long the disk stalls, only the last one of each check is kept."""
+        self._deferred.update(changes if self._files is not None else {})
+        if not self._running:
+            self._write_deferred()
+
+    def patience_seconds(self, is_worse: bool) -> float:
+        """How much longer a TTL update may wait for its file.
+
+        A worse status waits unless the disk stalls: a crash would bring back the better one for a whole TTL.
+        """
+        left = STALLED_SECONDS - self._stalled_seconds() if is_worse else PATIENCE_SECONDS - self._busy_seconds()
+        return max(0.0, left)
+
+    async def wait_patiently(self, write: Write, is_worse: bool) -> None:
+        """For the write of a TTL update. Raises StorageError."""
+        await written(write, self.patience_seconds(is_worse))
+        while is_worse and not write.done() and (seconds := self.patience_seconds(is_worse)) > PATIENCE_SECONDS:
+            await written(write, seconds)  # the queue has moved
+
+    async def retry(self) -> bool:
+        """Repeats the writes that have failed. Returns whether they, and all that were queued, are done now."""
+        if self._running:
+            await asyncio.wait(list(self._running))
+        changes = dict(self._failed)
+        if changes:
+            for _, later in self._running.values():
+                changes.update(later)
+            if (write := self.write(changes | self._deferred)) is not None:
+                await asyncio.wait([write])
+        return not self._failed
+
+    async def flush(self) -> None:
+        """Waits until nothing is queued."""
+        while self._running:
+            await asyncio.wait(list(self._running))
+
+    def problem(self) -> str:
+        """What is wrong with the disk; empty if nothing is."""
+        if (seconds := self._stalled_seconds()) >= STALLED_SECONDS:
+            return f"a write to its disk has not ended for {seconds:.0f}s, so registrations wait"
+        return f"a restart may lose changes: {self._error}" if self._failed else ""
+
+    def _busy_seconds(self) -> float:
+        return next((self._clock.monotonic() - since for since, _ in self._running.values()), 0.0)
+
+    def _stalled_seconds(self) -> float:
+        return min(self._busy_seconds(), self._clock.monotonic() - self._last_done)
+
+    async def _apply(self, files: LocalFiles, changes: FileChanges) -> StorageError | None:
+        try:
+            await run_in_file_queue(partial(files.apply, changes))
+        except StorageError as error:
+            if not changes.keys() <= self._failed.keys():
+                self._logger.error("failed to save services or checks, which is retried", extra=pairs(error=error))
+            self._failed.update(changes)
+            self._error = str(error)
+            return error
+        for key in changes:
+            self._failed.pop(key, None)
+        return None
+
+    def _on_done(self, write: Write) -> None:
+        del self._running[write]
+        self._last_done = self._clock.monotonic()
+        if not write.cancelled():
+            self._write_deferred()
+
+    def _write_deferred(self) -> None:
+        """One at a time, so that registrations get their turns, and an error concerns one check."""
+        if (key := next(iter(self._deferred), None)) is not None:
+            self.write({key: self._deferred[key]})
+
+
+async def written(write: Write | None, timeout_seconds: float | None = None) -> None:
+    """Waits for a write, which goes on after the timeout, or if the caller is cancelled. Raises StorageError."""
+    if write is None:
+        return
+    if not write.done():
+        await asyncio.wait([write], timeout=timeout_seconds)
+    if write.done() and (error := write.result()) is not None:
+        raise error

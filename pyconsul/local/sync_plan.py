@@ -1,0 +1,195 @@
+"""Orders the writes of one sync, so that no state of the catalog between them is worse than the first and the last.
+
+No IO. docs/design/agent-services.md, "The order of writes".
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from pyconsul.local.catalog_diff import mark_synced, subject_of
+from pyconsul.local.state import LocalState
+from pyconsul.local.sync_status import Subject
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check, Node
+from pyconsul.state.fsm.commands import Deregister, Register
+from pyconsul.system.time_slices import in_steps
+
+CHECKS_PER_WRITE, OUTPUT_PER_WRITE = 256, 256 << 10
+WRITES_PER_PLAN_MIN, PLAN_SHARE_MIN = 16, 0.05
+_SEVERITY = {PASSING: 0, WARNING: 1}
+
+
+class SyncPlan:
+    """The commands for the changes that are marked when ``make`` runs. The state must not change during that call.
+
+    ``turns``: under a rate limit, the IDs of the services that were written since its first refusal, the latest last.
+    """
+
+    def __init__(self, state: LocalState, node: Node, turns: dict[str, None] | None = None) -> None:
+        self.commands: list[Register | Deregister] = []
+        self.writes_min = 0
+        """After so many, a new plan may let later changes overtake. Planning stays linear, and nothing starves."""
+        self._state = state
+        self._node = node
+        self._turns = turns
+        self._changed: defaultdict[str, list[Check]] = defaultdict(list)
+        """The checks to write, by service ID."""
+        self._removed: defaultdict[str, list[Deregister]] = defaultdict(list)
+        """The checks to remove, by the ID of their service in the catalog, in lower case."""
+        self._written: set[Subject] = set()
+        self._deleted: set[Subject] = set()
+        """What the catalog has accepted so far, with IDs in lower case."""
+
+    async def make(self) -> None:
+        state, commands = self._state, self.commands
+        await self._group_changes()
+        of_node = sorted(self._changed.pop("", ()), key=severity, reverse=True)
+        if state.dirty_node:  # if the catalog refuses it, the services and checks there are another agent's
+            commands.append(Register(self._node))
+        commands += [self._alone(check) for check in of_node if check.status != PASSING]
+        changed = (state.dirty_services | self._changed.keys()) - state.withheld
+        ranks = {each: self._rank(each) async for each in in_steps(sorted(changed))}
+        ranked = [*sorted(ranks, key=ranks.__getitem__), *sorted(state.removed_services)]
+        added = {state.services[each].service.lower() for each in state.dirty_services}
+        if self._turns is not None:  # registrations may take minutes, so removals wait only for a healthy one
+            synced = in_steps(state.services.keys() - changed - state.withheld)
+            added -= {state.services[each].service.lower() async for each in synced if self._rank(each)[0] == 0}
+        waits = {each: self._waits_for(added, each) async for each in in_steps(ranked)}
+        turn_of = {each: turn for turn, each in enumerate(self._turns or (), 1)}
+        ranked.sort(key=lambda each: (turn_of.get(each, 0), waits[each]))
+        async for service_id in in_steps(self._former_owners_first(ranked)):
+            commands += self._of_service(service_id)
+            if service_id in ranks and not waits[service_id]:
+                self.writes_min = len(commands)
+        commands += [self._alone(check) for check in of_node if check.status == PASSING]
+        commands += [command for rest in self._removed.values() for command in rest]
+        self.writes_min += max(WRITES_PER_PLAN_MIN, int(PLAN_SHARE_MIN * len(commands)))
+
+    def is_outdated(self, command: Register | Deregister) -> bool:
+        """Whether a later registration or deregistration contradicts the command, so that a new plan is needed."""
+        state = self._state
+        if isinstance(command, Deregister):
+            return command.service_id in state.services if command.service_id else command.check_id in state.checks
+        is_replaced = command.service is not None and state.services.get(command.service.id) != command.service
+        return is_replaced or any(check.check_id not in state.checks for check in command.checks)
+
+    def skip(self, command: Register | Deregister) -> bool:
+        """Marks a removal as done if its row was just written in other letter case, or has gone with its service."""
+        if isinstance(command, Register):
+            return False
+        kind, id_ = subject_of(command)
+        if (kind, id_.lower()) not in self._written:
+            if kind != "check" or ("service", self._listed_owner(id_).lower()) not in self._deleted:
+                return False
+            self.accepted(command)
+        mark_synced(self._state, command, self._node)
+        return True
+
+    def accepted(self, command: Register | Deregister) -> None:
+        """The catalog has applied the command."""
+        state = self._state
+        kind, id_ = subject_of(command)
+        if isinstance(command, Deregister):
+            self._deleted.add((kind, id_.lower()))
+            (state.listed_checks if kind == "check" else state.listed_names).pop(id_.lower(), None)
+            return
+        if self._turns is not None and kind != "node":
+            service_id = id_ if command.service is not None else command.checks[0].service_id
+            self._turns[service_id] = self._turns.pop(service_id, None)
+        if command.service is not None:
+            self._written.add((kind, id_.lower()))
+            state.listed_names[id_.lower()] = command.service.service
+        for check in command.checks:
+            self._written.add(("check", check.check_id.lower()))
+            state.listed_checks[check.check_id.lower()] = check
+
+    async def _group_changes(self) -> None:
+        """A row that another spelling of a removed ID still needs is written again, before the removal is due."""
+        state = self._state
+        async for service_id in in_steps(sorted(state.removed_services)):
+            state.dirty_services.update(state.service_spellings.of(service_id))
+        async for check_id in in_steps(sorted(state.removed_checks)):
+            state.dirty_checks.update(others := state.check_spellings.of(check_id))
+            owner = "" if others else self._listed_owner(check_id)
+            self._removed[owner.lower()].append(Deregister(state.node, check_id=check_id))
+            for service_id in state.service_spellings.of(owner):
+                self._changed.setdefault(service_id, [])
+        async for check_id in in_steps(sorted(state.dirty_checks)):
+            record = state.checks[check_id].record
+            self._changed[record.service_id].append(record)
+
+    def _rank(self, service_id: str) -> tuple[int, int]:
+        """Healthy instances come first. Among equals, new ones are first, and those that leave a name are last."""
+        state = self._state
+        worst = max((severity(check.record) for check in state.checks_of(service_id)), default=0)
+        name = state.listed_names.get(service_id.lower())
+        return worst, 0 if name is None else 1 if name == state.services[service_id].service else 2
+
+    def _waits_for(self, added_names: set[str], service_id: str) -> bool:
+        """Whether the order between this instance and the registrations of those services matters."""
+        state = self._state
+        if (service := state.services.get(service_id)) is not None:
+            return service_id in state.dirty_services or service.service.lower() in added_names
+        name = state.listed_names.get(service_id.lower())
+        return name is None or name.lower() in added_names or bool(state.service_spellings.of(service_id))
+
+    def _former_owners_first(self, service_ids: list[str]) -> Iterator[str]:
+        """An instance would pass when its critical check moves to another one. So it is written or removed before."""
+        state, left = self._state, set(service_ids)
+        stack = [(each, False) for each in reversed(service_ids)]
+        while stack:
+            service_id, is_due = stack.pop()
+            if is_due:
+                yield service_id
+            elif service_id in left:
+                left.remove(service_id)
+                stack.append((service_id, True))
+                for check in self._changed.get(service_id, ()):
+                    listed = state.listed_checks.get(check.check_id.lower())
+                    if listed is not None and listed.status == CRITICAL:
+                        owners = state.service_spellings.of(listed.service_id) or (listed.service_id,)
+                        stack += [(each, False) for each in owners]
+
+    def _of_service(self, service_id: str) -> Iterator[Register | Deregister]:
+        state = self._state
+        service = state.services.get(service_id)
+        if service is None:
+            yield Deregister(state.node, service_id=service_id)
+            return
+        changed = sorted(self._changed[service_id], key=severity, reverse=True)
+        together = [check for check in changed if not state.checks[check.check_id].definition.secret]
+        if together or service_id in state.dirty_services:
+            together = list({check.check_id: check for check in (*self._failing(service_id), *together)}.values())
+            yield from (Register(self._node, service, part, skip_node_update=True) for part in _parts(together))
+        yield from (self._alone(check) for check in changed if state.checks[check.check_id].definition.secret)
+        yield from self._removed.pop(service_id.lower(), ())
+
+    def _failing(self, service_id: str) -> list[Check]:
+        """For each token, the worst failing check. The service is never written without: the catalog may lack it."""
+        failing = [check for check in self._state.checks_of(service_id) if check.record.status != PASSING]
+        failing.sort(key=lambda check: (severity(check.record), check.record.check_id in self._state.dirty_checks))
+        return list({check.definition.secret: check.record for check in failing}.values())
+
+    def _alone(self, check: Check) -> Register:
+        return Register(self._node, None, [check], skip_node_update=True)
+
+    def _listed_owner(self, check_id: str) -> str:
+        listed = self._state.listed_checks.get(check_id.lower())
+        return "" if listed is None else listed.service_id
+
+
+def _parts(checks: list[Check]) -> Iterator[list[Check]]:
+    """The checks of each write. There is one even without checks."""
+    begin = size = 0
+    for end, check in enumerate(checks):
+        if end - begin == CHECKS_PER_WRITE or size >= OUTPUT_PER_WRITE:
+            yield checks[begin:end]
+            begin, size = end, 0
+        size += len(check.output)
+    yield checks[begin:]
+
+
+def severity(check: Check) -> int:
+    """0 if it passes, and the larger the worse."""
+    return _SEVERITY.get(check.status, 2)

@@ -1,0 +1,46 @@
+"""Seeds of simulated service discovery. TEST_SEED selects others. A failure names the command that repeats it."""
+
+from __future__ import annotations
+
+import os
+import random
+import subprocess
+import sys
+
+import pytest
+
+from tests.sim.agents.discovery.clients import WAYS
+from tests.sim.agents.discovery.nemesis import FAULTS, OWN_FAULTS
+from tests.sim.discovery_cluster import run_seed
+from tests.support import seeds
+
+IN_DEFAULT_RUN = "hung-disk:client"
+IN_CI = (*OWN_FAULTS, "mute:follower", "paused:follower")
+
+
+@pytest.mark.parametrize(
+    "fault", [pytest.param(each, marks=[] if each == IN_DEFAULT_RUN else [pytest.mark.slow]) for each in IN_CI]
+)
+def test_discovery_follows_the_health_of_programs_during_a_fault(fault: str) -> None:
+    counts = run_seed(seeds.first_seed() + FAULTS.index(fault), [fault]).counts
+    for what in ("blocking queries", *(f"reads: {way}" for way in WAYS)):
+        assert counts[what] > 20, what
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(0)
+def test_discovery_follows_the_health_of_programs_with_further_seeds() -> None:
+    first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
+    for seed in range(first, first + len(FAULTS)):
+        run_seed(seed)
+
+
+@pytest.mark.slow
+def test_a_seed_gives_the_same_story_of_discovery_in_each_process() -> None:
+    command = [sys.executable, "-m", "tests.sim.discovery_cluster", "0", "--faults"]
+    first, second = (
+        subprocess.run(command, env={**os.environ, "PYTHONHASHSEED": each}, capture_output=True, check=True).stdout
+        for each in "12"
+    )
+    assert first == second
+    assert b"Deregistered service" in first

@@ -1,0 +1,94 @@
+"""Reactions to slowness do no harm where all servers are slow. TEST_SEED selects other seeds."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+
+import pytest
+
+from pyconsul.raft import on_vote
+from pyconsul.raft.core import Raft
+from pyconsul.rpc.forwarding import health_poll
+from pyconsul.server import health, rpc_methods
+from pyconsul.server.leadership import autopilot
+from pyconsul.server.replication import sick_leader
+from tests.sim.agents.harm import FAILED_TRANSFER
+from tests.sim.injected_bugs import Bugs, Patch, find
+from tests.sim.slow_cluster import run_seed
+from tests.support import seeds
+from tests.support.slow_conditions import EVENTS, MIXES, RANGES, Conditions
+
+NUMBERS = range(1, len(MIXES) + 1)
+SLOWEST_SYNCS, LONGEST_LINKS, MOST_STOLEN, LONGEST_STALLS, THINNEST_LINKS = 2, 3, 4, 6, 11
+STALLS_OF_SLOW_IDLE_DISKS = 301
+BUGS = Bugs()
+
+
+def test_twelve_seeds_have_every_event_and_the_far_end_of_every_condition() -> None:
+    drawn = [Conditions.of(seeds.first_seed() + number) for number in NUMBERS]
+    assert {each.event for each in drawn} == set(EVENTS)
+    for name, (_, far) in RANGES.items():
+        assert far in [getattr(each, name) for each in drawn], name
+
+
+@pytest.mark.parametrize(
+    "number", [pytest.param(each, marks=[] if each == LONGEST_STALLS else [pytest.mark.slow]) for each in NUMBERS]
+)
+def test_slow_servers_serve_as_well_as_their_hosts_allow(number: int) -> None:
+    assert run_seed(seeds.first_seed() + number).counts["requests"] > 100
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("seed", "event"),
+    [(STALLS_OF_SLOW_IDLE_DISKS, "none"), (MOST_STOLEN, "full disk"), (LONGEST_LINKS, FAILED_TRANSFER)],
+)
+def test_a_transfer_among_slow_servers_is_neither_needless_nor_missing_nor_of_lasting_harm(
+    seed: int, event: str
+) -> None:
+    run_seed(seed, event)
+
+
+@BUGS.expecting("needless change of leader.*a dead holder kept its lock")
+def a_leader_hands_over_for_a_short_stall(patch: Patch) -> None:
+    patch.setattr(sick_leader, "HUNG_TICKS", health.STALLED_TICKS)
+
+
+@BUGS.expecting("no read or no write for")
+def late_votes_do_not_count(patch: Patch) -> None:
+    patch.setattr(on_vote, "CANDIDACY_TIMEOUTS", 2)
+
+
+@BUGS.expecting("requests failed without a cause")
+def an_agent_blames_the_server_for_its_own_link(patch: Patch) -> None:
+    patch.setattr(health_poll, "LINK_BYTES_PER_SECOND_MIN", math.inf)
+    patch.setattr(rpc_methods, "BULK_SECONDS", math.inf)  # so that polls wait behind large values
+
+
+@BUGS.expecting("have no vote")
+def a_slow_server_is_not_promoted(patch: Patch) -> None:
+    patch.setattr(health, "HEARTBEAT_TICKS", 1)  # so that crowded hosts count as starved
+    patch.setattr(autopilot, "SLOWNESS", ())
+
+
+@BUGS.expecting("LastContact")
+def a_leader_without_a_lease_stays_unconfirmed(patch: Patch) -> None:
+    patch.setattr(Raft, "is_confirmed", Raft.has_lease)
+    patch.setattr(Raft, "stand_for_next_term", lambda self: None)
+
+
+SHOWN_BY = {
+    "a_leader_hands_over_for_a_short_stall": (LONGEST_STALLS, "none"),
+    "late_votes_do_not_count": (SLOWEST_SYNCS, "restart"),
+    "an_agent_blames_the_server_for_its_own_link": (THINNEST_LINKS, "none"),
+    "a_slow_server_is_not_promoted": (MOST_STOLEN, "new server"),
+    "a_leader_without_a_lease_stays_unconfirmed": (LONGEST_LINKS, FAILED_TRANSFER),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", BUGS)
+def test_a_deliberately_harmful_reaction_is_found(name: str) -> None:
+    seed, event = SHOWN_BY[name]
+    find(BUGS[name], partial(run_seed, event=event), seed, 2 * len(MIXES))

@@ -1,0 +1,211 @@
+"""No state of the catalog between two registrations is worse than both."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+
+import pytest
+
+from pyconsul.errors import CallerError, RateLimitError
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.sync_plan import CHECKS_PER_WRITE
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Service
+from pyconsul.state.fsm.commands import Command, Deregister, Register
+from tests.support.seeds import seed
+from tests.unit.local.harness import Replicated, local, service, ttl
+
+
+class WatchedCatalog(Replicated):
+    """``seen``: the passing instances after each write, in lower case."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.seen: list[set[str]] = []
+        self.denies: Callable[[Command[bool]], bool] = lambda command: False
+
+    async def write(self, command: Command[bool]) -> bool:
+        if self.denies(command):
+            raise CallerError("Permission denied", 403)
+        await super().write(command)
+        self.seen.append(self.passing())
+        return True
+
+    def allow_one_write(self, command: Command[bool]) -> bool:
+        """For ``denies``: one until ``seen`` is cleared."""
+        if self.seen:
+            raise RateLimitError
+        return False
+
+    def passing(self) -> set[str]:
+        checks_of = self.store.catalog.checks_of_instance
+        return {id_.lower() for id_ in self.services() if all(c.status == PASSING for c in checks_of("here", id_))}
+
+
+def definitions(chance: random.Random) -> tuple[list[tuple[Service, list[CheckDefinition]]], list[CheckDefinition]]:
+    def spelled(id_: str) -> str:
+        return id_.upper() if chance.random() < 0.2 else id_
+
+    ids = [spelled(each) for each in chance.sample("abcd", chance.randint(1, 3))]
+    checks = [
+        ttl(spelled(f"{id_.lower()}-c{number}"), 1e6, id_, secret=chance.choice(["", "", "own"]))
+        for id_ in ("", *ids)
+        for number in chance.sample(range(3), chance.randint(0, 2 if id_ else 1))
+    ]
+    return [(service(id_, port=chance.randint(1, 2)), []) for id_ in ids], checks
+
+
+async def test_random_changes_neither_make_a_failing_instance_pass_nor_empty_the_service() -> None:
+    chance, catalog = random.Random(seed()), WatchedCatalog()
+    here = local(catalog)
+    for _ in range(400):
+        before, catalog.seen = catalog.passing(), []
+        if chance.random() < 0.2:
+            here = local(catalog)  # a restart
+        await here.configure(*definitions(chance))
+        for check_id in here.state.checks:
+            here.state.update_ttl(check_id, chance.choice([PASSING, PASSING, CRITICAL]), "", 0.0)
+        assert await here.sync.sync_changes() and not here.state.has_changes
+        after = catalog.passing()
+        assert all(each <= before | after and (each or not (before and after)) for each in catalog.seen)
+        assert catalog.services().keys() == here.state.services.keys()
+        assert catalog.statuses() == {id_: check.record.status for id_, check in here.state.checks.items()}
+
+
+@pytest.mark.parametrize("status", [PASSING, CRITICAL])
+async def test_a_service_keeps_its_health_while_its_check_moves_to_another_id(status: str) -> None:
+    here = local(catalog := WatchedCatalog())
+    for id_ in ("old", "new"):
+        await here.configure([(service(id_), [ttl(service_id=id_, status=status)])], [])
+        await here.sync.sync_changes()
+    assert {bool(each) for each in catalog.seen} == {status == PASSING} and catalog.statuses() == {"c": status}
+
+
+async def test_a_sync_during_a_reload_does_not_see_half_of_it() -> None:
+    here = local(catalog := Replicated())
+    for prefix in ("old", "new"):
+        catalog.written.clear()
+        reload = here.configure([(service(f"{prefix}{number}"), []) for number in range(260)], [])
+        await asyncio.gather(reload, here.sync.sync_changes())
+    assert [type(each) for each in catalog.written] == [Register] * 260 + [Deregister] * 260
+
+
+async def test_a_service_that_the_catalog_has_lost_returns_with_its_failing_check() -> None:
+    here = local(catalog := WatchedCatalog())
+    await here.register_service(service(), [ttl("failing"), ttl("recovering")])
+    catalog.apply(Deregister("here", service_id="web"))
+    await here.update_ttl("recovering", PASSING, "")
+    assert not any(catalog.seen)
+
+
+async def test_a_row_stays_while_another_spelling_needs_it() -> None:
+    here = local(catalog := WatchedCatalog())
+    for id_ in ("web", "WEB"):
+        await here.register_service(service(id_), [])
+    await here.deregister_service("WEB")
+    assert all(catalog.seen) and set(catalog.services()) == {"web"}
+
+
+@pytest.mark.access_control
+@pytest.mark.parametrize("new", ["new", "OLD"])
+async def test_a_refused_addition_delays_no_removal(new: str) -> None:
+    here = local(catalog := WatchedCatalog())
+    for id_ in ("old", new):
+        await here.configure([(service(id_), [])], [])
+        await here.sync.sync_changes()
+        catalog.denies = lambda command: isinstance(command, Register)
+    assert catalog.seen == [{"old"}, set()]
+
+
+@pytest.mark.access_control
+async def test_a_check_is_written_with_its_service_only_if_its_own_token_may() -> None:
+    async def may_write(secret: str, name: str) -> bool:
+        return (secret, name) == ("writes", "web")
+
+    here = local(catalog := WatchedCatalog())
+    here.sync.may_write = may_write
+    catalog.denies = lambda command: isinstance(command, Register) and command.service is None
+    await here.configure([(service(), [])], [ttl(each, secret=each) for each in ("reads", "writes")])
+    await here.sync.sync_changes()
+    assert set(catalog.statuses()) == {"writes"} and not any(catalog.seen)
+
+
+async def test_many_checks_need_few_writes_and_the_first_has_the_failing_one() -> None:
+    here = local(catalog := WatchedCatalog())
+    checks = [ttl(f"c{number}", status=PASSING) for number in range(CHECKS_PER_WRITE)]
+    await here.register_service(service(), [*checks, ttl("last")])
+    await here.deregister_service("web")
+    assert catalog.seen == [set()] * 3 and not here.state.has_changes
+
+
+async def test_a_planned_removal_is_dropped_if_the_service_is_back() -> None:
+    def bring_back(command: Command[bool]) -> bool:
+        here.state.add_service(service("old"), [], 0.0)
+        return False
+
+    here = local(catalog := WatchedCatalog())
+    for id_ in ("old", "new"):
+        await here.configure([(service(id_), [])], [])
+        await here.sync.sync_changes()
+        catalog.denies = bring_back
+    assert all("old" in each for each in catalog.seen) and catalog.passing() == {"old", "new"}
+
+
+async def test_a_result_and_a_deregistration_overtake_the_reload_of_another_service() -> None:
+    class BusyCatalog(WatchedCatalog):
+        async def write(self, command: Command[bool]) -> bool:
+            has_begun.set()
+            await asyncio.sleep(0)
+            return await super().write(command)
+
+    here, has_begun = local(catalog := BusyCatalog()), asyncio.Event()
+    for id_ in ("dies", "leaves"):
+        await here.register_service(Service("here", id_, "db"), [ttl(id_, service_id=id_, status=PASSING)])
+    await here.configure([(service(f"web{number}"), []) for number in range(100)], [])
+    has_begun.clear()
+    reload = asyncio.create_task(here.sync.sync_changes())
+    await has_begun.wait()
+    await asyncio.gather(reload, here.update_ttl("dies", CRITICAL, ""), here.deregister_service("leaves"))
+    assert sum(bool(each & {"dies", "leaves"}) for each in catalog.seen) < 25 and len(catalog.passing()) == 100
+
+
+async def test_under_a_rate_limit_a_flapping_check_starves_no_other_change() -> None:
+    here = local(catalog := WatchedCatalog())
+    for id_ in ("flaps", "dies", "leaves"):
+        await here.register_service(service(id_), [ttl(id_, service_id=id_, status=PASSING)])
+    catalog.denies = catalog.allow_one_write
+    await here.update_ttl("dies", CRITICAL, "")
+    await here.deregister_service("leaves")
+    await here.register_service(service("new", "db"), [])
+    for status in 2 * (WARNING, PASSING):
+        catalog.seen.clear()
+        await here.update_ttl("flaps", status, "")
+    assert catalog.passing() - {"flaps"} == {"new"}
+
+
+async def test_long_outputs_take_several_writes() -> None:
+    here = local(catalog := WatchedCatalog())
+    await here.configure([(service(), [ttl(f"c{number}") for number in range(100)])], [])
+    for check_id in here.state.checks:
+        here.state.update_ttl(check_id, PASSING, "x" * 4096, 0.0)
+    await here.sync.sync_changes()
+    assert [len(command.checks) for command in catalog.written] == [64, 36]
+
+
+async def test_under_a_rate_limit_a_removal_waits_only_for_the_first_healthy_instance() -> None:
+    here = local(catalog := WatchedCatalog())
+    await here.configure([(service("old"), [])], [])
+    await here.sync.sync_changes()
+    catalog.denies = catalog.allow_one_write
+    await here.configure([(service(id_), []) for id_ in "abc"], [])
+    for expected in ({"old"}, {"old", "a"}, {"a"}, {"a", "b"}):
+        assert not await here.sync.sync_changes() and catalog.passing() == expected
+        catalog.seen.clear()
+
+
+async def test_the_first_registration_after_a_restart_sets_tags_that_may_be_overridden() -> None:
+    catalog = Replicated()
+    for tag in ("v1", "v2"):
+        await local(catalog).register_service(Service("here", "web", "web", [tag], enable_tag_override=True), [])
+        assert catalog.services()["web"].tags == [tag]

@@ -1,0 +1,74 @@
+"""The catalog is right again soon after the loss of a server, and busy servers are left alone."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from unittest import mock
+
+import pytest
+
+from pyconsul.errors import LeaderRateLimitError, LeadershipLostError, NoLeaderError, OverloadedError, RpcError
+from pyconsul.local.anti_entropy import DOUBT_SECONDS, STAGGER_SECONDS
+from pyconsul.local.services import LocalServices
+from pyconsul.model.catalog import CRITICAL, PASSING
+from pyconsul.server.rpc_methods import error_of, failure_of, rpc_error
+from tests.unit.local.harness import Replicated, local, passing, service
+
+pytestmark = pytest.mark.virtual_time
+
+NO_REPLY = rpc_error(RpcError("connection lost", sent=True))
+NO_REPLY_TO_FOLLOWER = error_of(failure_of(NO_REPLY))
+
+
+@pytest.fixture
+def catalog() -> Replicated:
+    return Replicated()
+
+
+@pytest.fixture
+async def here(catalog: Replicated) -> AsyncIterator[LocalServices]:
+    made = local(catalog)
+    made.start()
+    await made.register_service(service(), [passing("c", "web")])
+    await asyncio.sleep(1)
+    yield made
+    await made.stop()
+
+
+@pytest.mark.parametrize("error", [NoLeaderError(), LeadershipLostError(), NO_REPLY, NO_REPLY_TO_FOLLOWER], ids=repr)
+async def test_a_result_reaches_the_catalog_soon_after_an_outage(
+    here: LocalServices, catalog: Replicated, error: Exception
+) -> None:
+    with mock.patch.object(catalog, "write", side_effect=error):
+        await here.update_ttl("c", CRITICAL, "")
+        await asyncio.sleep(10)
+    await asyncio.sleep(STAGGER_SECONDS)
+    assert catalog.statuses() == {"c": CRITICAL}
+
+
+@pytest.mark.parametrize("error", [LeaderRateLimitError(), OverloadedError("busy")], ids=repr)
+async def test_busy_servers_get_no_early_retries(here: LocalServices, catalog: Replicated, error: Exception) -> None:
+    with mock.patch.object(catalog, "write", side_effect=error) as write:
+        await here.update_ttl("c", CRITICAL, "")
+        await asyncio.sleep(10)
+    assert write.call_count <= 2
+
+
+@pytest.mark.parametrize("error", [NO_REPLY, NO_REPLY_TO_FOLLOWER], ids=repr)
+async def test_a_write_that_is_applied_after_a_newer_one_is_corrected(
+    here: LocalServices, catalog: Replicated, error: Exception
+) -> None:
+    await here.update_ttl("c", CRITICAL, "")
+    with mock.patch.object(catalog, "write", side_effect=error) as write:
+        await here.update_ttl("c", PASSING, "")
+    await here.update_ttl("c", CRITICAL, "")
+    await asyncio.sleep(DOUBT_SECONDS - 10)
+    catalog.apply(*write.call_args.args)
+    assert catalog.statuses() == {"c": PASSING}
+    await asyncio.sleep(STAGGER_SECONDS)
+    assert catalog.statuses() == {"c": CRITICAL}
+    await asyncio.sleep(15)
+    with mock.patch.object(catalog, "read") as read:
+        await asyncio.sleep(30)
+    read.assert_not_called()

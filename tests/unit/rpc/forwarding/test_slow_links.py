@@ -1,0 +1,213 @@
+"""A client agent blames no server for its own link or processor, and still leaves a silent one. Default limits."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import defaultdict
+from contextlib import suppress
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from pyconsul.errors import RpcError
+from pyconsul.formats import FORMAT
+from pyconsul.net import connection
+from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer
+from pyconsul.rpc.forwarding.readiness import CLIENT_READY, NO_REPLY, ask_server
+from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
+from pyconsul.server import rpc_methods
+from pyconsul.server.rpc_methods import SERVER_HEALTH
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.system.clock import seeded_random
+from tests.kit import cluster_host
+from tests.kit.virtual_time import block, elapsed, until, virtual_loop
+from tests.unit.rpc.forwarding.fake_server import client_of, info
+from tests.unit.rpc.forwarding.polled_server import REPORTS, PolledServer, waiting_at
+
+pytestmark = pytest.mark.virtual_time
+
+PACKET_BYTES = 4000
+THIN = 50_000
+"""Bytes per second."""
+LARGE = bytes(CHUNK_BYTES)
+
+
+class Links:
+    """Each connection has its own queue in each direction. ``round_trips``: by the server's port."""
+
+    def __init__(self, patch):
+        self.rate, self.round_trips, self.shows_queue = 1e9, defaultdict(float), True
+        self._busy_until, self._queued = defaultdict(float), defaultdict(int)
+        cluster_host.replace_host(patch)
+        patch.setattr(cluster_host._Stream, "write", lambda end, data: self._write(end, data))
+        patch.setattr(cluster_host._Stream, "get_write_buffer_size", lambda end: self._queued[end] * self.shows_queue)
+
+    def _write(self, end, data):
+        delay = max(self.round_trips[end.get_extra_info(name)[1]] for name in ("sockname", "peername")) / 2
+        self._queued[end] += len(data)
+        for begin in range(0, len(data), PACKET_BYTES):
+            packet = data[begin : begin + PACKET_BYTES]
+            self._busy_until[end] = max(self._busy_until[end], virtual_loop().time()) + len(packet) / self.rate
+            virtual_loop().call_at(self._busy_until[end] + delay, self._arrive, end, packet)
+
+    def _arrive(self, end, packet):
+        self._queued[end] -= len(packet)
+        end.peer._receive(packet)
+
+
+@pytest.fixture
+async def agent(monkeypatch):
+    """It has a blocking query at ``first``, so it polls that server. ``has_left()``: that query has moved."""
+    links, first, second = Links(monkeypatch), PolledServer("first"), PolledServer("second")
+    for server in (first, second):
+        server.port = await server.listener.start("127.0.0.1", 0)
+    rpc = client_of(*(msgspec.structs.replace(info(each.name, each.port), format=FORMAT) for each in (first, second)))
+    running = asyncio.create_task(ServerMonitor(rpc, "n", lambda: 3, seeded_random(1), logging.getLogger("test")).run())
+    await waiting_at(rpc, first, b"GET", b"/v1/kv/a?index=7")
+    yield SimpleNamespace(rpc=rpc, links=links, first=first, second=second, has_left=lambda: bool(second.waiting))
+    running.cancel()
+    with suppress(asyncio.CancelledError):
+        await running
+    rpc.pool.close()
+    for server in (first, second):
+        await server.listener.stop()
+
+
+@pytest.mark.parametrize("round_trip", [0, 0.3])
+@pytest.mark.parametrize("queue", ["visible", "hidden", "full"])
+async def test_a_poll_waits_behind_an_upload(agent, monkeypatch, queue, round_trip):
+    monkeypatch.setattr(rpc_methods, "BULK_SECONDS", math.inf)  # like many smaller writes
+    agent.links.rate, agent.links.shows_queue = THIN, queue != "hidden"
+    agent.links.round_trips.update({agent.first.port: round_trip, agent.second.port: round_trip})
+    if queue != "hidden":
+        agent.first.listener.protocols.clear()  # no second connection helps
+    if queue == "full":
+        monkeypatch.setattr(connection, "UNSENT_BYTES_MAX", PACKET_BYTES)
+    assert (await agent.rpc.request("n", b"PUT", b"/now", LARGE)).body == b"first"
+    assert elapsed() > len(LARGE) / THIN and not agent.has_left()
+
+
+async def test_a_small_write_overtakes_a_large_one_whose_connection_is_closed_afterwards(agent):
+    agent.links.rate = THIN
+    large, small = (asyncio.create_task(agent.rpc.request("n", b"PUT", b"/now", body)) for body in (LARGE, b"x"))
+    await small
+    assert elapsed() < len(LARGE) / THIN / 10 and (await large).body == b"first"
+    address = agent.rpc.servers.current.rpc_address
+    first, second = agent.rpc.pool.connections(address)
+    await until(lambda: second.closed, "the end of the idle connection", seconds=3)
+    assert agent.rpc.pool.connections(address) == [first]
+
+
+async def test_an_occasional_large_write_pays_for_a_second_connection_only_while_the_link_is_thin(agent):
+    agent.links.round_trips[agent.first.port] = 0.3
+
+    async def connections_after(body):
+        await asyncio.sleep(3 * rpc_methods.BULK_IDLE_SECONDS)
+        await agent.rpc.request("n", b"PUT", b"/now", body)
+        return len(agent.rpc.pool.connections(agent.rpc.servers.current.rpc_address))
+
+    assert [await connections_after(body) for body in (bytes(100_000), LARGE)] == [1, 1]
+    agent.links.rate = THIN
+    assert [await connections_after(LARGE) for _ in range(2)] == [1, 2]
+    agent.links.rate = 100 * THIN
+    assert [await connections_after(LARGE) for _ in range(2)] == [2, 1]
+
+
+async def test_a_large_write_excuses_late_polls_until_it_has_drained_and_ends_if_the_server_stays_silent(agent):
+    agent.links.rate, agent.first.report = THIN, None
+    with pytest.raises(RpcError, match="it does not answer"):
+        await agent.rpc.request("n", b"PUT", b"/held", LARGE)
+    assert 0 < elapsed() - len(LARGE) / THIN < 3
+
+
+async def test_large_writes_use_the_first_connection_if_servers_accept_no_further_one(agent):
+    for server in (agent.first, agent.second):
+        server.listener.protocols.clear()
+    assert (await agent.rpc.request("n", b"PUT", b"/now", LARGE)).body == b"first"
+
+
+async def test_a_poll_waits_behind_a_download(agent):
+    agent.links.rate, agent.first.pieces = THIN, [LARGE]
+    assert (await agent.rpc.request("n", b"GET", b"/pieces")).body == LARGE
+    assert not agent.has_left()
+
+
+@pytest.mark.parametrize("traffic", [(b"PUT", b"/held", bytes(20_000)), (b"GET", b"/now", b"")], ids=["out", "in"])
+async def test_neither_later_writes_nor_a_trickle_of_replies_keep_the_agent_at_a_silent_server(agent, traffic):
+    method, target, body = traffic
+    write = await waiting_at(agent.rpc, agent.first, b"PUT", b"/v1/kv/a")
+    agent.first.report = None
+    while not agent.has_left():
+        assert elapsed() < 1.65
+        agent.rpc.http("n", method, target, {}, body, len(body), lambda *result: None)
+        await asyncio.sleep(0.05)
+    await until(lambda: write, "the end of the write", seconds=1)
+    assert isinstance(write[0], RpcError)
+
+
+async def test_a_broken_connection_is_given_up_although_the_server_answers_on_a_new_one(agent):
+    agent.rpc.pool.client(agent.rpc.servers.current.rpc_address).connection._transport.peer.pause_reading()
+    with pytest.raises(RpcError, match="it does not answer"):
+        await asyncio.wait_for(agent.rpc.request("n", b"PUT", b"/now", bytes(20_000)), 15)
+
+
+async def test_data_that_the_server_has_read_does_not_excuse_a_broken_connection(agent):
+    await agent.rpc.request("n", b"PUT", b"/now", bytes(rpc_methods.LARGE_CALL_BYTES))
+    await agent.first.polled()
+    agent.rpc.pool.client(agent.rpc.servers.current.rpc_address).connection._transport.peer.pause_reading()
+    await until(agent.has_left, "the move", seconds=1.8)
+
+
+@pytest.mark.parametrize("to_other", [0, 0.3])
+async def test_a_far_server_with_a_stalled_disk_completes_its_writes(agent, to_other):
+    agent.links.round_trips.update({agent.first.port: 0.3, agent.second.port: to_other})
+    write = await waiting_at(agent.rpc, agent.first, b"PUT", b"/v1/kv/a")
+    agent.first.report = REPORTS["stalled"]
+    await asyncio.sleep(6)
+    agent.first.waiting[1][1](HttpAnswer(200, b"", False, b"true"), None)
+    await until(lambda: write, "the response")
+    assert agent.has_left() and isinstance(write[0], HttpAnswer)
+
+
+async def test_a_server_that_is_little_slower_than_the_best_one_is_not_silent(agent):
+    await agent.rpc.pool.client(f"127.0.0.1:{agent.second.port}").invoke(SERVER_HEALTH, None)
+    agent.links.round_trips.update({agent.first.port: 1.2, agent.second.port: 0.7})
+    await agent.first.polled(5)
+    assert not agent.has_left()
+
+
+async def test_a_server_that_loses_its_leader_completes_its_downloads(agent):
+    agent.links.rate, agent.first.pieces = THIN, [bytes(PACKET_BYTES)] * 60
+    download = asyncio.create_task(agent.rpc.request("n", b"GET", b"/pieces"))
+    agent.first.report = REPORTS["leaderless"]
+    assert (await download).body == b"".join(agent.first.pieces) and agent.has_left()
+
+
+async def test_a_server_with_a_stalled_disk_is_better_than_a_silent_one_but_not_than_its_like(agent):
+    agent.first.report = agent.second.report = REPORTS["stalled"]
+    await agent.second.polled()
+    assert not agent.has_left()
+    agent.first.report = None
+    await until(agent.has_left, "the move", seconds=2)
+
+
+async def test_the_time_in_which_the_agent_did_not_run_is_not_the_servers_silence(agent):
+    agent.links.round_trips[agent.first.port] = 0.1
+    for _ in range(50):
+        await asyncio.sleep(0.01)
+        block(1.5)
+    assert agent.first.polls > 3 and agent.second.polls == 0
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+async def test_readiness_waits_for_a_far_server_but_less_than_a_second_for_a_silent_one(agent, is_silent):
+    agent.links.round_trips[agent.first.port] = 0.3
+    later = virtual_loop().call_later
+    agent.first.rpc.register_for_clients(CLIENT_READY, lambda _, reply: later(0.9, send_reply, reply, ""))
+    if is_silent:
+        agent.first.report = None
+    assert await ask_server(agent.rpc, "n") == (NO_REPLY if is_silent else "")
+    assert (elapsed() < 1) == is_silent

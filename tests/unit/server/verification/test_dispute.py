@@ -1,0 +1,140 @@
+"""A difference without a majority lasts until an operator decides. Else copies of a wrong state could outvote."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from pyconsul.errors import DiskFullError
+from pyconsul.model.verification import AGREES, DIFFERS
+from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.state.archive.container import ArchiveReader, state_in
+from pyconsul.storage.quarantine import QuarantineFiles
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+from tests.unit.server.verification.harness import NO_REPAIR, corrupt, repaired, start_with_key, value
+
+pytestmark = pytest.mark.virtual_time
+
+
+def file_of(server: ConsensusServer) -> Path:
+    return server.config.data_dir / "raft" / "dispute"
+
+
+def alarms(cluster: Cluster) -> set[bool]:
+    found = [each.operators.last_verification() for each in cluster.running]
+    return {each is not None and each.status == DIFFERS for each in found}
+
+
+async def start(cluster: Cluster, number: int) -> ConsensusServer:
+    server = await cluster.start(number)
+    await until(lambda: bool(value(server) and server.raft.core.leader_id), "it has caught up")
+    return server
+
+
+async def begin_dispute(cluster: Cluster) -> tuple[ConsensusServer, ConsensusServer, ConsensusServer]:
+    """The wrong leader, the right follower, and a server that was rebuilt afterwards with the wrong state."""
+    wrong, right, away = await start_with_key(cluster)
+    await cluster.stop(number := cluster.servers.index(away))
+    corrupt(wrong)
+    await wrong.operators.verify()
+    shutil.rmtree(away.config.data_dir / "raft")
+    corrupt(copy := await start(cluster, number))
+    await asyncio.sleep(1.0)
+    return wrong, right, copy
+
+
+async def test_a_rebuilt_leader_does_not_outvote_the_right_server(cluster: Cluster) -> None:
+    wrong, right, copy = await begin_dispute(cluster)
+    await wrong.operators.transfer_leadership(copy.config.node_id)
+    found = await copy.operators.verify()
+    assert all(each.in_service and "until an operator decides" in each.detail for each in found.servers)
+    assert value(right) == b"right" and not right.raft.out_of_service
+    [saved] = await right.verifier.repair.copies()
+    with Path(saved).open("rb") as file:
+        assert b"right" in b"".join(state_in(file, ArchiveReader()))
+
+
+async def test_a_server_that_took_no_part_has_the_alarm_after_a_restart_while_all_parties_are_down(
+    cluster: Cluster,
+) -> None:
+    *_, copy = await begin_dispute(cluster)
+    number = cluster.servers.index(copy)
+    for each in range(3):
+        await cluster.stop(each)
+    await cluster.start(number)
+    assert alarms(cluster) == {True}
+
+
+@pytest.mark.parametrize("damage", [None, b"", b"\0" * 9])
+async def test_a_party_that_returns_reminds_servers_that_know_of_no_dispute(
+    cluster: Cluster, damage: bytes | None
+) -> None:
+    wrong, right, copy = await begin_dispute(cluster)
+    await cluster.stop(number := cluster.servers.index(right))
+    for each in (wrong, copy):
+        await each.verifier.dispute.end()
+    if damage is not None:
+        file_of(right).write_bytes(damage)
+    await start(cluster, number)
+    assert all(each.in_service for each in (await wrong.operators.verify()).servers)
+    assert all(file_of(each).exists() for each in cluster.running)
+
+
+async def test_only_an_operators_verification_ends_a_dispute_and_then_a_majority_repairs_again(
+    cluster: Cluster,
+) -> None:
+    wrong, right, copy = await begin_dispute(cluster)
+    for each in (wrong, copy):
+        corrupt(each, b"right")
+    before = wrong.verifier.last
+    await until(lambda: wrong.verifier.last is not before, "a periodic verification")
+    assert alarms(cluster) == {True}
+    assert (await right.operators.verify()).status == AGREES
+    assert alarms(cluster) == {False} and not any(file_of(each).exists() for each in cluster.running)
+    corrupt(copy)
+    await right.operators.verify()
+    await repaired(copy)
+
+
+async def test_a_dispute_outlasts_the_removal_of_a_party_until_that_is_pruned(cluster: Cluster) -> None:
+    wrong, right, _ = await begin_dispute(cluster)
+    await cluster.stop(cluster.servers.index(right))
+    assert (await wrong.operators.verify()).status == DIFFERS
+    await wrong.operators.remove_peer(right.config.node_id, "")
+    assert "force-leave -prune" in (await wrong.operators.verify()).servers[-1].detail
+    del cluster.gossip.known[right.config.node_name]
+    assert (await wrong.operators.verify()).status == AGREES
+
+
+async def test_a_party_keeps_its_state_and_its_alarm_under_a_leader_that_knows_no_disputes(cluster: Cluster) -> None:
+    wrong, right, _ = await begin_dispute(cluster)
+    await wrong.verifier.dispute.end()
+    with mock.patch.object(wrong.verifier.dispute, "learn"):
+        await wrong.operators.verify()
+        assert right.verifier.last.outvoted == [right.config.node_id] and not right.raft.out_of_service
+        corrupt(right)
+        assert (await right.operators.verify()).status == DIFFERS
+
+
+async def test_a_dispute_that_found_no_disk_space_is_saved_by_the_next_verification(cluster: Cluster) -> None:
+    with mock.patch.object(QuarantineFiles, "set_dispute", side_effect=DiskFullError("no space")):
+        wrong, *_ = await begin_dispute(cluster)
+    await wrong.operators.verify()
+    assert all(file_of(each).exists() for each in cluster.running)
+
+
+async def test_a_repair_replaces_nothing_once_its_donors_are_in_a_dispute(cluster: Cluster) -> None:
+    cluster.configure(raft_verification=NO_REPAIR)
+    leader, quarantined, other = await start_with_key(cluster)
+    for each in (quarantined, other):
+        corrupt(each)
+        await leader.operators.verify()
+    repair = quarantined.verifier.repair
+    repair.start()
+    await until(lambda: not repair.is_running, "the end of the repair")
+    assert "without a majority" in repair.error and repair.is_quarantined and not leader.raft.out_of_service
