@@ -132,6 +132,8 @@ def test_a_reader_behind_an_older_client_agent_is_reset_by_a_rebuild_but_not_by_
                 shutil.rmtree(server.data_dir / "raft")
                 server.command = [*rebuilt_with, "agent"]
                 server.start()
+                # Up to 0.4.0, a write can fail if it arrives before the first commit.
+                wait_for("the first commit", lambda: server.name in server.healthy_nodes())
                 for number in range(new.index):
                     server.kv_put(f"app/{number}", b"")
                 assert [first_after(each).kind for each in readers] == ["reset"] * len(readers)

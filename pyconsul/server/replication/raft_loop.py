@@ -151,8 +151,8 @@ class RaftLoop:
         """Encodes commands that are proposed in addition to that of a caller."""
         self.disk_full = False
         self._full_since = 0.0
-        self._committed_index, self._committed_since = 0, 0.0
-        """The commit index last seen, and since when writes have waited for it to advance."""
+        self._committed_index, self._committed_since = 0, math.inf
+        """The commit index last seen, and the first tick at which writes waited for it to advance."""
         self.uncommitted_seconds = 0.0
         """For how long the log has had uncommitted entries, without any of them being committed."""
         self.heard_from_leader = False
@@ -405,9 +405,12 @@ class RaftLoop:
         is_stuck = self._committed_index == core.log.commit < core.last_index
         self.uncommitted_seconds = self.uncommitted_seconds + self.tick_seconds if is_stuck else 0.0
         if not self._pending or core.log.commit != self._committed_index:
-            self._committed_index, self._committed_since = core.log.commit, now
+            self._committed_index, self._committed_since = core.log.commit, math.inf
         elif now - self._committed_since >= STALLED_SECONDS:
             self._fail_pending(LeadershipLostError(STALLED))
+            self._committed_since = math.inf
+        else:
+            self._committed_since = min(self._committed_since, now)
         self.peers.tick()
         self._snapshots.tick(now)
         self.machine.tidy()

@@ -10,14 +10,14 @@ import pytest
 
 from pyconsul.errors import ApplyError, LeadershipLostError, NotLeaderError, OverloadedError
 from pyconsul.model.catalog import Node, Service
-from pyconsul.raft.messages import NOOP, AppendReply, AppendRequest, Entry, SoftState, VoteReply
+from pyconsul.raft.messages import NOOP, AppendReply, AppendRequest, Configuration, Entry, Server, SoftState, VoteReply
 from pyconsul.raft.role import RaftRole
 from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.server.replication import cascading_deletes, raft_loop
 from pyconsul.server.replication.raft_loop import APPLY_SECONDS_MAX, FULL_DISK, FULL_DISK_UNKNOWN, STALLED
 from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.fsm.commands import Deregister, KVCas, KVLock, KVSet, Register, Txn, decode, encode
-from tests.unit.server.replication.kit import TICK, Replica, ReplicaSet, logged, types
+from tests.unit.server.replication.kit import TICK, Replica, ReplicaSet, address, logged, types
 
 
 def test_writes_of_one_batch_are_replicated_together_and_each_gets_its_result(cluster: ReplicaSet) -> None:
@@ -268,8 +268,19 @@ def test_a_write_fails_when_nothing_was_committed_for_too_long(
     leader.disk.step()
     cluster.wait(2)  # the commit is noticed at the first of these ticks
     assert (first, second) == ([True], [])
-    cluster.tick()
+    cluster.tick(2)
     assert [(type(error), str(error)) for error in second] == [(LeadershipLostError, STALLED)]
+
+
+def test_a_write_before_the_first_tick_of_a_new_cluster_waits_for_its_commit(cluster: ReplicaSet) -> None:
+    leader = cluster.add("a")
+    leader.disk.hold()
+    leader.core.bootstrap(Configuration((Server("a", address("a"), True),)))
+    leader.start()
+    outcomes = leader.write(b"k")
+    cluster.tick(3)
+    leader.disk.release()
+    assert outcomes == [True]
 
 
 def test_uncommitted_seconds_count_while_the_commit_index_stays_behind_the_log(cluster: ReplicaSet) -> None:
