@@ -28,8 +28,7 @@ from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
 from pyconsul.local.state import LocalState, maintenance_id
-from pyconsul.local.sync_plan import severity
-from pyconsul.model.catalog import CRITICAL, Node, Service
+from pyconsul.model.catalog import CRITICAL, Node, Service, severity
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.state.catalog import Catalog

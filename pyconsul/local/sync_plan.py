@@ -11,13 +11,12 @@ from collections.abc import Iterator
 from pyconsul.local.catalog_diff import mark_synced, subject_of
 from pyconsul.local.state import LocalState
 from pyconsul.local.sync_status import Subject
-from pyconsul.model.catalog import CRITICAL, PASSING, WARNING, Check, Node
+from pyconsul.model.catalog import CRITICAL, PASSING, Check, Node, severity
 from pyconsul.state.fsm.commands import Deregister, Register
 from pyconsul.system.time_slices import in_steps
 
 CHECKS_PER_WRITE, OUTPUT_PER_WRITE = 256, 256 << 10
 WRITES_PER_PLAN_MIN, PLAN_SHARE_MIN = 16, 0.05
-_SEVERITY = {PASSING: 0, WARNING: 1}
 
 
 class SyncPlan:
@@ -56,7 +55,8 @@ class SyncPlan:
             synced = in_steps(state.services.keys() - changed - state.withheld)
             added -= {state.services[each].service.lower() async for each in synced if self._rank(each)[0] == 0}
         waits = {each: self._waits_for(added, each) async for each in in_steps(ranked)}
-        turn_of = {each: turn for turn, each in enumerate(self._turns or (), 1)}
+        # A removal happens only once, so it cannot starve others.
+        turn_of = {each: turn for turn, each in enumerate(self._turns or (), 1) if each in ranks or waits.get(each)}
         ranked.sort(key=lambda each: (turn_of.get(each, 0), waits[each]))
         async for service_id in in_steps(self._former_owners_first(ranked)):
             commands += self._of_service(service_id)
@@ -188,8 +188,3 @@ def _parts(checks: list[Check]) -> Iterator[list[Check]]:
             begin, size = end, 0
         size += len(check.output)
     yield checks[begin:]
-
-
-def severity(check: Check) -> int:
-    """0 if it passes, and the larger the worse."""
-    return _SEVERITY.get(check.status, 2)

@@ -47,6 +47,7 @@ SNAPSHOT_SERVICE, LAST_SNAPSHOT = "consul-snapshot", "last-snapshot"
 """The program that takes snapshots, and the key in its ``Meta`` with the time of the last good one."""
 
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
+_SEVERITY = {PASSING: 0, WARNING: 1}
 
 
 class Node(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -216,6 +217,11 @@ class Check(msgspec.Struct, array_like=True, frozen=True, gc=False):
     definition: dict[str, Any] = {}
     create_index: int = 0
     modify_index: int = 0
+
+
+def severity(check: Check) -> int:
+    """0 if the check passes, and the larger the worse its status is."""
+    return _SEVERITY.get(check.status, 2)
 
 
 DEFINITION = (

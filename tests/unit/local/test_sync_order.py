@@ -184,6 +184,23 @@ async def test_under_a_rate_limit_a_flapping_check_starves_no_other_change() -> 
     assert catalog.passing() - {"flaps"} == {"new"}
 
 
+async def test_under_a_rate_limit_a_deregistration_does_not_wait_for_the_turns_of_flapping_checks() -> None:
+    here, ids = local(catalog := WatchedCatalog()), ("flaps1", "flaps2", "flaps3", "leaves")
+    for id_ in ids:
+        await here.register_service(Service("here", id_, id_), [ttl(id_, service_id=id_, status=PASSING)])
+    catalog.denies = catalog.allow_one_write
+    for id_ in ids:
+        await here.update_ttl(id_, WARNING, "")
+    for id_ in ids:  # each has its turn, and the flapping ones have changed again by then
+        catalog.seen.clear()
+        await here.sync.sync_changes()
+        if id_ != "leaves":
+            await here.update_ttl(id_, CRITICAL, "")
+    catalog.seen.clear()
+    await here.deregister_service("leaves")
+    assert "leaves" not in catalog.services()
+
+
 async def test_long_outputs_take_several_writes() -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(), [ttl(f"c{number}") for number in range(100)])], [])
