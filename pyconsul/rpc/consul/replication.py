@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from pyconsul.api.acl.as_json import serialize_policy, serialize_role, serialize_token
 from pyconsul.api.acl.shared import AclListQuery, AclRead
 from pyconsul.api.acl_filter import FilteredStore
+from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api
@@ -58,9 +59,19 @@ def _tokens(call: Call) -> AclListQuery:
     return AclListQuery(TOKENS, lambda acl: map(acl.token, _requested_ids(call)), _token_serializer(call))
 
 
+class _ReplicatedTokens(AclListQuery):
+    """Ignores writes of policies and roles. A secondary copies those by themselves, and this list may be very long."""
+
+    def index(self, store: Store) -> int:
+        return store.acl.index(TOKENS)
+
+    def watch(self, store: Store, wake: Wake) -> WatchHandle:
+        return store.watches.table(TOKENS, wake)
+
+
 def _tokens_of_one_kind(call: Call) -> AclListQuery:
     local, now_ns = "local" in call.query, int(call.api.clock.wall() * SECOND)
-    return AclListQuery(
+    return _ReplicatedTokens(
         TOKENS,
         lambda acl: acl.tokens.freeze(),
         _token_serializer(call),

@@ -71,8 +71,11 @@ class Watcher:
             self._blocked.cancel()
         self._blocked = None
 
+    def differs(self, now: Reply) -> bool:
+        return now.status != self.reply.status or self.read.result(now.body) != self.read.result(self.reply.body)
+
     def violations(self, write: Write, now: Reply, subject: Any) -> Iterator[str]:
-        has_changed, old, new = now[:2] != self.reply[:2], _version(self.reply), _version(now)
+        has_changed, old, new = self.differs(now), _version(self.reply), _version(now)
         if old and new:
             if has_changed and new == old:
                 yield SAME_INDEX
@@ -152,7 +155,7 @@ class Checker:
                 now, target = await watcher.fetch(), watcher.read.target
                 for violation in watcher.violations(write, now, subjects[watcher.read.subject]):
                     self.violations.setdefault((target, violation), label)
-                self.changes[target] += now[:2] != watcher.reply[:2]
+                self.changes[target] += watcher.differs(now)
                 watcher.reply = now
 
     def _subjects(self, agent: MemoryAgent) -> dict[Any, Any]:

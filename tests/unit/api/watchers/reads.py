@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -13,12 +14,21 @@ Subject = Callable[[Api], Any]
 
 
 class Read(NamedTuple):
-    """``target``: for GET, unless it has a method. SESSION, QUERY and INTENTION stand for the ID of such a record."""
+    """``target``: for GET, unless it has a method. SESSION, QUERY and INTENTION stand for the ID of such a record.
+
+    ``result``: the part of a response's body that its watchers use.
+    """
 
     target: str
     subject: Subject
     body: bytes = b""
     token: str = ""
+    result: Callable[[bytes], Any] = bytes
+
+
+def without_links(body: bytes) -> Any:
+    """A secondary datacenter has the names of policies and roles from its own copies of them."""
+    return [{**token, "Policies": None, "Roles": None} for token in json.loads(body)] if body[:1] == b"[" else body
 
 
 def reads(subject: Subject, *targets: str, **fields: Any) -> list[Read]:
@@ -118,8 +128,8 @@ ACCESS = [
            f"/replicated/policies?ids={ID}"),
     *reads(ROLE_ROWS, "/v1/acl/roles", f"/v1/acl/role/{ID}", "/v1/acl/role/name/one", f"/replicated/roles?ids={ID}"),
     *reads(TOKEN_ROWS, "/v1/acl/tokens", f"/v1/acl/tokens?policy={ID}", f"/v1/acl/token/{ID}",
-           f"/v1/acl/token/{ID}?expanded", f"/replicated/tokens?ids={ID}", "/replicated/tokens-of-one-kind",
-           f"/resolved/token/{SECRETS[ID]}"),
+           f"/v1/acl/token/{ID}?expanded", f"/replicated/tokens?ids={ID}", f"/resolved/token/{SECRETS[ID]}"),
+    *reads(tables("acl-tokens"), "/replicated/tokens-of-one-kind", result=without_links),
     *reads(TOKEN_ROWS, "/v1/acl/token/self", f"/resolved/policies?ids={ID}", f"/resolved/roles?ids={ID}",
            token=SECRETS[ID]),
     *reads(tables("acl-auth-methods"), "/v1/acl/auth-methods", "/v1/acl/auth-method/method"),
