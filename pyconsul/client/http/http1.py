@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536
 WRITE_SIZE = 16384
+STATUS_END = len("HTTP/1.1 200")
 
 BROKEN = "net/http: HTTP/1.x transport connection broken"
 HEAD_TOO_LARGE = f"net/http: server response headers exceeded {HEAD_SIZE_MAX} bytes; aborted"
@@ -62,6 +63,24 @@ class FileBody:
             self._on_progress(sent)
 
 
+def _pieces(head: bytes, body: Body) -> Iterator[bytes]:
+    """Small ones, because the timeout limits a whole ``sendall``, however steadily the peer reads."""
+    if not isinstance(body, bytes):
+        yield head
+    for data in (head + body,) if isinstance(body, bytes) else body:
+        for begin in range(0, len(data), WRITE_SIZE):
+            yield data[begin : begin + WRITE_SIZE]
+
+
+def _lacks_data(error: OSError) -> bool:
+    """Whether a read that may not block found nothing, or only TLS's own records, such as session tickets."""
+    if isinstance(error, BlockingIOError):
+        return True
+    import ssl
+
+    return isinstance(error, ssl.SSLWantReadError)
+
+
 class Connection:
     """A keep-alive connection to an agent."""
 
@@ -70,6 +89,8 @@ class Connection:
         self._socket = _connect(settings, timeout_s)
         self._rest = b""
         self._process = getpid()
+        self._is_sent = False
+        """Whether all of the latest request was written."""
         self.reusable = False
         self.hung_up = False
         """Whether the peer closed the connection before any byte of the response to the latest request."""
@@ -99,25 +120,33 @@ class Connection:
 
     def send(self, head: bytes, body: Body) -> None:
         """Raises Failure."""
-        self.reusable = self.hung_up = False
+        self.reusable = self.hung_up = self._is_sent = False
         try:
-            # An agent that rejects a large body responds and closes before it has read it all. That response is still
-            # read.
-            if isinstance(body, bytes):
-                self._write(head + body)
-            else:
-                self._write(head)
-                for piece in body:
-                    self._write(piece)
+            # An agent that rejects a large body responds, and may close, before it has read it all. That response is
+            # still read.
+            for number, piece in enumerate(_pieces(head, body)):
+                if number and self._is_refused():
+                    return
+                self._socket.sendall(piece)
+            self._is_sent = True
         except (BrokenPipeError, ConnectionResetError):
             return
         except OSError as error:
             raise Failure(self._describe("write", error), sent=True) from error
 
-    def _write(self, data: bytes) -> None:
-        """In pieces, because the timeout limits a whole ``sendall``, however steadily the peer reads."""
-        for begin in range(0, len(data), WRITE_SIZE):
-            self._socket.sendall(data[begin : begin + WRITE_SIZE])
+    def _is_refused(self) -> bool:
+        """Whether a response with status 400 or above has begun to arrive. Does not wait. Raises OSError."""
+        if len(self._rest) < STATUS_END:
+            timeout_s = self._socket.gettimeout()
+            self._socket.settimeout(0)
+            try:
+                self._rest += self._socket.recv(READ_SIZE)
+            except OSError as error:
+                if not _lacks_data(error):
+                    raise
+            finally:
+                self._socket.settimeout(timeout_s)
+        return self._rest[STATUS_END - 3 : STATUS_END] >= b"400"
 
     def head(self) -> tuple[int, dict[str, str]]:
         """Status and headers (names in lower case) of the next final response. Raises Failure."""
@@ -130,7 +159,7 @@ class Connection:
 
     def body(self, method: str, status: int, headers: dict[str, str]) -> Iterator[bytes]:
         """Yields the body as it arrives; read it to its end before the next request. Raises Failure."""
-        keep = headers.get("connection", "").lower() != "close"
+        keep = self._is_sent and headers.get("connection", "").lower() != "close"
         if method == "HEAD" or status in (204, 304):
             pass
         elif headers.get("transfer-encoding", "").lower() == "chunked":

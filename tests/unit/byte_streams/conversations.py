@@ -322,6 +322,16 @@ async def http_responses_to_the_blocking_client(link: Link, text: bytes) -> None
 
 
 @conversation
+async def early_refusal_to_the_blocking_client(link: Link, text: bytes) -> None:
+    sock, body = blocking_server(link, b"HTTP/1.1 413 Too Large\r\n" + sized(text)), bytes(20 * http1.WRITE_SIZE)
+    connection = http1.Connection(Settings(ADDRESS))
+    connection.send(PUT, body)
+    status, headers = connection.head()
+    assert (status, b"".join(connection.body("PUT", status, headers))) == (413, text)
+    assert len(sock.sent) < len(body) and not connection.reusable
+
+
+@conversation
 async def log_lines_of_monitor(link: Link, text: bytes) -> None:
     lines, output = b"%b\n%b\n" % (text, text), io.BytesIO()
     blocking_server(link, OK + chunked(lines))

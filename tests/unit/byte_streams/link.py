@@ -185,6 +185,9 @@ class BlockingSocket(io.RawIOBase):
 
     read = recv
 
+    def gettimeout(self) -> float | None:
+        return self._timeout
+
     def settimeout(self, seconds: float | None) -> None:
         self._timeout = seconds
 

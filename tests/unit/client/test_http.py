@@ -7,6 +7,7 @@ import ssl
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -244,6 +245,37 @@ def test_https_verifies_the_certificate_of_the_server(serve: Serve, tmp_path: Pa
         fetch({}, here)
     with pytest.raises(RequestError, match=r"x509: certificate is valid for server\.dc1\.consul, not other"):
         fetch({}, {**flags, "tls-server-name": "other"})
+
+
+@pytest.mark.parametrize("is_secure", [False, True])
+def test_a_body_is_not_sent_to_its_end_after_a_refusal(is_secure: bool, tmp_path: Path) -> None:
+    authority, certificate, key = _files(tmp_path, ["s"], ["127.0.0.1"])
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    size, received = 64 << 20, []
+
+    def refuse_and_drain() -> None:
+        plain, _ = listener.accept()
+        with context.wrap_socket(plain, server_side=True) if is_secure else plain as connection:
+            connection.settimeout(10)
+            _read_request(connection)
+            connection.sendall(OK)
+            connection.recv(65536)
+            connection.sendall(b"HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\n\r\nbig")
+            with suppress(OSError):
+                while piece := connection.recv(65536):
+                    received.append(len(piece))
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        (thread := threading.Thread(target=refuse_and_drain, daemon=True)).start()
+        address = f"{'https' if is_secure else 'http'}://127.0.0.1:{listener.getsockname()[1]}"
+        with Client(resolve({}, {"http-addr": address, "ca-file": str(authority)})) as client:
+            assert client.request("PUT", "/accepted", body=bytes(100_000)).body == b"ok"
+            answer = client.request("PUT", "/refused", body=bytes(size))
+            assert (answer.status, answer.body) == (413, b"big")
+            assert not client._connection.reusable
+        thread.join(10)
+    assert sum(received) < size / 2
 
 
 def test_https_to_a_server_without_tls_fails_with_a_reason() -> None:
