@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable, Hashable
 from functools import partial
 from typing import Protocol
@@ -9,6 +10,7 @@ from typing import Protocol
 import msgspec
 
 from pyconsul.acl.resolver import Prefetch
+from pyconsul.codec.quote import shortened
 from pyconsul.dns import wire
 from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, after
 from pyconsul.dns.names import NODE, QUERY, ParsedName
@@ -23,11 +25,16 @@ from pyconsul.state.query_execution import QuerySource, candidates, matching_ins
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller, reported_as
+from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 from pyconsul.system.time_slices import in_steps
 
 NO_SERVICE = Service("", "", "")
 NO_FAILOVER = Failover()
+WARNED_SERVICES_MAX = 100
+LEFT_OUT = "An instance is left out of SRV answers, because its address is neither an IP address nor a host name"
+
+log = logging.getLogger("agent.dns")
 
 OnLookup = Callable[[Reply | PyconsulError], None]
 
@@ -75,10 +82,18 @@ class Answerer:
         self._clock = clock
         self._random = random
         self._tasks = Tasks(reported_as("a DNS lookup"))
+        self._warned: set[str] = set()
 
     def zone(self, request: DnsRequest, lookups: Lookups) -> Zone:
         domain = request.domain or request.settings.domain
-        return Zone(request.settings, self._datacenter, domain, self._clock.wall(), lookups.find, request.most)
+        now = self._clock.wall()
+        return Zone(request.settings, self._datacenter, domain, now, lookups.find, request.most, self._warn_of_address)
+
+    def _warn_of_address(self, service: str, address: str) -> None:
+        """Once for each service."""
+        if service not in self._warned and len(self._warned) < WARNED_SERVICES_MAX:
+            self._warned.add(service)
+            log.warning(LEFT_OUT, extra=pairs(service=service, address=shortened(address)))
 
     def lookups(self, lookup: Lookup) -> Lookups:
         return Lookups(lookup, self._random, self._tasks)

@@ -34,6 +34,8 @@ LARGE_ANSWERS_MAX = 1000
 """Per second and address, over UDP. It limits amplification attacks with spoofed source addresses."""
 LARGE_ANSWER_BYTES = 4096
 """An answer counts once for each of these that it begins."""
+BUSY_ANSWERS = LARGE_ANSWERS_MAX * LARGE_ANSWER_BYTES // wire.MESSAGE_MAX
+"""Fewer answers in a second never reach the limit, whatever their size."""
 SEND_BUFFER_BYTES = 1024 * 1024
 """For a burst of large answers. By default, macOS sends no datagram above 9,216 bytes at all."""
 
@@ -117,25 +119,39 @@ class DnsServer(DnsListener):
 
 
 class ResponseRateLimit:
-    """Response rate limiting: counts the large answers of the current second by client address."""
+    """Response rate limiting: counts the large answers of the current second by client address.
+
+    An address that has reached the limit is busy until it slows down. Most of its answers then count only once, so that
+    a few huge ones do not leave 512 bytes for the rest.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._second = 0
         self._counts: dict[str, int] = {}
+        self._busy: set[str] = set()
 
     def size_max(self, address: str) -> int:
         """How large the next answer may be."""
         if self._counts and int(self._clock.monotonic()) != self._second:
+            self._busy = {each for each, count in self._counts.items() if count >= self._full_answers_max(each)}
             self._counts.clear()
-        if self._counts.get(address, 0) < LARGE_ANSWERS_MAX:
+        count = self._counts.get(address, 0)
+        if not count or count < self._full_answers_max(address):
             return wire.MESSAGE_MAX
+        if count < LARGE_ANSWERS_MAX:
+            return LARGE_ANSWER_BYTES
         limit_reached("dns.large_answers", LARGE_ANSWERS_MAX, f"answers to {address} are truncated for this second")
         return wire.PLAIN_MAX
 
+    def _full_answers_max(self, address: str) -> int:
+        return BUSY_ANSWERS if address in self._busy else LARGE_ANSWERS_MAX
+
     def count(self, address: str, size: int) -> None:
         if not self._counts:
-            self._second = int(self._clock.monotonic())
+            if (second := int(self._clock.monotonic())) > self._second + 1:
+                self._busy.clear()
+            self._second = second
         self._counts[address] = self._counts.get(address, 0) + math.ceil(size / LARGE_ANSWER_BYTES)
 
 
@@ -151,7 +167,7 @@ class _Datagrams(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
         def send(answer: bytes) -> None:
             if len(answer) > wire.PLAIN_MAX:
-                if len(answer) > LARGE_ANSWER_BYTES and len(answer) > self._large.size_max(addr[0]):
+                if len(answer) > LARGE_ANSWER_BYTES and self._large.size_max(addr[0]) == wire.PLAIN_MAX:
                     # The limit was reached while the question waited for a server or a recursor.
                     answer = wire.write_rcode(wire.read_question(data), wire.TRUNCATED)
                 else:

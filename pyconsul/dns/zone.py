@@ -78,6 +78,8 @@ class CatalogView(Protocol):
 class Zone:
     """The zone for one question. ``domain``: as the question spells it. ``now``: seconds since 1970. ``find``: looks a
     name up, and may raise PyconsulError. ``most``: the maximum number of answers needed.
+
+    ``on_left_out(service, address)`` is called if an SRV answer omits an instance because of its address.
     """
 
     def __init__(
@@ -88,7 +90,9 @@ class Zone:
         now: float,
         find: Callable[[names.ParsedName], LookupResult],
         most: int,
+        on_left_out: Callable[[str, str], None],
     ) -> None:
+        self._on_left_out = on_left_out
         self._settings = settings
         self._datacenter = datacenter
         self._domain = domain
@@ -246,14 +250,18 @@ class Zone:
         wan = self._translates(found)
         regular: dict[Record, Item] = {}
         odd: dict[Record, Item] = {}
+        left_out = "", ""
         for health in found.instances:
             address = _address(health, name, ANY_FAMILY if wan else (), wan)
             items = regular if wire.packed_address(address) or names.is_host_name(address.rstrip(".")) else odd
             if address.rstrip(".") and len(items) < self._most:
                 item = self._srv(health, address, found.datacenter, ttl, wan)
                 items.setdefault(item.record, item)
+                left_out = (health.service.service, address) if items is odd else left_out
                 if len(regular) == self._most:
                     break
+        if regular and odd:
+            self._on_left_out(*left_out)
         return list((regular or odd).values())
 
     def _srv(self, health: Health, address: str, datacenter: str, ttl: int, wan: bool) -> Item:

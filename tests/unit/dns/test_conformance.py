@@ -107,6 +107,15 @@ async def test_instances_that_would_fit_only_with_compressed_targets_cause_one_w
     assert caplog.text.count("Not all instances fit") == 1
 
 
+async def test_an_instance_that_is_left_out_for_its_address_causes_one_warning(agent, caplog):
+    agent.add("container", "123456789012")
+    assert len(await agent.found()) == 1 and "is left out" not in caplog.text
+    agent.add("regular", "10.0.0.7")
+    for _ in range(2):
+        assert len(await agent.found()) == 1
+    assert [record.pairs["address"] for record in caplog.records if "is left out" in record.msg] == ["123456789012"]
+
+
 @pytest.mark.parametrize(("count", "warnings"), [(300, 0), (900, 1)])
 async def test_targets_without_an_address_in_a_tcp_answer_cause_one_warning(agent, caplog, count, warnings):
     agent.add_many(count)

@@ -157,15 +157,16 @@ async def test_the_rate_limit_also_holds_for_questions_that_have_waited(server, 
     assert not answer.answer and answer.flags & wire.TRUNCATED
 
 
+class SetClock(SystemClock):
+    now = 5.5
+
+    def monotonic(self) -> float:
+        return self.now
+
+
 @pytest.mark.parametrize(("size", "allowed"), [(513, 1000), (4096, 1000), (4097, 500), (65_000, 63)])
 def test_large_answers_are_counted_by_address_second_and_size(size: int, allowed: int) -> None:
-    class Clock(SystemClock):
-        now = 5.5
-
-        def monotonic(self) -> float:
-            return self.now
-
-    clock = Clock()
+    clock = SetClock()
     large = ResponseRateLimit(clock)
     for _ in range(allowed):
         assert large.size_max("10.0.0.1") == wire.MESSAGE_MAX
@@ -174,6 +175,27 @@ def test_large_answers_are_counted_by_address_second_and_size(size: int, allowed
     assert large.size_max("10.0.0.2") == wire.MESSAGE_MAX
     clock.now = 6.0
     assert large.size_max("10.0.0.1") == wire.MESSAGE_MAX
+
+
+@pytest.mark.parametrize("size", [5000, 65_000])
+def test_an_address_that_stays_at_the_limit_gets_many_answers_of_4096_bytes_rather_than_few_larger(size: int) -> None:
+    large = ResponseRateLimit(clock := SetClock())
+
+    def one_second(questions: int) -> list[int]:
+        clock.now += 1
+        sizes = []
+        for _ in range(questions):
+            sizes.append(min(size, large.size_max("10.0.0.1")))
+            if sizes[-1] > wire.PLAIN_MAX:
+                large.count("10.0.0.1", sizes[-1])
+        return sizes
+
+    assert min(one_second(900)) == wire.PLAIN_MAX
+    for _ in range(3):
+        sizes = one_second(900)
+        assert min(sizes) == 4096 and sum(sizes) <= 4096 * LARGE_ANSWERS_MAX
+    one_second(1)
+    assert one_second(50) == 50 * [size]
 
 
 async def test_many_questions_at_once_leave_time_for_others(
