@@ -48,6 +48,8 @@ class AclTables:
         self.pins_repeated_links = True
         self._read_indexes: dict[str, tuple[list[int], int]] = {}
         """Caches ``read_index`` by table, with the indexes of the tables that it was derived from."""
+        self._without_deletes: dict[str, tuple[int, int]] = {}
+        """By table: two indexes between which no record was deleted. It is not saved."""
         self.policies: Table[str, Policy] = Table(journal, Policy, _id, name=_name)
         self.roles: Table[str, Role] = Table(journal, Role, _id, name=_name, policy=lambda role: role.policies)
         self.tokens: Table[str, Token] = Table(
@@ -128,8 +130,13 @@ class AclTables:
         index = 0
         for name, keys in ((ROLES, roles), (POLICIES, policies)):
             for record in map(self.tables[name].get, keys):
-                index = max(index, self.index(name) if record is None else record.modify_index)
+                index = max(index, self._delete_index(name) if record is None else record.modify_index)
         return index
+
+    def _delete_index(self, table: str) -> int:
+        """No record of the table was deleted after this index."""
+        after, up_to = self._without_deletes.get(table, (0, 0))
+        return after if up_to == self.index(table) else self.index(table)
 
     def expired(self, now_ns: int) -> list[Token]:
         """The expired tokens. Costs nothing while there are none."""
@@ -152,6 +159,7 @@ class AclTables:
         self._check_links(table, old)
         record = msgspec.structs.replace(record, create_index=old.create_index if old else index, modify_index=index)
         table.put(record)
+        self._without_deletes[name] = self._delete_index(name), index
         self._bump_index(index, name)
         return record
 
@@ -169,6 +177,7 @@ class AclTables:
             if table.delete(key) is not None:
                 gone.append(key)
         if gone:
+            self._without_deletes.pop(name, None)
             self._bump_index(index, name)
         if table is self.auth_methods:
             for key in gone:

@@ -83,3 +83,16 @@ def test_bootstrapping_again_needs_the_index_of_the_last_time(acl: AclTables) ->
     acl.bootstrap(7, Token("b", "t"), 5)
     assert acl.bootstrap_index == 7
     assert len(acl.tokens) == 2
+
+
+def test_a_link_to_a_deleted_policy_raises_the_index_of_token_reads_only_for_deletes(acl: AclTables) -> None:
+    acl.set(5, Policy("gone", "gone"))
+    acl.set(6, Token("a", "s", policies=["gone"]))
+    acl.delete(7, POLICIES, ["gone"])
+    acl.set(8, Policy("other", "other"))
+    acl.set(9, Policy("other", "renamed"))
+    assert acl.read_index(TOKENS) == acl.permissions_index("s") == 7
+    acl.set(10, Policy("gone", "back"))
+    acl.delete(10, POLICIES, ["gone"])
+    acl.set(11, Policy("third", "third"))
+    assert acl.read_index(TOKENS) == 10
