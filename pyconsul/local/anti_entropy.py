@@ -51,6 +51,8 @@ OUTAGE_RETRY = RetryPolicy(0.5, STAGGER_SECONDS, jitter=0.5)
 """While the catalog may be wrong because a server or the leader was lost. Servers that are only busy get ``RETRY``."""
 DOUBT_SECONDS = 60.0
 """A write without a reply may still be applied, after newer ones. For this long, full syncs look out for that."""
+PAUSE_SECONDS_PER_WRITE, PAUSE_FROM_WRITES = 0.0002, 50
+"""After a long plan has failed, the next one waits. Otherwise each change in an outage would plan all earlier ones."""
 NODE_SECONDS = 60.0
 """How long after the start the catalog may lack this node because the leader has not registered it yet. After that, it
 is taken to be hidden from the agent's token.
@@ -107,7 +109,9 @@ class AntiEntropy:
         """For ``SyncPlan``, from a refusal by a rate limit until a sync is complete."""
         self._outages = 0
         """How many syncs in a row have failed for lack of a server or of the leader."""
-        self._doubt_until = -math.inf
+        self._doubt_until = self._paused_until = -math.inf
+        self._is_postponed = False
+        """Whether a partial sync was requested before ``_paused_until``."""
         self._node_logged = False
         self._node_until = clock.monotonic() + NODE_SECONDS
 
@@ -117,6 +121,10 @@ class AntiEntropy:
             self.due_at, self._clock.monotonic() + self._random.uniform(0, STAGGER_SECONDS * self._scale_factor())
         )
         self._wake.set()
+
+    def next_deadline(self) -> float:
+        """When a full sync is due, or ``sync_changes`` has to be called again."""
+        return min(self.due_at, self._paused_until) if self._is_postponed and self._state.has_changes else self.due_at
 
     async def sync_full_if_due(self) -> bool:
         """Runs a full sync if it is due. Returns False if it is not."""
@@ -138,6 +146,10 @@ class AntiEntropy:
             await self._follow_aliases()
         self._has_later_changes = True
         async with self._syncing:
+            self._is_postponed = self._clock.monotonic() < self._paused_until
+            if self._is_postponed:
+                self._wake.set()
+                return False
             try:
                 is_done = await self._write_changes()
             except PyconsulError as error:
@@ -164,6 +176,7 @@ class AntiEntropy:
                 return False
             is_all = await self._compare(reader.store.catalog)
             self.status.compared()
+            self._paused_until = -math.inf
         if not await self.sync_changes():
             return False
         self.status.completed(in_full=True)
@@ -205,6 +218,14 @@ class AntiEntropy:
             plan = SyncPlan(self._state, self._node(), self._turns)
             await plan.make()
         self._has_later_changes = False
+        try:
+            return await self._follow_plan(plan)
+        except PyconsulError:
+            if len(plan.commands) >= PAUSE_FROM_WRITES:
+                self._paused_until = self._clock.monotonic() + len(plan.commands) * PAUSE_SECONDS_PER_WRITE
+            raise
+
+    async def _follow_plan(self, plan: SyncPlan) -> bool:
         async for number, planned in in_steps(enumerate(plan.commands)):
             if self._has_later_changes and number >= plan.writes_min:
                 return False

@@ -452,7 +452,7 @@ class LocalServices:
                 await self.catch_up()
             self._wake.clear()
             deadline = self.state.next_deadline()
-            due = min(self.sync.due_at, self._reap_at, math.inf if deadline is None else deadline)
+            due = min(self.sync.next_deadline(), self._reap_at, math.inf if deadline is None else deadline)
             pause = max(0.01, due - self._clock.monotonic())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):

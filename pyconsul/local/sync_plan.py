@@ -17,6 +17,8 @@ from pyconsul.system.time_slices import in_steps
 
 CHECKS_PER_WRITE, OUTPUT_PER_WRITE = 256, 256 << 10
 WRITES_PER_PLAN_MIN, PLAN_SHARE_MIN = 16, 0.05
+NEW_AND_HEALTHY = 0, 0
+"""The best rank of an instance."""
 
 
 class SyncPlan:
@@ -51,13 +53,15 @@ class SyncPlan:
         ranks = {each: self._rank(each) async for each in in_steps(sorted(changed))}
         ranked = [*sorted(ranks, key=ranks.__getitem__), *sorted(state.removed_services)]
         added = {state.services[each].service.lower() for each in state.dirty_services}
-        if self._turns is not None:  # registrations may take minutes, so removals wait only for a healthy one
-            synced = in_steps(state.services.keys() - changed - state.withheld)
-            added -= {state.services[each].service.lower() async for each in synced if self._rank(each)[0] == 0}
+        if self._turns is not None and added:  # registrations may take minutes, so removals wait only for a healthy one
+            async for each in in_steps(state.services.keys() - changed - state.withheld):
+                if (name := state.services[each].service.lower()) in added and self._rank(each)[0] == 0:
+                    added.remove(name)
         waits = {each: self._waits_for(added, each) async for each in in_steps(ranked)}
         # A removal happens only once, so it cannot starve others.
         turn_of = {each: turn for turn, each in enumerate(self._turns or (), 1) if each in ranks or waits.get(each)}
-        ranked.sort(key=lambda each: (turn_of.get(each, 0), waits[each]))
+        replacements = await self._replacements(ranks, waits)
+        ranked.sort(key=lambda each: (turn_of.get(each, 0), waits[each], waits[each] and each not in replacements))
         async for service_id in in_steps(self._former_owners_first(ranked)):
             commands += self._of_service(service_id)
             if service_id in ranks and not waits[service_id]:
@@ -133,6 +137,18 @@ class SyncPlan:
             return service_id in state.dirty_services or service.service.lower() in added_names
         name = state.listed_names.get(service_id.lower())
         return name is None or name.lower() in added_names or bool(state.service_spellings.of(service_id))
+
+    async def _replacements(self, ranks: dict[str, tuple[int, int]], waits: dict[str, bool]) -> set[str]:
+        """Pairs of a removed instance and a new, healthy one of its service. They need not wait for further ones."""
+        state, found = self._state, set[str]()
+        leaving: defaultdict[str, list[str]] = defaultdict(list)
+        async for each in in_steps(sorted(state.removed_services, reverse=True)):
+            if waits[each] and not state.service_spellings.of(each) and (name := state.listed_names.get(each.lower())):
+                leaving[name.lower()].append(each)
+        async for each, rank in in_steps(ranks.items() if leaving else ()):
+            if rank == NEW_AND_HEALTHY and (replaced := leaving.get(state.services[each].service.lower())):
+                found |= {each, replaced.pop()}
+        return found
 
     def _former_owners_first(self, service_ids: list[str]) -> Iterator[str]:
         """An instance would pass when its critical check moves to another one. So it is written or removed before."""

@@ -221,6 +221,18 @@ async def test_under_a_rate_limit_a_removal_waits_only_for_the_first_healthy_ins
         catalog.seen.clear()
 
 
+async def test_a_removal_waits_for_one_new_healthy_instance_and_not_for_all() -> None:
+    here = local(catalog := WatchedCatalog())
+    await here.configure([(service(id_), []) for id_ in ("stays", "leaves1", "leaves2")], [])
+    await here.sync.sync_changes()
+    catalog.seen.clear()
+    others = [(service(f"db{number}", "db"), []) for number in range(20)]
+    await here.configure([*others, (service("stays"), []), *((service(f"new{n}"), []) for n in range(20))], [])
+    await here.sync.sync_changes()
+    assert [len(each) for each in catalog.seen[:4]] == [4, 5, 4, 3]
+    assert catalog.seen[3] == {"stays", "new0", "new1"}
+
+
 async def test_the_first_registration_after_a_restart_sets_tags_that_may_be_overridden() -> None:
     catalog = Replicated()
     for tag in ("v1", "v2"):

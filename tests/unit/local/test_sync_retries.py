@@ -11,6 +11,7 @@ import pytest
 from pyconsul.errors import LeaderRateLimitError, LeadershipLostError, NoLeaderError, OverloadedError, RpcError
 from pyconsul.local.anti_entropy import DOUBT_SECONDS, STAGGER_SECONDS
 from pyconsul.local.services import LocalServices
+from pyconsul.local.sync_plan import SyncPlan
 from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.server.rpc_methods import error_of, failure_of, rpc_error
 from tests.unit.local.harness import Replicated, local, passing, service
@@ -53,6 +54,27 @@ async def test_busy_servers_get_no_early_retries(here: LocalServices, catalog: R
         await here.update_ttl("c", CRITICAL, "")
         await asyncio.sleep(10)
     assert write.call_count <= 2
+
+
+@pytest.mark.parametrize("error", [NoLeaderError(), LeaderRateLimitError()], ids=repr)
+async def test_a_long_backlog_is_not_planned_anew_for_each_change(
+    here: LocalServices, catalog: Replicated, error: Exception
+) -> None:
+    ids = [f"c{number}" for number in range(1000)]
+    await here.configure([(service(id_), [passing(id_, id_)]) for id_ in ids], [])
+    planned, make = [], SyncPlan.make
+
+    async def counted(plan: SyncPlan) -> None:
+        await make(plan)
+        planned.append(len(plan.commands))
+
+    with mock.patch.object(catalog, "write", side_effect=error), mock.patch.object(SyncPlan, "make", counted):
+        for id_ in ids:
+            await here.update_ttl(id_, CRITICAL, "")
+            await asyncio.sleep(0.001)
+    assert sum(planned) < 20 * len(ids)
+    await asyncio.sleep(0.5)
+    assert [catalog.statuses()[id_] for id_ in ids[::100]] == 10 * [CRITICAL]
 
 
 @pytest.mark.parametrize("error", [NO_REPLY, NO_REPLY_TO_FOLLOWER], ids=repr)
