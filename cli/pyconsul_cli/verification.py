@@ -69,10 +69,11 @@ def notes(result: VerificationJson) -> Iterator[str]:
         if server["Copies"]:
             # The copy is saved first, so a repair that is unfinished or has failed leaves one, too.
             what = "has saved its state for a repair" if server["Status"] == DIFFERS else "was repaired"
+            copy = "Its former state"
             if PurePath(server["Copies"][-1]).name.startswith(DISPUTE_COPY):
-                what = "has saved its state in a dispute"
+                what, copy = "has saved its state in a dispute", "The copy"
             yield (
-                f"{node} {what}. Its former state is on that host in {', '.join(server['Copies'])}. Such a file is an "
+                f"{node} {what}. {copy} is on that host in {', '.join(server['Copies'])}. Such a file is an "
                 "archive like those of snapshot save, and holds secrets: delete it once you have examined it."
             )
 
