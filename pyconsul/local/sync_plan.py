@@ -6,7 +6,7 @@ No IO. docs/design/agent-services.md, "The order of writes".
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 
 from pyconsul.local.catalog_diff import mark_synced, subject_of
 from pyconsul.local.state import LocalState
@@ -53,14 +53,10 @@ class SyncPlan:
         ranks = {each: self._rank(each) async for each in in_steps(sorted(changed))}
         ranked = [*sorted(ranks, key=ranks.__getitem__), *sorted(state.removed_services)]
         added = {state.services[each].service.lower() for each in state.dirty_services}
-        if self._turns is not None and added:  # registrations may take minutes, so removals wait only for a healthy one
-            async for each in in_steps(state.services.keys() - changed - state.withheld):
-                if (name := state.services[each].service.lower()) in added and self._rank(each)[0] == 0:
-                    added.remove(name)
+        if self._turns is not None:  # registrations may take minutes, so removals wait only for a healthy one
+            added = await self._without_healthy_instance(added, changed)
         waits = {each: self._waits_for(added, each) async for each in in_steps(ranked)}
-        # A removal happens only once, so it cannot starve others.
-        turn_of = {each: turn for turn, each in enumerate(self._turns or (), 1) if each in ranks or waits.get(each)}
-        replacements = await self._replacements(ranks, waits)
+        turn_of, replacements = await self._order_of_turns(ranks, waits), await self._replacements(ranks, waits)
         ranked.sort(key=lambda each: (turn_of.get(each, 0), waits[each], waits[each] and each not in replacements))
         async for service_id in in_steps(self._former_owners_first(ranked)):
             commands += self._of_service(service_id)
@@ -137,6 +133,25 @@ class SyncPlan:
             return service_id in state.dirty_services or service.service.lower() in added_names
         name = state.listed_names.get(service_id.lower())
         return name is None or name.lower() in added_names or bool(state.service_spellings.of(service_id))
+
+    async def _without_healthy_instance(self, names: set[str], changed: Set[str]) -> set[str]:
+        """Those of these services that have no healthy instance besides the ``changed`` ones."""
+        state, left = self._state, set(names)
+        async for each in in_steps(state.services.keys() - changed - state.withheld if left else ()):
+            if (name := state.services[each].service.lower()) in left and self._rank(each)[0] == 0:
+                left.remove(name)
+        return left
+
+    async def _order_of_turns(self, ranks: dict[str, tuple[int, int]], waits: dict[str, bool]) -> dict[str, int]:
+        """Removals come first, unless that empties their service. Each happens once, so they cannot starve others."""
+        if self._turns is None:
+            return {}
+        state, turn_of = self._state, {each: turn for turn, each in enumerate(self._turns, 1)}
+        if free := [each for each in state.removed_services if not waits[each]]:
+            healthy = {state.services[each].service.lower() for each, rank in ranks.items() if rank[0] == 0}
+            recovering = await self._without_healthy_instance(healthy, ranks.keys())
+            turn_of |= {each: 0 if state.listed_names[each.lower()].lower() in recovering else -1 for each in free}
+        return turn_of
 
     async def _replacements(self, ranks: dict[str, tuple[int, int]], waits: dict[str, bool]) -> set[str]:
         """Pairs of a removed instance and a new, healthy one of its service. They need not wait for further ones."""

@@ -201,6 +201,21 @@ async def test_under_a_rate_limit_a_deregistration_does_not_wait_for_the_turns_o
     assert "leaves" not in catalog.services()
 
 
+@pytest.mark.parametrize(("name", "expected"), [("db", {"stays"}), ("web", {"leaves", "a", "stays"})])
+async def test_under_a_rate_limit_a_removal_waits_only_for_a_result_that_keeps_its_service_alive(
+    name: str, expected: set[str]
+) -> None:
+    here = local(catalog := WatchedCatalog())
+    for id_, of in (("leaves", "web"), ("a", name), ("stays", "other")):
+        await here.register_service(service(id_, of), [ttl(id_, service_id=id_, status=PASSING)])
+    await here.update_ttl("a", CRITICAL, "")
+    catalog.denies = catalog.allow_one_write
+    await here.update_ttl("a", PASSING, "")
+    catalog.seen.clear()
+    await here.deregister_service("leaves")
+    assert catalog.passing() == expected
+
+
 async def test_long_outputs_take_several_writes() -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(), [ttl(f"c{number}") for number in range(100)])], [])
