@@ -72,6 +72,12 @@ def _pieces(head: bytes, body: Body) -> Iterator[bytes]:
             yield data[begin : begin + WRITE_SIZE]
 
 
+def _is_tls_eof(error: OSError) -> bool:
+    import ssl
+
+    return isinstance(error, ssl.SSLEOFError)
+
+
 def _lacks_data(error: OSError) -> bool:
     """Whether a read that may not block found nothing, or only TLS's own records, such as session tickets."""
     if isinstance(error, BlockingIOError):
@@ -132,6 +138,8 @@ class Connection:
         except (BrokenPipeError, ConnectionResetError):
             return
         except OSError as error:
+            if _is_tls_eof(error):  # an alert may say why
+                return
             raise Failure(self._describe("write", error), sent=True) from error
 
     def _is_refused(self) -> bool:

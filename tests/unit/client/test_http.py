@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from hypothesis import given, settings
@@ -276,6 +277,17 @@ def test_a_body_is_not_sent_to_its_end_after_a_refusal(is_secure: bool, tmp_path
             assert not client._connection.reusable
         thread.join(10)
     assert sum(received) < size / 2
+
+
+def test_a_tls_alert_is_reported_if_the_write_fails_before_it_is_read() -> None:
+    alert = ssl.SSLError(ssl.SSL_ERROR_SSL, "alert")
+    alert.reason = "TLSV13_ALERT_CERTIFICATE_REQUIRED"
+    sock = mock.Mock(**{"sendall.side_effect": ssl.SSLEOFError(ssl.SSL_ERROR_EOF, "EOF"), "recv.side_effect": alert})
+    with (
+        mock.patch("pyconsul.client.http.http1._connect", return_value=sock),
+        pytest.raises(RequestError, match="remote error: tls: certificate required"),
+    ):
+        Client(Settings("127.0.0.1:1")).request("PUT", "/v1/kv/a", body=b"value")
 
 
 def test_https_to_a_server_without_tls_fails_with_a_reason() -> None:
