@@ -34,8 +34,8 @@ LARGE_ANSWERS_MAX = 1000
 """Per second and address, over UDP. It limits amplification attacks with spoofed source addresses."""
 LARGE_ANSWER_BYTES = 4096
 """An answer counts once for each of these that it begins."""
-BUSY_ANSWERS = LARGE_ANSWERS_MAX * LARGE_ANSWER_BYTES // wire.MESSAGE_MAX
-"""Fewer answers in a second never reach the limit, whatever their size."""
+BUSY_COUNT_MAX = 64
+"""A busy address gets answers of full size until they count this much. They show whether it is still busy."""
 SEND_BUFFER_BYTES = 1024 * 1024
 """For a burst of large answers. By default, macOS sends no datagram above 9,216 bytes at all."""
 
@@ -118,41 +118,48 @@ class DnsServer(DnsListener):
             await self.serve_udp(sock)
 
 
+class _Usage:
+    """An address's large answers in one second: how many there were, what they count, and what the largest counts."""
+
+    answers = count = largest = 0
+
+
 class ResponseRateLimit:
     """Response rate limiting: counts the large answers of the current second by client address.
 
-    An address that has reached the limit is busy until it slows down. Most of its answers then count only once, so that
-    a few huge ones do not leave 512 bytes for the rest.
+    An address is busy if its answers of the previous second, at their full size, would have reached the limit. Most of
+    its answers then count only once, so that a few huge ones do not leave 512 bytes for the rest.
     """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._second = 0
-        self._counts: dict[str, int] = {}
+        self._usage: dict[str, _Usage] = {}
         self._busy: set[str] = set()
 
     def size_max(self, address: str) -> int:
         """How large the next answer may be."""
-        if self._counts and int(self._clock.monotonic()) != self._second:
-            self._busy = {each for each, count in self._counts.items() if count >= self._full_answers_max(each)}
-            self._counts.clear()
-        count = self._counts.get(address, 0)
-        if not count or count < self._full_answers_max(address):
+        if self._usage and int(self._clock.monotonic()) != self._second:
+            self._busy = {each for each, usage in self._usage.items() if self._is_busy(each, usage)}
+            self._usage.clear()
+        usage = self._usage.get(address)
+        if usage is None or usage.count < (BUSY_COUNT_MAX if address in self._busy else LARGE_ANSWERS_MAX):
             return wire.MESSAGE_MAX
-        if count < LARGE_ANSWERS_MAX:
+        if usage.count < LARGE_ANSWERS_MAX:
             return LARGE_ANSWER_BYTES
         limit_reached("dns.large_answers", LARGE_ANSWERS_MAX, f"answers to {address} are truncated for this second")
         return wire.PLAIN_MAX
 
-    def _full_answers_max(self, address: str) -> int:
-        return BUSY_ANSWERS if address in self._busy else LARGE_ANSWERS_MAX
+    def _is_busy(self, address: str, usage: _Usage) -> bool:
+        return (usage.answers * usage.largest if address in self._busy else usage.count) >= LARGE_ANSWERS_MAX
 
     def count(self, address: str, size: int) -> None:
-        if not self._counts:
+        if not self._usage:
             if (second := int(self._clock.monotonic())) > self._second + 1:
                 self._busy.clear()
             self._second = second
-        self._counts[address] = self._counts.get(address, 0) + math.ceil(size / LARGE_ANSWER_BYTES)
+        usage, count = self._usage.setdefault(address, _Usage()), math.ceil(size / LARGE_ANSWER_BYTES)
+        usage.answers, usage.count, usage.largest = usage.answers + 1, usage.count + count, max(usage.largest, count)
 
 
 class _Datagrams(asyncio.DatagramProtocol):

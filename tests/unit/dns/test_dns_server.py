@@ -194,8 +194,9 @@ def test_an_address_that_stays_at_the_limit_gets_many_answers_of_4096_bytes_rath
     for _ in range(3):
         sizes = one_second(900)
         assert min(sizes) == 4096 and sum(sizes) <= 4096 * LARGE_ANSWERS_MAX
-    one_second(1)
-    assert one_second(50) == 50 * [size]
+    modest = LARGE_ANSWERS_MAX * 4096 // size // 2
+    one_second(modest)
+    assert one_second(modest) == modest * [size]
 
 
 async def test_many_questions_at_once_leave_time_for_others(
