@@ -26,7 +26,7 @@ from pyconsul.errors import (
 from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, subject_of
 from pyconsul.local.node_owner import has_other_id, may_be_misaddressed, other_owner
 from pyconsul.local.state import LocalState
-from pyconsul.local.sync_plan import SyncPlan
+from pyconsul.local.sync_plan import SyncPlan, Turns
 from pyconsul.local.sync_status import SyncStatus
 from pyconsul.model.catalog import Check, Node
 from pyconsul.peer_errors import is_unanswered
@@ -105,7 +105,7 @@ class AntiEntropy:
         self._syncing = asyncio.Lock()
         self._has_later_changes = False
         """Whether a sync was requested since the running one has made its plan."""
-        self._turns: dict[str, None] | None = None
+        self._turns: Turns | None = None
         """For ``SyncPlan``, from a refusal by a rate limit until a sync is complete."""
         self._outages = 0
         """How many syncs in a row have failed for lack of a server or of the leader."""
@@ -155,7 +155,7 @@ class AntiEntropy:
             except PyconsulError as error:
                 self._failed("failed to sync changes", error)
                 if isinstance(error, RateLimitError | LeaderRateLimitError):
-                    self._turns = self._turns or {}
+                    self._turns = self._turns or Turns()
                 is_done = False
         if is_done:
             self._turns = None

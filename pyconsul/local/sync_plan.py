@@ -17,17 +17,24 @@ from pyconsul.system.time_slices import in_steps
 
 CHECKS_PER_WRITE, OUTPUT_PER_WRITE = 256, 256 << 10
 WRITES_PER_PLAN_MIN, PLAN_SHARE_MIN = 16, 0.05
-NEW_AND_HEALTHY = 0, 0
-"""The best rank of an instance."""
+HEALTHY_AND_RENAMED = 0, 2
+"""The rank of an instance that its former service may still need."""
+
+
+class Turns:
+    """What plans remember under a rate limit, from its first refusal."""
+
+    def __init__(self) -> None:
+        self.written: dict[str, None] = {}
+        """The IDs of the instances that were written, the latest last."""
+        self.released: set[str] = set()
+        """The IDs of removed instances whose successor was written."""
 
 
 class SyncPlan:
-    """The commands for the changes that are marked when ``make`` runs. The state must not change during that call.
+    """The commands for the changes that are marked when ``make`` runs. The state must not change during that call."""
 
-    ``turns``: under a rate limit, the IDs of the services that were written since its first refusal, the latest last.
-    """
-
-    def __init__(self, state: LocalState, node: Node, turns: dict[str, None] | None = None) -> None:
+    def __init__(self, state: LocalState, node: Node, turns: Turns | None = None) -> None:
         self.commands: list[Register | Deregister] = []
         self.writes_min = 0
         """After so many, a new plan may let later changes overtake. Planning stays linear, and nothing starves."""
@@ -38,6 +45,8 @@ class SyncPlan:
         """The checks to write, by service ID."""
         self._removed: defaultdict[str, list[Deregister]] = defaultdict(list)
         """The checks to remove, by the ID of their service in the catalog, in lower case."""
+        self._replaced: dict[str, list[str]] = {}
+        """The removed instances, by their successor."""
         self._written: set[Subject] = set()
         self._deleted: set[Subject] = set()
         """What the catalog has accepted so far, with IDs in lower case."""
@@ -56,8 +65,12 @@ class SyncPlan:
         if self._turns is not None:  # registrations may take minutes, so removals wait only for a healthy one
             added = await self._without_healthy_instance(added, changed)
         waits = {each: self._waits_for(added, each) async for each in in_steps(ranked)}
-        turn_of, replacements = await self._order_of_turns(ranks, waits), await self._replacements(ranks, waits)
-        ranked.sort(key=lambda each: (turn_of.get(each, 0), waits[each], waits[each] and each not in replacements))
+        successors = await self._find_successors(ranks)
+        for removed, successor in successors.items():
+            self._replaced.setdefault(successor, []).append(removed)
+        turn_of = self._order_of_turns(successors, waits)
+        places = {each: (turn_of.get(each, 0), it, it and each not in self._replaced) for each, it in waits.items()}
+        ranked.sort(key=lambda each: places[successors.get(each) or each])
         async for service_id in in_steps(self._former_owners_first(ranked)):
             commands += self._of_service(service_id)
             if service_id in ranks and not waits[service_id]:
@@ -96,7 +109,9 @@ class SyncPlan:
             return
         if self._turns is not None and kind != "node":
             service_id = id_ if command.service is not None else command.checks[0].service_id
-            self._turns[service_id] = self._turns.pop(service_id, None)
+            self._turns.written[service_id] = self._turns.written.pop(service_id, None)
+            self._turns.released.discard(service_id)
+            self._turns.released.update(self._replaced.get(service_id, ()))
         if command.service is not None:
             self._written.add((kind, id_.lower()))
             state.listed_names[id_.lower()] = command.service.service
@@ -142,28 +157,34 @@ class SyncPlan:
                 left.remove(name)
         return left
 
-    async def _order_of_turns(self, ranks: dict[str, tuple[int, int]], waits: dict[str, bool]) -> dict[str, int]:
-        """Removals come first, unless that empties their service. Each happens once, so they cannot starve others."""
+    async def _find_successors(self, ranks: dict[str, tuple[int, int]]) -> dict[str, str]:
+        """By removed instance: a healthy one of its service that is written before it, and is all that it waits for.
+
+        Each has its own, so the service never has fewer than before and after. If they run out, the rest get the first.
+        """
+        state, released = self._state, () if self._turns is None else self._turns.released
+        leaving: defaultdict[str, list[str]] = defaultdict(list)
+        async for each in in_steps(sorted(state.removed_services.difference(released))):
+            if not state.service_spellings.of(each) and (listed := state.listed_names.get(each.lower())):
+                leaving[listed.lower()].append(each)
+        healthy: defaultdict[str, list[str]] = defaultdict(list)
+        async for each in in_steps(sorted(ranks, key=ranks.__getitem__) if leaving else ()):
+            if ranks[each] < HEALTHY_AND_RENAMED and (name := state.services[each].service.lower()) in leaving:
+                healthy[name].append(each)
+        return {
+            removed: ids[number if number < len(ids) else 0]
+            for name, ids in healthy.items()
+            for number, removed in enumerate(leaving[name])
+        }
+
+    def _order_of_turns(self, successors: dict[str, str], waits: dict[str, bool]) -> dict[str, int]:
+        """Removals come first, with the results that they wait for. Each happens once, so they cannot starve others."""
         if self._turns is None:
             return {}
-        state, turn_of = self._state, {each: turn for turn, each in enumerate(self._turns, 1)}
-        if free := [each for each in state.removed_services if not waits[each]]:
-            healthy = {state.services[each].service.lower() for each, rank in ranks.items() if rank[0] == 0}
-            recovering = await self._without_healthy_instance(healthy, ranks.keys())
-            turn_of |= {each: 0 if state.listed_names[each.lower()].lower() in recovering else -1 for each in free}
-        return turn_of
-
-    async def _replacements(self, ranks: dict[str, tuple[int, int]], waits: dict[str, bool]) -> set[str]:
-        """Pairs of a removed instance and a new, healthy one of its service. They need not wait for further ones."""
-        state, found = self._state, set[str]()
-        leaving: defaultdict[str, list[str]] = defaultdict(list)
-        async for each in in_steps(sorted(state.removed_services, reverse=True)):
-            if waits[each] and not state.service_spellings.of(each) and (name := state.listed_names.get(each.lower())):
-                leaving[name.lower()].append(each)
-        async for each, rank in in_steps(ranks.items() if leaving else ()):
-            if rank == NEW_AND_HEALTHY and (replaced := leaving.get(state.services[each].service.lower())):
-                found |= {each, replaced.pop()}
-        return found
+        state, released = self._state, self._turns.released
+        first = [each for each in state.removed_services if each in released or not waits[each]]
+        first += [each for each in successors.values() if each not in state.dirty_services]
+        return {each: turn for turn, each in enumerate(self._turns.written, 1)} | dict.fromkeys(first, -1)
 
     def _former_owners_first(self, service_ids: list[str]) -> Iterator[str]:
         """An instance would pass when its critical check moves to another one. So it is written or removed before."""

@@ -216,6 +216,38 @@ async def test_under_a_rate_limit_a_removal_waits_only_for_a_result_that_keeps_i
     assert catalog.passing() == expected
 
 
+async def test_under_a_rate_limit_a_removal_waits_for_a_successor_that_has_had_its_turn() -> None:
+    here = local(catalog := WatchedCatalog())
+    for id_, name in (("blue", "web"), ("flaps", "db")):
+        await here.register_service(service(id_, name), [ttl(id_, service_id=id_, status=PASSING)])
+    catalog.denies = catalog.allow_one_write
+    await here.register_service(service("green"), [ttl("green", service_id="green")])
+    await here.register_service(service("more", "db"), [ttl("more", service_id="more")])
+    catalog.seen.clear()
+    await here.sync.sync_changes()
+    assert "green" in catalog.services()
+    await here.update_ttl("flaps", WARNING, "")
+    await here.update_ttl("green", PASSING, "")
+    await here.deregister_service("blue")
+    for expected in ({"blue", "green"}, {"green"}):
+        catalog.seen.clear()
+        await here.sync.sync_changes()
+        assert catalog.passing() - {"flaps"} == expected
+
+
+@pytest.mark.parametrize(("before", "after"), [(10, 10), (10, 3), (3, 10)])
+async def test_under_a_rate_limit_replaced_ids_do_not_drain_a_service(before: int, after: int) -> None:
+    here = local(catalog := WatchedCatalog())
+    await here.configure([(service(f"old{number}"), []) for number in range(before)], [])
+    await here.sync.sync_changes()
+    catalog.denies, counts = catalog.allow_one_write, []
+    await here.configure([(service(f"new{number}"), []) for number in range(after)], [])
+    while not await here.sync.sync_changes():
+        counts.append(len(catalog.passing()))
+        catalog.seen.clear()
+    assert min(counts) >= min(before, after) and len(catalog.passing()) == after
+
+
 async def test_long_outputs_take_several_writes() -> None:
     here = local(catalog := WatchedCatalog())
     await here.configure([(service(), [ttl(f"c{number}") for number in range(100)])], [])
