@@ -178,6 +178,7 @@ def test_a_client_agent_leaves_the_cluster_on_shutdown(shared_servers: Cluster) 
         agent.start()
     for agent in agents:
         wait_for("it is registered", lambda name=agent.name: name in first.catalog())  # type: ignore[misc]
+        agent.wait_for_leader()  # the server may register it before its join has ended, and it knows whom to tell
     agents[0].signal(signal.SIGTERM)
     agents[1].signal(signal.SIGINT)
     assert agents[2].request("PUT", "/v1/agent/leave", timeout_s=30).status == 200
