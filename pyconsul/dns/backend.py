@@ -16,6 +16,7 @@ from pyconsul.dns.lookups import NOTHING, Fetch, Lookup, Lookups, after
 from pyconsul.dns.names import NODE, QUERY, ParsedName
 from pyconsul.dns.search import InstanceCache, is_healthy, search
 from pyconsul.dns.settings import DnsSettings
+from pyconsul.dns.warnings import OnceWarnings
 from pyconsul.dns.zone import Reply, Zone
 from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import Health, Service
@@ -25,13 +26,11 @@ from pyconsul.state.query_execution import QuerySource, candidates, matching_ins
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.failures import error_for_caller, reported_as
-from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 from pyconsul.system.time_slices import in_steps
 
 NO_SERVICE = Service("", "", "")
 NO_FAILOVER = Failover()
-WARNED_SERVICES_MAX = 100
 LEFT_OUT = "An instance is left out of SRV answers, because its address is neither an IP address nor a host name"
 
 log = logging.getLogger("agent.dns")
@@ -82,7 +81,7 @@ class Answerer:
         self._clock = clock
         self._random = random
         self._tasks = Tasks(reported_as("a DNS lookup"))
-        self._warned: set[str] = set()
+        self._warnings = OnceWarnings(log)
 
     def zone(self, request: DnsRequest, lookups: Lookups) -> Zone:
         domain = request.domain or request.settings.domain
@@ -90,10 +89,7 @@ class Answerer:
         return Zone(request.settings, self._datacenter, domain, now, lookups.find, request.most, self._warn_of_address)
 
     def _warn_of_address(self, service: str, address: str) -> None:
-        """Once for each service."""
-        if service not in self._warned and len(self._warned) < WARNED_SERVICES_MAX:
-            self._warned.add(service)
-            log.warning(LEFT_OUT, extra=pairs(service=service, address=shortened(address)))
+        self._warnings.warn(LEFT_OUT, service, service=service, address=shortened(address))
 
     def lookups(self, lookup: Lookup) -> Lookups:
         return Lookups(lookup, self._random, self._tasks)

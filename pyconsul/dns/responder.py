@@ -19,6 +19,7 @@ from pyconsul.dns.names import in_domain, is_host_name
 from pyconsul.dns.recursors import Recursors
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.truncation import encode_reply, limits_of
+from pyconsul.dns.warnings import OnceWarnings
 from pyconsul.dns.wire import Question, RcodeError, read_question
 from pyconsul.dns.zone import Item, Reply
 from pyconsul.errors import PyconsulError, RateLimitError
@@ -33,7 +34,6 @@ REVERSE = ("in-addr.arpa", "ip6.arpa")
 EXTERNAL_NAMES_MAX = 16
 """External names that are resolved for one answer, at most."""
 
-WARNED_NAMES_MAX = 100
 MISSING_INSTANCES = (
     "Not all instances fit into an SRV answer. If the client needs all, raise its EDNS size "
     "(HAProxy: accepted_payload_size)"
@@ -64,7 +64,7 @@ class Responder:
         """Answers about nodes, keyed by the question without its ID."""
         self._recursors = Recursors(random)
         self._logger = logger
-        self._warned: set[tuple[str, str]] = set()
+        self._warnings = OnceWarnings(logger)
         self._tasks = Tasks(lambda error: logger.error("a DNS question failed", exc_info=error))
 
     async def stop(self) -> None:
@@ -151,17 +151,12 @@ class Responder:
 
     def _warn_of_missing_instances(self, name: str, reply: Reply, size: int) -> None:
         """Once for each name. They may have fitted with 0.4.0's compressed targets, and a load balancer drops them."""
-        if self._may_warn(MISSING_INSTANCES, name) and all(is_host_name(item.record.target) for item in reply.items):
-            self._warned.add((MISSING_INSTANCES, name))
-            self._logger.warning(MISSING_INSTANCES, extra=pairs(name=name, bytes=size))
+        is_due = self._warnings.is_due(MISSING_INSTANCES, name)
+        if is_due and all(is_host_name(item.record.target) for item in reply.items):
+            self._warnings.warn(MISSING_INSTANCES, name, name=name, bytes=size)
 
     def _warn_of_missing_addresses(self, name: str) -> None:
-        if self._may_warn(MISSING_ADDRESSES, name):
-            self._warned.add((MISSING_ADDRESSES, name))
-            self._logger.warning(MISSING_ADDRESSES, extra=pairs(name=name))
-
-    def _may_warn(self, text: str, name: str) -> bool:
-        return (text, name) not in self._warned and len(self._warned) < WARNED_NAMES_MAX
+        self._warnings.warn(MISSING_ADDRESSES, name, name=name)
 
     def _start(self, work: Coroutine[Any, Any, None], question: Question, send: Send) -> None:
         """Runs ``work``, which sends the answer. If it raises, the answer is SERVFAIL, and ``_tasks`` logs why."""
