@@ -17,7 +17,7 @@ from tests.support import netns
 
 DO = """
 import json, sys
-from pyconsul_cli.docker_network.wireguard import Wireguard
+from pyconsul.docker_network.wireguard import Wireguard
 name, address, *given = sys.argv[1:]
 print(getattr(Wireguard(address), name)(*map(json.loads, given)))
 """

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from compat import downloads
-from pyconsul_cli.docker_network.installation import SERVICE, UNIT, changes_to_install
+from pyconsul.docker_network.installation import SERVICE, UNIT, changes_to_install
 from tests.kit.processes import wait_for, wait_for_log
 from tests.support import netns
 from tests.support.packages import built

@@ -20,18 +20,18 @@ import dns.rrset
 import pytest
 
 from pyconsul.client.http.settings import Settings
+from pyconsul.docker_network.daemon import Daemon, Options
+from pyconsul.docker_network.data_plane import DataPlane
+from pyconsul.docker_network.dns_probe import Sandbox, find_dns_problems
+from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.docker_network.links import LinkError
+from pyconsul.docker_network.name_server import ADDRESS
+from pyconsul.docker_network.name_servers import NameServers
+from pyconsul.docker_network.overlay.records import HOSTS_VNI
+from pyconsul.docker_network.overlay.view import View
+from pyconsul.docker_network.segments import Segments
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.testing.memory_server import server
-from pyconsul_cli.docker_network.daemon import Daemon, Options
-from pyconsul_cli.docker_network.data_plane import DataPlane
-from pyconsul_cli.docker_network.dns_probe import Sandbox, find_dns_problems
-from pyconsul_cli.docker_network.host_resolver import HostResolver
-from pyconsul_cli.docker_network.links import LinkError
-from pyconsul_cli.docker_network.name_server import ADDRESS
-from pyconsul_cli.docker_network.name_servers import NameServers
-from pyconsul_cli.docker_network.overlay.records import HOSTS_VNI
-from pyconsul_cli.docker_network.overlay.view import View
-from pyconsul_cli.docker_network.segments import Segments
 from tests.kit.processes import wait_for
 from tests.support import netns
 from tests.support.paths import ROOT

@@ -14,14 +14,14 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from pyconsul.docker.damage import RepairWrite
+from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.changes import subnet6 as choose_subnet6
+from pyconsul.docker_network.overlay.controller import Controller, EngineError, LocalNetwork
+from pyconsul.docker_network.overlay.records import Network
+from pyconsul.docker_network.overlay.view import HOSTS, View
 from pyconsul.errors import PyconsulError, RetryError
 from pyconsul.model.kv import KVEntry
 from pyconsul.system.clock import Random, seeded_random
-from pyconsul_cli.docker_network.overlay.changes import Container
-from pyconsul_cli.docker_network.overlay.changes import subnet6 as choose_subnet6
-from pyconsul_cli.docker_network.overlay.controller import Controller, EngineError, LocalNetwork
-from pyconsul_cli.docker_network.overlay.records import Network
-from pyconsul_cli.docker_network.overlay.view import HOSTS, View
 
 T = TypeVar("T")
 POOL = IPv4Network("10.77.0.0/16")

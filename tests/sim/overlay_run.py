@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import combinations
 
+from pyconsul.docker_network.overlay.changes import forget_host
 from pyconsul.model.kv import KVEntry
-from pyconsul_cli.docker_network.overlay.changes import forget_host
 from tests.sim.overlay_cluster import NAMES, Host, Runtime
 from tests.sim.runtime import Violation
 

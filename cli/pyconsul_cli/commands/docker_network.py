@@ -11,13 +11,16 @@ from pyconsul_cli.extras import needing_extra
 
 def run(context: Context) -> int:
     import asyncio
+    import logging
     from ipaddress import IPv4Network
     from pathlib import Path
 
     from pyconsul.errors import PyconsulError
+    from pyconsul.system.lazy_import import preload
+    from pyconsul_cli.lazy_modules import OF_DAEMONS
 
     with needing_extra():
-        from pyconsul_cli.docker_network.daemon import Daemon, Options
+        from pyconsul.docker_network.daemon import Daemon, Options
 
     context.no_arguments()
     if os.geteuid() != 0:
@@ -41,6 +44,7 @@ def run(context: Context) -> int:
         await Daemon(options).run()
 
     _log_to_stderr(flags.string("log-level"))
+    preload(OF_DAEMONS, logging.getLogger("docker-network"))
     try:
         asyncio.run(serve())
     except PyconsulError as error:

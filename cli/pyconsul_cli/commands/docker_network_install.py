@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from pathlib import Path
     from subprocess import CompletedProcess
 
-    from pyconsul_cli.docker_network.installation import FileChange
-    from pyconsul_cli.docker_network.overlay.controller import LocalNetwork
+    from pyconsul.docker_network.installation import FileChange
+    from pyconsul.docker_network.overlay.controller import LocalNetwork
 
     _Undo = tuple[list[list[str]], list[list[str]]]
 
@@ -28,9 +28,9 @@ def install(context: Context) -> int:
     from pyconsul.errors import ConfigError
 
     with needing_extra():  # fail now if the plugin's dependencies are missing
-        import pyconsul_cli.docker_network.daemon  # noqa: F401
-    from pyconsul_cli.docker_network.host_resolver import resolver_for_containers
-    from pyconsul_cli.docker_network.installation import SERVICE, changes_to_install
+        import pyconsul.docker_network.daemon  # noqa: F401
+    from pyconsul.docker_network.host_resolver import resolver_for_containers
+    from pyconsul.docker_network.installation import SERVICE, changes_to_install
 
     context.no_arguments()
     given = sorted(context.flags.given - {flag.name for flag in _COMMON})
@@ -118,9 +118,9 @@ def uninstall(context: Context) -> int:
     import asyncio
     from pathlib import Path
 
+    from pyconsul.docker_network.engine import shared_networks
+    from pyconsul.docker_network.installation import SERVICE, changes_to_uninstall
     from pyconsul.errors import PyconsulError
-    from pyconsul_cli.docker_network.engine import shared_networks
-    from pyconsul_cli.docker_network.installation import SERVICE, changes_to_uninstall
 
     context.no_arguments()
     flags = context.flags
@@ -147,7 +147,7 @@ def _leave(context: Context, engine: str, socket: Path, data_dir: Path) -> None:
     import asyncio
 
     try:
-        from pyconsul_cli.docker_network.cleanup import clean_up_host
+        from pyconsul.docker_network.cleanup import clean_up_host
     except ModuleNotFoundError as error:
         context.err(f"Missing: {error.name}. If there were shared networks, restart this host to be rid of them")
         return

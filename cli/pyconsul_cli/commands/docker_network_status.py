@@ -12,14 +12,14 @@ from pyconsul_cli.extras import needing_extra
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
-    from pyconsul_cli.docker_network.overlay.view import View
+    from pyconsul.docker_network.overlay.view import View
 
 PROBLEMS = 2
 SOCKETS = tuple(flag for flag in FLAGS if flag.name in ("engine", "socket"))
 
 
 def status(context: Context) -> int:
-    from pyconsul_cli.docker_network.overlay.health import find_problems
+    from pyconsul.docker_network.overlay.health import find_problems
 
     context.no_arguments()
     view = _read(context.client())
@@ -45,7 +45,7 @@ def _local_problems(context: Context) -> list[str]:
     import socket
     from pathlib import Path
 
-    from pyconsul_cli.docker_network.installation import DAEMON, SERVICE, is_dns_configured
+    from pyconsul.docker_network.installation import DAEMON, SERVICE, is_dns_configured
 
     problems = []
     with socket.socket(socket.AF_UNIX) as plugin:
@@ -66,11 +66,11 @@ def _local_problems(context: Context) -> list[str]:
 def _dns_problems(context: Context) -> list[str]:
     import asyncio
 
+    from pyconsul.docker_network.overlay.controller import EngineUnreachableError
     from pyconsul.errors import PyconsulError
-    from pyconsul_cli.docker_network.overlay.controller import EngineUnreachableError
 
     with needing_extra():
-        from pyconsul_cli.docker_network.dns_probe import find_dns_problems, list_sandboxes
+        from pyconsul.docker_network.dns_probe import find_dns_problems, list_sandboxes
     try:
         return find_dns_problems(*asyncio.run(list_sandboxes(context.flags.string("engine"))))
     except EngineUnreachableError:
@@ -82,7 +82,7 @@ def _dns_problems(context: Context) -> list[str]:
 def forget(context: Context) -> int:
     from msgspec import json
 
-    from pyconsul_cli.docker_network.overlay.changes import Refused, forget_host
+    from pyconsul.docker_network.overlay.changes import Refused, forget_host
 
     if len(context.args) != 1:
         raise CommandError("This command takes one argument: the name of a host", with_help=True)
@@ -104,8 +104,8 @@ def forget(context: Context) -> int:
 
 def _read(client: Client) -> View:
     from pyconsul.docker.scan import decode_entries
+    from pyconsul.docker_network.overlay.view import PREFIX, View
     from pyconsul.errors import DecodeError
-    from pyconsul_cli.docker_network.overlay.view import PREFIX, View
 
     response = read_keys(client, PREFIX, [("recurse", "")])
     try:

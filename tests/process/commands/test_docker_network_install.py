@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul.docker_network import installation
+from pyconsul.docker_network.installation import changes_to_install
 from pyconsul_cli.commands import docker_network_install
-from pyconsul_cli.docker_network import installation
-from pyconsul_cli.docker_network.installation import changes_to_install
 from tests.unit.cli.canned_agent import Run
 
 UNIT = "etc/systemd/system/pyconsul-docker-network.service"

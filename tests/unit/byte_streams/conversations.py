@@ -33,6 +33,7 @@ from pyconsul.codec import protobuf
 from pyconsul.config.tls_context import incoming_context, outgoing_context
 from pyconsul.dns import recursors
 from pyconsul.dns import server as dns_server
+from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.errors import NoLeaderError
 from pyconsul.gossip.keyring import Keyring
 from pyconsul.gossip.messages import Err, NodeState, PushPull
@@ -73,7 +74,6 @@ from pyconsul.state.store import KEYS
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.fair_timers import FairTicker
 from pyconsul_cli.command import Io
-from pyconsul_cli.docker_network.engine_api import EngineApi
 from pyconsul_cli.main import main
 from pyconsul_cli.migration import agent_probe
 from tests.kit.memory import MemoryAgent

@@ -1,0 +1,37 @@
+"""Removes everything that the plugin has created on this host. The other hosts keep their networks."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+
+from pyconsul.docker_network.engine import DockerEngine, shared_networks
+from pyconsul.docker_network.known_networks import KnownNetworks
+from pyconsul.docker_network.name_server import ADDRESS
+from pyconsul.docker_network.plugin import Plugin
+from pyconsul.docker_network.segments import Segments
+
+
+async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path) -> None:
+    """The plugin must have stopped. A stub answers the engine's calls, because it would wait for a minute otherwise.
+
+    The engine removes a network whatever the driver replies.
+    """
+    logging.getLogger("docker-network").setLevel(logging.ERROR)  # the stub rejects every call
+    known = KnownNetworks(data_dir)
+    engine = DockerEngine(engine_socket, known)
+    plugin = Plugin(plugin_socket, lambda: None)
+    segments = Segments("", ADDRESS)
+    try:
+        await plugin.start()
+        for network, _ in await shared_networks(engine_socket, data_dir):
+            await engine.remove(network.vni)
+            for number in known.ids(network.vni):
+                known.remove(number)
+        await segments.clear()
+    finally:
+        segments.close()
+        await plugin.stop()
+        await asyncio.to_thread(plugin_socket.unlink, missing_ok=True)
+        await engine.close()

@@ -1,0 +1,180 @@
+"""The calls of libnetwork's remote network driver and IPAM driver.
+
+The ID of a network's IPv4 pool is its VNI. That of its IPv6 pool is the subnet, since the engine requests it without
+naming the network. No call includes a network's name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from ipaddress import IPv4Interface, ip_network
+from typing import Any
+
+from pyconsul.docker_network.data_plane import DataPlane
+from pyconsul.docker_network.engine import JOIN
+from pyconsul.docker_network.known_networks import KnownNetworks
+from pyconsul.docker_network.name_server import ADDRESS
+from pyconsul.docker_network.overlay.changes import Refused, subnet6
+from pyconsul.docker_network.overlay.controller import Controller
+from pyconsul.docker_network.overlay.pools import RANDOM_BITS
+from pyconsul.docker_network.overlay.records import Network
+from pyconsul.docker_network.segments import mac_of
+from pyconsul.system.clock import Random
+
+SPACE = "pyconsul"
+ENCRYPTED = "encrypted"
+Body = dict[str, Any]
+
+CONSTANT_RESPONSES: dict[str, Body] = {
+    "Plugin.Activate": {"Implements": ["NetworkDriver", "IpamDriver"]},
+    "NetworkDriver.GetCapabilities": {"Scope": "local", "ConnectivityScope": "global"},
+    "IpamDriver.GetCapabilities": {},
+    "IpamDriver.GetDefaultAddressSpaces": {"LocalDefaultAddressSpace": SPACE, "GlobalDefaultAddressSpace": SPACE},
+    "NetworkDriver.EndpointOperInfo": {"Value": {}},
+    "NetworkDriver.Leave": {},
+    "NetworkDriver.DiscoverNew": {},
+    "NetworkDriver.DiscoverDelete": {},
+}
+"""The calls with a constant response."""
+
+
+class Driver:
+    """Raises PyconsulError with a message for the user of ``docker``."""
+
+    def __init__(self, controller: Controller, known: KnownNetworks, data_plane: DataPlane, random: Random) -> None:
+        self._random = random
+        self._controller = controller
+        self._known = known
+        self._data_plane = data_plane
+        self._routes: dict[str, tuple[str, int]] = {}
+        """By endpoint: its sandbox, and the prefix length of its route to the name server, unique in that sandbox."""
+        self.calls = {
+            "IpamDriver.RequestPool": self._request_pool,
+            "IpamDriver.ReleasePool": self._release_pool,
+            "IpamDriver.RequestAddress": self._request_address,
+            "IpamDriver.ReleaseAddress": self._release_address,
+            "NetworkDriver.CreateNetwork": self._create_network,
+            "NetworkDriver.DeleteNetwork": self._delete_network,
+            "NetworkDriver.CreateEndpoint": self._create_endpoint,
+            "NetworkDriver.Join": self._join,
+            "NetworkDriver.DeleteEndpoint": self._delete_endpoint,
+        }
+
+    async def _request_pool(self, body: Body) -> Body:
+        join, wanted, part = (body.get("Options") or {}).get(JOIN), body.get("Pool", ""), body.get("SubPool", "")
+        random = self._random.getrandbits(RANDOM_BITS)
+        if body.get("V6"):
+            if part:
+                raise Refused("pyconsul networks have no --ip-range for IPv6 addresses")
+            subnet = subnet6(wanted, random)
+            return {"PoolID": subnet, "Pool": subnet, "Data": {}}
+        network = await (
+            self._controller.network(int(join)) if join else self._controller.add_network(random, wanted, part)
+        )
+        return {"PoolID": str(network.vni), "Pool": network.subnet, "Data": {}}
+
+    async def _release_pool(self, body: Body) -> Body:
+        if not _is_ipv6(body):
+            await self._controller.release_network(int(body["PoolID"]))
+        return {}
+
+    async def _request_address(self, body: Body) -> Body:
+        is_ipv6, pool, address = _is_ipv6(body), body["PoolID"], body.get("Address", "")
+        is_gateway = (body.get("Options") or {}).get("RequestAddressType") == "com.docker.network.gateway"
+        if not is_gateway:
+            vni = await self._controller.find_network(pool) if is_ipv6 else int(pool)
+            address = await self._controller.add_endpoint(vni, address, is_ipv6)
+        subnet = ip_network(pool) if is_ipv6 else (await self._controller.network(int(pool))).addresses()
+        if is_gateway:
+            address = address or str(subnet[1])
+            if not is_ipv6:
+                await self._controller.set_gateway(int(pool), address)
+        return {"Address": f"{address}/{subnet.prefixlen}", "Data": {}}
+
+    async def _release_address(self, body: Body) -> Body:
+        pool = body["PoolID"]
+        try:
+            vni = await self._controller.find_network(pool) if _is_ipv6(body) else int(pool)
+        except Refused:
+            return {}  # the network is gone, with all its addresses
+        await self._controller.remove_endpoint(vni, body["Address"])
+        return {}
+
+    async def _create_network(self, body: Body) -> Body:
+        pools = body.get("IPv4Data") or []
+        if len(pools) != 1 or pools[0]["AddressSpace"] != SPACE:
+            raise Refused(
+                "pyconsul networks need IPv4 addresses that are unique on all hosts: add --ipam-driver pyconsul, and at"
+                " most one --subnet for them"
+            )
+        pools6 = body.get("IPv6Data") or []
+        if len(pools6) > 1:
+            raise Refused("pyconsul networks have at most one --subnet for IPv6 addresses")
+        options = (body.get("Options") or {}).get("com.docker.network.generic") or {}
+        unknown = set(options) - {ENCRYPTED}
+        if unknown:
+            raise Refused(f"pyconsul networks have no option {', '.join(sorted(unknown))}, only {ENCRYPTED}")
+        vni = await self._controller.find_network(pools[0]["Pool"])
+        for pool in pools6:
+            await self._controller.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
+        network = await self._controller.new_network(vni, options)
+        await self._data_plane.make(vni, _is_encrypted(network))
+        await asyncio.to_thread(self._known.add, body["NetworkID"], network)
+        return {}
+
+    async def _delete_network(self, body: Body) -> Body:
+        network = self._known.networks.get(body["NetworkID"])
+        if network is not None:
+            await asyncio.to_thread(self._known.remove, body["NetworkID"])
+            await self._data_plane.remove(network.vni)
+            await self._controller.network_removed(network.vni)
+        return {}
+
+    async def _create_endpoint(self, body: Body) -> Body:
+        interface = body["Interface"]
+        network = self._network(body)
+        address = interface["Address"].partition("/")[0]
+        mac = interface.get("MacAddress") or mac_of(address)
+        await self._data_plane.make(network.vni, _is_encrypted(network))
+        address6 = interface.get("AddressIPv6", "").partition("/")[0]
+        await self._data_plane.segments.connect(network.vni, _link(body), mac, [address, *filter(None, [address6])])
+        return {"Interface": {} if interface.get("MacAddress") else {"MacAddress": mac}}
+
+    async def _join(self, body: Body) -> Body:
+        container = body["SandboxKey"]
+        used = {bits for other, bits in self._routes.values() if other == container}
+        used |= await self._data_plane.segments.routes(container)
+        bits = next(bits for bits in range(32, 0, -1) if bits not in used)
+        self._routes[body["EndpointID"]] = (container, bits)
+        route = {"Destination": str(IPv4Interface(f"{ADDRESS}/{bits}").network), "RouteType": 1, "NextHop": ""}
+        return {
+            "InterfaceName": {"SrcName": _link(body), "DstPrefix": "eth"},
+            "Gateway": "",
+            "StaticRoutes": [route],
+        }
+
+    async def _delete_endpoint(self, body: Body) -> Body:
+        self._routes.pop(body["EndpointID"], None)
+        await self._data_plane.segments.disconnect(self._network(body).vni, _link(body))
+        return {}
+
+    def _network(self, body: Body) -> Network:
+        found = self._known.networks.get(body["NetworkID"])
+        if found is None:
+            raise Refused("pyconsul does not know this network: remove it and make it again")
+        return found
+
+
+def _is_ipv6(body: Body) -> bool:
+    """Whether an IPAM call is for an IPv6 pool."""
+    return ":" in body["PoolID"]
+
+
+def _is_encrypted(network: Network) -> bool:
+    """``-o encrypted`` comes with an empty value."""
+    return network.options.get(ENCRYPTED, "false").lower() != "false"
+
+
+def _link(body: Body) -> str:
+    """The name of the container's interface until the engine renames it."""
+    return f"pc{body['EndpointID'][:12]}"

@@ -1,0 +1,129 @@
+"""The networks and containers of this host's Docker Engine."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from msgspec.structs import replace
+
+from pyconsul.docker_network.engine_api import EngineApi
+from pyconsul.docker_network.known_networks import KnownNetworks
+from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.controller import EngineUnreachableError, LocalNetwork
+from pyconsul.docker_network.overlay.records import Network
+from pyconsul.docker_network.overlay.view import View
+
+DRIVER = "pyconsul"
+JOIN = "vni"
+"""The IPAM option with which the engine creates a network that other hosts already have."""
+EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
+
+
+class DockerEngine(EngineApi):
+    def __init__(self, socket_path: str, known: KnownNetworks) -> None:
+        super().__init__(socket_path)
+        self._known = known
+        self._containers: dict[tuple[str, str], Container] = {}
+        """A cache, by endpoint ID and name, since a container can be renamed."""
+
+    async def networks(self, view: View) -> list[LocalNetwork]:
+        listed = await self.request("GET", f"/networks?filters={_filters({'driver': [DRIVER]})}")
+        details = [await self.request("GET", f"/networks/{network['Id']}", missing=True) for network in listed]
+        found = []
+        containers: dict[tuple[str, str], Container] = {}
+        for inspected in filter(None, details):
+            network = await self._identify(inspected, view)
+            if network is None:
+                continue  # still being created
+            endpoints = {}
+            for container, endpoint in (inspected["Containers"] or {}).items():
+                key = (endpoint["EndpointID"], endpoint["Name"])
+                found_container = self._containers.get(key) or await self._inspect_container(container, network.name)
+                if found_container is not None:
+                    containers[key] = found_container
+                for address in filter(None, (endpoint["IPv4Address"], endpoint["IPv6Address"])):
+                    endpoints[address.partition("/")[0]] = found_container or Container("", [])
+            found.append(LocalNetwork(network, endpoints))
+        self._containers = containers
+        return found
+
+    async def _identify(self, inspected: dict[str, Any], view: View) -> Network | None:
+        """Identifies an inspected network, and completes it with the name and labels, which driver calls lack."""
+        known, stored = self._known.networks.get(inspected["Id"]), view.named(inspected["Name"])
+        if known is None and stored is not None:
+            subnets = {config.get("Subnet") for config in inspected["IPAM"]["Config"] or ()}
+            known = stored if stored.subnet in subnets else None
+        if known is None:
+            return None
+        named = replace(known, name=inspected["Name"], internal=inspected["Internal"], labels=inspected["Labels"] or {})
+        if named != self._known.networks.get(inspected["Id"]):
+            await asyncio.to_thread(self._known.add, inspected["Id"], named)
+        return named
+
+    async def network(self, vni: int) -> Network | None:
+        if self._known.named(vni) is None:  # the name is available only after creation
+            await self.networks(View(()))
+        return self._known.named(vni)
+
+    async def _inspect_container(self, container: str, network: str) -> Container | None:
+        """A container with the names that Docker's embedded DNS has for it in this network.
+
+        None while it is being connected: the engine lists its endpoint under another ID then.
+        """
+        inspected = await self.request("GET", f"/containers/{container}/json", missing=True)
+        if not inspected:
+            return None
+        endpoint = inspected["NetworkSettings"]["Networks"].get(network) or {}
+        names = {
+            inspected["Name"].removeprefix("/"),
+            *(endpoint.get("Aliases") or ()),
+            *(endpoint.get("DNSNames") or ()),
+        }
+        return Container(container[:12], sorted({name.lower() for name in names}))
+
+    async def make(self, network: Network) -> None:
+        config = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.part}]
+        if network.subnet6:
+            config.append({"Subnet": network.subnet6, "Gateway": network.gateway6})
+        wanted = {
+            "Name": network.name,
+            "CheckDuplicate": True,
+            "Driver": DRIVER,
+            "EnableIPv6": bool(network.subnet6),
+            "Internal": network.internal,
+            "Labels": network.labels,
+            "Options": network.options,
+            "IPAM": {"Driver": DRIVER, "Config": config, "Options": {JOIN: str(network.vni)}},
+        }
+        await self.request("POST", "/networks/create", wanted)
+
+    async def remove(self, vni: int) -> None:
+        for network in self._known.ids(vni):
+            await self.request("DELETE", f"/networks/{network}", missing=True)
+
+    def events(self) -> AsyncIterator[None]:
+        """Yields once when subscribed, then for each event that may change what ``networks`` returns.
+
+        Ends, or raises EngineUnreachableError, when the engine stops.
+        """
+        return self.follow(f"/events?filters={_filters(EVENTS)}")
+
+
+async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwork]:
+    """The overlay networks of this host's engine; none if it is not running."""
+    engine = DockerEngine(engine_socket, KnownNetworks(data_dir))
+    try:
+        return await engine.networks(View(()))
+    except EngineUnreachableError:
+        return []
+    finally:
+        await engine.close()
+
+
+def _filters(filters: dict[str, list[str]]) -> str:
+    return quote(json.dumps(filters))

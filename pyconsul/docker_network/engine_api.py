@@ -1,0 +1,76 @@
+"""A minimal client of the Docker Engine API on this host."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from typing import Any
+
+import aiohttp
+
+from pyconsul.docker_network.overlay.controller import EngineError, EngineUnreachableError
+from pyconsul.local.docker_api import Versions, versions
+
+BASE = "http://docker"
+TIMEOUT_SECONDS = 30.0
+
+
+class EngineApi:
+    """Must be created in the event loop. Raises EngineError or its subclass EngineUnreachableError."""
+
+    def __init__(self, socket_path: str) -> None:
+        self._session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path))
+        self._versions: Versions | None = None
+        """The versions of the running engine, cached."""
+
+    async def close(self) -> None:
+        await self._session.close()
+
+    async def versions(self) -> Versions:
+        if self._versions is None:
+            self._versions = await versions(self._session, BASE)
+        return self._versions
+
+    async def request(self, method: str, path: str, body: object = None, missing: bool = False) -> Any:
+        """``missing``: return None for 404 instead of raising."""
+        try:
+            async with (
+                asyncio.timeout(TIMEOUT_SECONDS),
+                self._session.request(method, await self._url(path), json=body) as response,
+            ):
+                text = await response.text()
+                if response.status == 404 and missing:
+                    return None
+                if response.status >= 400:
+                    raise EngineError(f"the engine refuses it: {_message(text)}")
+                return json.loads(text) if text else None
+        except TimeoutError as error:
+            raise EngineError("the engine does not answer") from error
+        except (aiohttp.ClientError, OSError) as error:
+            raise self._unreachable(error) from error
+
+    async def follow(self, path: str) -> AsyncIterator[None]:
+        """Yields once when connected, then for each line of the stream, until the engine stops."""
+        try:
+            async with self._session.get(await self._url(path), timeout=aiohttp.ClientTimeout(total=None)) as response:
+                yield None
+                async for _ in response.content:
+                    yield None
+        except (aiohttp.ClientError, OSError) as error:
+            raise self._unreachable(error) from error
+        self._versions = None
+
+    async def _url(self, path: str) -> str:
+        return f"{BASE}{(await self.versions()).prefix}{path}"
+
+    def _unreachable(self, error: Exception) -> EngineUnreachableError:
+        self._versions = None  # it may come back as another version
+        return EngineUnreachableError(f"the engine cannot be reached: {error}")
+
+
+def _message(text: str) -> str:
+    try:
+        return str(json.loads(text)["message"])
+    except (ValueError, KeyError, TypeError):
+        return text.strip()

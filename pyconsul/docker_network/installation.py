@@ -1,0 +1,198 @@
+"""The file changes that start the plugin before the engine, and make the engine use it as DNS server."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Sequence
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pyconsul.codec.json_text import parse_json
+from pyconsul.codec.text import decode_text
+from pyconsul.codec.unit_file import command_line
+from pyconsul.docker_network.host_resolver import name_servers
+from pyconsul.docker_network.name_server import ADDRESS
+from pyconsul.errors import ConfigError
+
+SERVICE = "pyconsul-docker-network"
+UNIT = f"etc/systemd/system/{SERVICE}.service"
+DAEMON = "etc/docker/daemon.json"
+BEFORE = f"{DAEMON}.before-pyconsul"
+"""A backup of DAEMON; empty if there was none."""
+RESOLVERS = (
+    "etc/resolv.conf",
+    "run/systemd/resolve/resolv.conf",
+    "run/NetworkManager/no-stub-resolv.conf",
+    "run/dnsmasq/resolv.conf",
+)
+"""The first file with servers that containers can reach is used: a host may have a local stub resolver in front of
+them.
+"""
+OTHERS_MAX = 2
+"""Docker uses three servers, and the plugin is one."""
+RESOLVE = "-resolve"
+"""The plugin's flag for forwarding to the host's resolver."""
+
+UNIT_TEXT = """\
+[Unit]
+Description=pyconsul's network plugin for Docker
+Wants=network-online.target
+After=network-online.target pyconsul.service
+Before=docker.service
+StartLimitIntervalSec=0
+# The servers in daemon.json that were chosen with it.
+X-Servers={servers}
+
+[Service]
+Type=notify
+ExecStart={command}
+ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
+# Longer than it waits for the store.
+TimeoutStartSec=150s
+Restart=always
+RestartSec=1s
+# What encrypts packets may be a process, which goes on.
+KillMode=process
+StateDirectory=pyconsul-docker-network
+
+[Install]
+WantedBy=multi-user.target docker.service
+"""
+
+
+class FileChange(NamedTuple):
+    """None: the file does not exist."""
+
+    path: Path
+    before: bytes | None
+    after: bytes | None
+
+    def make(self) -> None:
+        _replace(self.path, self.after)
+
+    def undo(self) -> None:
+        _replace(self.path, self.before)
+
+
+def _replace(path: Path, data: bytes | None) -> None:
+    if data is None:
+        path.unlink()
+    else:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(data)
+
+
+def is_dns_configured(root: Path) -> bool:
+    """Whether daemon.json lists the plugin's name server."""
+    return ADDRESS in _servers(_parse(root / DAEMON, _read(root / DAEMON)))
+
+
+def changes_to_install(
+    root: Path, command: Sequence[str], own_resolver: Callable[[], str | None] = lambda: None
+) -> list[FileChange]:
+    """``command`` runs the plugin. Empty if nothing has to change. Raises ConfigError for an invalid file.
+
+    Containers send all DNS questions to the plugin, which forwards them to the host's resolver. daemon.json lists
+    fallback servers for when the plugin is down; ``own_resolver`` finds the host's own at an address that containers
+    can reach. If the administrator has configured servers for containers, the plugin refuses other names and those
+    servers answer.
+    """
+    daemon = _read(root / DAEMON)
+    config = _parse(root / DAEMON, daemon)
+    chosen = _configured_servers(root, config)
+    others = chosen or _fallback_servers(root, own_resolver)
+    if not any(word.partition("=")[0] == RESOLVE for word in command):
+        command = [*command, f"{RESOLVE}={'false' if chosen else 'true'}"]
+    unit = UNIT_TEXT.format(command=command_line(command), servers="" if chosen else " ".join(others))
+    wanted = [_change(root / UNIT, unit.encode())]
+    if ADDRESS not in _servers(config):
+        wanted.append(_change(root / BEFORE, daemon or b""))
+    if _servers(config) != [ADDRESS, *others]:
+        wanted.append(_change(root / DAEMON, _text({**config, "dns": [ADDRESS, *others]})))
+    return [change for change in wanted if change.before != change.after]
+
+
+def changes_to_uninstall(root: Path) -> list[FileChange]:
+    """Restores daemon.json, or, if it was edited since, removes only what the installation added."""
+    daemon, before = _read(root / DAEMON), _read(root / BEFORE)
+    config = _parse(root / DAEMON, daemon)
+    wanted = [_change(root / UNIT, None), _change(root / BEFORE, None)]
+    if ADDRESS in _servers(config):
+        chosen = _configured_servers(root, config)
+        left = {name: value for name, value in config.items() if name != "dns"} | ({"dns": chosen} if chosen else {})
+        old = _parse(root / BEFORE, before)
+        is_old = before is not None and left == {name: value for name, value in old.items() if name != "dns" or value}
+        wanted.append(_change(root / DAEMON, (before or None) if is_old else _text(left)))
+    return [change for change in wanted if change.before != change.after]
+
+
+def _configured_servers(root: Path, config: dict[str, Any]) -> list[str]:
+    """The servers that the administrator has put into daemon.json; none if an installation has put them there."""
+    others = [server for server in _servers(config) if server != ADDRESS]
+    if ADDRESS not in _servers(config):
+        return others
+    noted = re.search(rb"^X-Servers=(.*)$", _read(root / UNIT) or b"", re.MULTILINE)
+    if noted is not None:
+        return [] if others == noted[1].decode().split() else others
+    # Installed by an earlier version, which used the host's servers if none were configured.
+    before = _read(root / BEFORE)
+    return others if before is None or _servers(_parse(root / BEFORE, before)) else []
+
+
+def _fallback_servers(root: Path, own_resolver: Callable[[], str | None]) -> list[str]:
+    for path in RESOLVERS:
+        servers = name_servers((_read(root / path) or b"").decode("utf-8", "replace"))
+        if found := [server for server in servers if _is_for_containers(server)]:
+            return sorted(found, key=lambda server: ":" in server)[:OTHERS_MAX]  # many containers have no IPv6
+    if own := own_resolver():
+        return [own]
+    raise ConfigError(
+        "While the plugin is being restarted, containers need another DNS server, and "
+        f"/{RESOLVERS[0]} names none that they can reach.\n"
+        f'Name one in /{DAEMON}, for example {{"dns": ["192.0.2.1"]}}, and run: '
+        f"pyconsul docker-network install {RESOLVE}"
+    )
+
+
+def _is_for_containers(server: str) -> bool:
+    """Not a loopback address, and not a link-local one (``fe80::1%eth0``), with which Docker does not start."""
+    try:
+        address = ip_address(server)
+    except ValueError:
+        return False
+    is_behind_an_interface = address.version == 6 and address.is_link_local
+    return server != ADDRESS and not (address.is_loopback or address.is_unspecified or is_behind_an_interface)
+
+
+def _change(path: Path, after: bytes | None) -> FileChange:
+    return FileChange(path, _read(path), after)
+
+
+def _read(path: Path) -> bytes | None:
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise ConfigError(f"Cannot read {path}: {error}") from error
+
+
+def _servers(config: dict[str, Any]) -> list[str]:
+    """Docker treats ``null`` as absent, here and for the whole file."""
+    return config.get("dns") or []
+
+
+def _parse(path: Path, data: bytes | None) -> dict[str, Any]:
+    try:
+        config = parse_json(decode_text(data or b"").strip() or "{}") or {}
+    except ConfigError as error:
+        raise ConfigError(f"{path} must be mended first: {error}") from error
+    if isinstance(config, dict) and isinstance(_servers(config), list):
+        return config
+    raise ConfigError(f"{path} must be mended first: it is not what Docker reads")
+
+
+def _text(config: dict[str, Any]) -> bytes:
+    return json.dumps(config, indent=2).encode() + b"\n"

@@ -1,0 +1,69 @@
+"""Maps the engine's network IDs to overlay networks, in a file, since the engine keeps its networks over restarts.
+
+A starting engine requests its containers' addresses before it answers any request, so the plugin cannot ask it for this
+mapping. This is the only file that the running plugin writes.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from pathlib import Path
+from threading import Lock
+
+import msgspec
+
+from pyconsul.docker_network.overlay.records import Network
+from pyconsul.errors import StorageError
+from pyconsul.system.log import pairs
+
+logger = logging.getLogger("docker-network")
+
+
+class KnownNetworks:
+    """``networks``: as they are or were in the store, by the engine's IDs. A lost or damaged file is rebuilt from the
+    store.
+
+    ``add`` and ``remove`` block, so call them in a thread. Raises StorageError if the file cannot be accessed.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._path = folder / "networks.json"
+        try:
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            written = self._path.read_bytes() if self._path.exists() else b"{}"
+        except OSError as error:
+            raise StorageError(f"cannot read {self._path}: {error}") from error
+        self._lock = Lock()
+        self.networks: dict[str, Network] = {}
+        try:
+            self.networks = msgspec.json.decode(written, type=dict[str, Network])
+        except msgspec.MsgspecError as error:
+            logger.warning("Making a damaged file again", extra=pairs(file=self._path, error=error))
+
+    def named(self, vni: int) -> Network | None:
+        return next((network for network in self.networks.values() if network.vni == vni and network.name), None)
+
+    def ids(self, vni: int) -> list[str]:
+        return [network_id for network_id, network in self.networks.items() if network.vni == vni]
+
+    def add(self, network_id: str, network: Network) -> None:
+        with self._lock:
+            self._write({**self.networks, network_id: network})
+
+    def remove(self, network_id: str) -> None:
+        with self._lock:
+            self._write({other: network for other, network in self.networks.items() if other != network_id})
+
+    def _write(self, networks: dict[str, Network]) -> None:
+        """Replaces the file atomically."""
+        new = self._path.with_suffix(".new")
+        try:
+            with new.open("wb") as file:
+                file.write(msgspec.json.format(msgspec.json.encode(networks)))
+                file.flush()
+                os.fsync(file.fileno())
+            new.rename(self._path)
+        except OSError as error:
+            raise StorageError(f"cannot write {self._path}: {error}") from error
+        self.networks = networks

@@ -1,0 +1,83 @@
+"""DNS for the names of containers on other hosts.
+
+Docker's embedded DNS knows only its host's containers, and forwards other questions to the servers in daemon.json. One
+of them is ADDRESS. Each network has that address in its own namespace, so the socket that receives a question
+determines its scope. An unknown name is forwarded to the host's resolver, or refused, so that Docker tries its next
+server.
+
+Docker would not try its next server after NXDOMAIN. Unknown names are refused to containers with only internal
+networks, to other hosts of the LAN, and to all containers if the administrator has chosen servers in daemon.json.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from pyconsul.dns import wire
+from pyconsul.dns.responder import Send
+from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.system.clock import Random
+from pyconsul.system.tasks import Tasks
+
+ADDRESS = "169.254.53.53"
+PORT = 53
+TTL_SECONDS = 5
+ANSWERS_MAX = 15
+"""What fits into the 512 bytes that every client accepts, unless the name is long."""
+
+Find = Callable[[str, str], list[str] | None]
+"""Looks up addresses, by the client's address and the name."""
+
+logger = logging.getLogger("docker-network")
+
+
+class NameServer:
+    """Answers for one network. ``resolver``: for other names, if ``may_recurse`` allows it for the client."""
+
+    def __init__(
+        self, find: Find, random: Random, resolver: HostResolver | None, may_recurse: Callable[[str], bool]
+    ) -> None:
+        self._find = find
+        self._random = random
+        self._resolver = resolver
+        self._may_recurse = may_recurse
+        self._tasks = Tasks(lambda error: logger.error("A question failed", exc_info=error))
+
+    def respond(
+        self, message: bytes, over_tcp: bool, send: Send, client: str = "", size_max: int = wire.MESSAGE_MAX
+    ) -> None:
+        """Calls ``send`` once, possibly later. Raises DecodeError for a message that is not a question."""
+        try:
+            question = wire.read_question(message)
+        except wire.RcodeError as error:
+            send(wire.write_rcode(error.question, error.code))
+            return
+        addresses = self._find(client, question.name)
+        if addresses is not None:
+            send(self._authoritative_answer(question, addresses, over_tcp))
+        elif self._resolver is not None and self._may_recurse(client):
+            self._tasks.start(self._forward(self._resolver, message, question, over_tcp, send))
+        else:
+            send(wire.write_rcode(question, wire.REFUSED))
+
+    def _authoritative_answer(self, question: wire.Question, addresses: list[str], over_tcp: bool) -> bytes:
+        records = filter(None, (wire.address_record("", TTL_SECONDS, address) for address in addresses))
+        wanted = [record for record in records if question.type in (record.type, wire.ANY)]
+        chosen = self._random.sample(wanted, min(len(wanted), ANSWERS_MAX))
+        size_max = wire.MESSAGE_MAX if over_tcp else max(question.payload or 0, wire.PLAIN_MAX)
+        while True:
+            writer = wire.MessageWriter(question, compress=True)
+            writer.add(chosen)
+            if len(answer := writer.end(wire.AUTHORITATIVE)) <= size_max:
+                return answer
+            chosen.pop()
+
+    async def _forward(
+        self, resolver: HostResolver, message: bytes, question: wire.Question, over_tcp: bool, send: Send
+    ) -> None:
+        answer = await resolver.ask(message, over_tcp)
+        send(answer or wire.write_rcode(question, wire.SERVFAIL | wire.RECURSION_AVAILABLE))
+
+    async def stop(self) -> None:
+        await self._tasks.stop()

@@ -1,0 +1,101 @@
+"""Runs a name server for each overlay network on this host, and one for the host and its other containers."""
+
+from __future__ import annotations
+
+import logging
+import socket
+from collections.abc import Callable
+
+from pyconsul.config.interfaces import host_interfaces
+from pyconsul.dns.server import DnsListener
+from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.docker_network.links import LinkError
+from pyconsul.docker_network.name_server import PORT, NameServer
+from pyconsul.docker_network.overlay.names import find_addresses, may_resolve_external
+from pyconsul.docker_network.overlay.records import HOSTS_VNI
+from pyconsul.docker_network.overlay.view import View
+from pyconsul.docker_network.segments import Segments
+from pyconsul.system.clock import Clock, Random
+from pyconsul.system.log import pairs
+
+CONNECTIONS_MAX = 1000
+"""High, because all containers outside overlay networks share the host's address."""
+
+logger = logging.getLogger("docker-network")
+
+
+class NameServers:
+    """``view`` gives the current state. ``resolver``: for all other names, which are refused without it."""
+
+    def __init__(
+        self,
+        segments: Segments,
+        view: Callable[[], View],
+        resolver: HostResolver | None,
+        clock: Clock,
+        random: Random,
+    ) -> None:
+        self._segments = segments
+        self._view = view
+        self._resolver = resolver
+        self._clock = clock
+        self._random = random
+        self._ports: dict[int | None, DnsListener] = {}
+
+    async def start(self) -> None:
+        """Serves the host and the existing networks. Needs neither the agent nor the engine."""
+        for vni in (None, *await self._segments.present() - {HOSTS_VNI}):
+            try:
+                await self.serve(vni)
+            except LinkError as error:  # only this network; it is repaired when a container needs it
+                logger.warning("Nobody answers questions about names", extra=pairs(network=vni, error=error))
+
+    async def serve(self, vni: int | None) -> None:
+        """None: for the host, and its containers outside overlay networks. Raises LinkError."""
+        if vni in self._ports:
+            return
+        port = self._ports[vni] = DnsListener(self._server(vni), self._clock, logger, CONNECTIONS_MAX)
+        try:
+            await port.serve_udp(await self._segments.listen(vni, PORT))
+            await port.serve_tcp(sock=await self._segments.listen(vni, PORT, socket.SOCK_STREAM))
+        except LinkError:
+            await self.end(vni)
+            raise
+
+    def _server(self, vni: int | None) -> NameServer:
+        if vni is None:
+            return NameServer(lambda *_: None, self._random, self._resolver, OwnAddresses().__contains__)
+
+        def find(client: str, name: str) -> list[str] | None:
+            return find_addresses(self._view(), vni, client, name)
+
+        def may_recurse(client: str) -> bool:
+            return may_resolve_external(self._view(), vni, client)
+
+        return NameServer(find, self._random, self._resolver, may_recurse)
+
+    async def end(self, vni: int | None) -> None:
+        port = self._ports.pop(vni, None)
+        if port is not None:
+            await port.stop()
+
+    async def stop(self) -> None:
+        for vni in list(self._ports):
+            await self.end(vni)
+        if self._resolver is not None:
+            await self._resolver.stop()
+
+
+class OwnAddresses:
+    """This host's addresses, to recognize its own DNS questions, which include its containers' because of NAT.
+
+    Questions of other hosts, which could route packets through this one, do not match.
+    """
+
+    def __init__(self) -> None:
+        self._known: set[str] = set()
+
+    def __contains__(self, client: str) -> bool:
+        if client not in self._known:
+            self._known = {str(interface.ip) for interface in host_interfaces()}
+        return client in self._known

@@ -1,0 +1,234 @@
+"""The operations on overlay networks, as changes of the stored values.
+
+Each function decides on one view. Its changes form a check-and-set transaction; on a conflict, the caller retries with
+a new view. No changes: the state is already as wanted. Raises Refused.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from ipaddress import IPv4Network, IPv6Network, ip_address
+from typing import NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from pyconsul.docker.damage import RepairWrite
+from pyconsul.docker_network.overlay import pools
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Subnet
+from pyconsul.docker_network.overlay.view import View
+from pyconsul.errors import CallerError
+
+SUBNET_BITS = 24
+
+S = TypeVar("S", IPv4Network, IPv6Network)
+
+
+class Refused(CallerError):
+    """The operation is not possible; the message is for the user of ``docker``."""
+
+
+class NameTakenError(Refused):
+    """Another host has created a network with this name."""
+
+
+class NotSharedError(Refused):
+    """The network is not shared yet, or not any more."""
+
+
+class NetworkInUseError(Refused):
+    """There are containers in the network."""
+
+
+class Container(NamedTuple):
+    """``id``: the short ID. ``names``: its DNS names in one network."""
+
+    id: str
+    names: list[str]
+
+
+def network(view: View, vni: int) -> Network:
+    found = view.networks.get(vni)
+    if found is None or vni not in view.endpoints:
+        raise NotSharedError("this network was removed on another host")
+    return found
+
+
+def add_network(
+    view: View, host: str, pool: IPv4Network, wanted: tuple[str, str], vni: int
+) -> tuple[list[RepairWrite], Network]:
+    """Reserves a subnet for a network that has no name yet.
+
+    ``wanted``: the subnet and the IP range for containers; if they are "", a free subnet of the pool is taken.
+    """
+    taken = {one.addresses(): one for one in view.all.networks}
+    wanted_subnet, ip_range = wanted
+    if wanted_subnet:
+        subnet = _check_no_overlap(_subnet(wanted_subnet, IPv4Network), taken)
+    else:
+        free = pools.free_subnet(pool, max(SUBNET_BITS, pool.prefixlen), taken)
+        if free is None:
+            raise Refused(f"all subnets of {pool} are in use: remove a network, or choose another one by --subnet")
+        subnet = free
+    if ip_range and not _subnet(ip_range, IPv4Network).subnet_of(subnet):
+        raise Refused(f"the range {ip_range} is not a part of {subnet}")
+    added = Network(vni, str(subnet), str(subnet.network_address + 1), host, ip_range)
+    return [view.with_networks([*view.all.networks, added]), view.with_endpoints(vni, Endpoints())], added
+
+
+def _subnet(text: str, kind: type[S]) -> S:
+    try:
+        subnet = kind(text)
+    except ValueError as error:
+        raise Refused(f"{text} is not a subnet: {error}") from error
+    longest = subnet.max_prefixlen - 2
+    if subnet.prefixlen > longest:
+        raise Refused(f"{subnet} has no room for a gateway and a container: use /{longest} or shorter")
+    return subnet
+
+
+def _check_no_overlap(subnet: S, taken: Mapping[S, Network]) -> S:
+    for other, owner in taken.items():
+        if subnet.overlaps(other):
+            raise Refused(f"{subnet} overlaps with {other} of the network {owner.name or 'that is being made'}")
+    return subnet
+
+
+def set_gateway(view: View, vni: int, address: str) -> list[RepairWrite]:
+    """Sets the gateway address, which no container gets."""
+    found = network(view, vni)
+    if address == found.gateway:
+        return []
+    if found.name:
+        raise Refused(f"the gateway of {found.name} is {found.gateway}")
+    _check_address(found.addresses(), address)
+    return [_replaced(view, replace(found, gateway=address))]
+
+
+def subnet6(wanted: str, random: int) -> str:
+    """The ``wanted`` IPv6 subnet or, if that is "", a random unique local one.
+
+    It is not reserved, because the engine reveals only later which IPv4 subnet belongs to the same network.
+    """
+    return str(_subnet(wanted, IPv6Network) if wanted else pools.private_subnet6(random))
+
+
+def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[RepairWrite]:
+    """Enables IPv6 for a network. ``subnet`` is a result of ``subnet6``."""
+    found = network(view, vni)
+    if (subnet, gateway) == (found.subnet6, found.gateway6):
+        return []
+    if found.name:
+        raise Refused(f"the network {found.name} has {found.subnet6 or 'no IPv6 addresses'}, not {subnet}")
+    _check_address(_check_no_overlap(_subnet(subnet, IPv6Network), _taken6(view)), gateway)
+    return [_replaced(view, replace(found, subnet6=subnet, gateway6=gateway))]
+
+
+def _taken6(view: View) -> dict[IPv6Network, Network]:
+    return {IPv6Network(one.subnet6): one for one in view.all.networks if one.subnet6}
+
+
+def share_network(view: View, shared: Network, running: Mapping[str, ContainerEndpoint]) -> list[RepairWrite]:
+    """Publishes a network to all hosts. ``shared``: as its engine has it.
+
+    If the store has lost it, it is restored with the ``running`` endpoints. Raises NameTakenError when another network
+    has its name.
+    """
+    other, found = view.named(shared.name), view.networks.get(shared.vni)
+    if other is not None and other.vni != shared.vni:
+        raise NameTakenError(f"{other.maker} has made another network {shared.name}, which counts")
+    if found is not None:
+        return [] if found.name else [_replaced(view, shared)]
+    _check_no_overlap(shared.addresses(), {one.addresses(): one for one in view.all.networks})
+    if shared.subnet6:
+        _check_no_overlap(IPv6Network(shared.subnet6), _taken6(view))
+    return [
+        view.with_networks([*view.all.networks, shared]),
+        view.with_endpoints(shared.vni, Endpoints(by_address=dict(running))),
+    ]
+
+
+def remove_network(view: View, vni: int) -> list[RepairWrite]:
+    """Raises InUseError while any host has a container in it."""
+    found = view.networks.get(vni)
+    if found is None:
+        return []
+    hosts = {endpoint.host for endpoint in view.endpoints.get(vni, Endpoints()).by_address.values()}
+    if hosts:
+        raise NetworkInUseError(f"the network {found.name} stays: it has containers on {', '.join(sorted(hosts))}")
+    left = [one for one in view.all.networks if one.vni != vni]
+    return [view.with_networks(left), *([view.with_endpoints(vni, None)] if vni in view.endpoints else [])]
+
+
+def add_endpoint(
+    view: View, vni: int, host: str, wanted: str, busy: Collection[str] = (), is_ipv6: bool = False
+) -> tuple[list[RepairWrite], str]:
+    """Allocates the ``wanted`` address, or a free one, for a container of the host.
+
+    ``busy``: addresses that the host is allocating concurrently. Raises NotSharedError before the network has its name.
+    """
+    found = network(view, vni)
+    if not found.name:
+        raise NotSharedError("this network is still being made: try again (--aux-address cannot be used)")
+    endpoints = view.endpoints[vni]
+    subnet, gateway, ip_range = found.range(is_ipv6)
+    taken = {*endpoints.by_address, *busy}
+    if wanted:
+        _check_address(subnet, wanted)
+        if wanted == gateway:
+            raise Refused(f"{wanted} is the gateway of {found.name}")
+        if wanted in taken:
+            raise Refused(f"{wanted} is in use on {endpoints.by_address.get(wanted, ContainerEndpoint(host)).host}")
+    taken.update((gateway, str(subnet[0]), str(subnet[-1])))
+    address = wanted or pools.free_address(ip_range, taken, endpoints.last6 if is_ipv6 else endpoints.last)
+    if address is None:
+        raise Refused(f"all addresses of {found.name} ({subnet}) are in use")
+    if not wanted:
+        endpoints = replace(endpoints, **{"last6" if is_ipv6 else "last": address})
+    after = replace(endpoints, by_address={**endpoints.by_address, address: ContainerEndpoint(host)})
+    return [view.with_endpoints(vni, after)], address
+
+
+def _check_address(subnet: Subnet, address: str) -> None:
+    try:
+        parsed = ip_address(address)
+    except ValueError as error:
+        raise Refused(f"{address} is not an address: {error}") from error
+    if parsed not in subnet or parsed in (subnet[0], subnet[-1]):
+        raise Refused(f"{address} is no address for a host in {subnet}")
+
+
+def update_endpoints(view: View, vni: int, host: str, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
+    """``containers`` of this host, by address; None frees the address. Endpoints of other hosts stay as they are."""
+    endpoints = view.endpoints.get(vni, Endpoints())
+    after = dict(endpoints.by_address)
+    for address, container in containers.items():
+        if address in after and after[address].host != host:
+            continue
+        if container is None:
+            after.pop(address, None)
+        else:
+            after[address] = ContainerEndpoint(host, container.id, container.names)
+    return [] if after == endpoints.by_address else [view.with_endpoints(vni, replace(endpoints, by_address=after))]
+
+
+def forget_host(view: View, host: str) -> list[RepairWrite]:
+    """Removes a dead host, and frees its addresses and its unfinished networks. Refused for a live host."""
+    if host not in view.hosts:
+        raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
+    if view.sessions[host]:
+        raise Refused(f"{host} is alive: stop its plugin first, and wait a minute")
+    transaction = [view.without_host(host)]
+    unfinished = {one.vni for one in view.all.networks if not one.name and one.maker == host}
+    if unfinished:
+        transaction.append(view.with_networks(one for one in view.all.networks if one.vni not in unfinished))
+    for vni, endpoints in view.endpoints.items():
+        if vni in unfinished:
+            transaction.append(view.with_endpoints(vni, None))
+        else:
+            of_host = [address for address, endpoint in endpoints.by_address.items() if endpoint.host == host]
+            transaction += update_endpoints(view, vni, host, dict.fromkeys(of_host))
+    return transaction
+
+
+def _replaced(view: View, changed: Network) -> RepairWrite:
+    return view.with_networks(changed if one.vni == changed.vni else one for one in view.all.networks)

@@ -1,0 +1,43 @@
+"""IP address management: finds free subnets, addresses and VNIs."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from ipaddress import IPv4Network, IPv6Network, ip_address
+from itertools import chain
+
+from pyconsul.docker_network.overlay.records import FIRST_VNI, LAST_VNI, Subnet
+
+RANDOM_BITS = 56
+
+
+def free_subnet(pool: IPv4Network, bits: int, taken: Collection[IPv4Network]) -> IPv4Network | None:
+    """The pool's first subnet with a prefix of ``bits`` that overlaps none of the taken ones."""
+    return next(
+        (ip_range for ip_range in pool.subnets(new_prefix=bits) if not any(ip_range.overlaps(one) for one in taken)),
+        None,
+    )
+
+
+def private_subnet6(random: int) -> IPv6Network:
+    """A unique local subnet (fd00::/8) with RANDOM_BITS random bits."""
+    return IPv6Network((0xFD << 120 | random << 64, 64))
+
+
+def free_address(ip_range: Subnet, taken: Iterable[str], last: str) -> str | None:
+    """The first free address after ``last``. A freed one is reused as late as possible, because it lingers in neighbour
+    caches.
+    """
+    used = {int(ip_address(address)) for address in taken}
+    first, end = int(ip_range.network_address), int(ip_range.broadcast_address) + 1
+    start = int(ip_address(last)) + 1 if last else first
+    candidates = chain(range(start, end), range(first, start))
+    return next((str(ip_range[number - first]) for number in candidates if number not in used), None)
+
+
+def free_vni(random: int, taken: Collection[int]) -> int:
+    """Random, to avoid the VNI of a removed network, whose packets may still arrive, or of one that the store has
+    lost.
+    """
+    count = LAST_VNI - FIRST_VNI + 1
+    return next(vni for step in range(count) if (vni := FIRST_VNI + (random + step) % count) not in taken)

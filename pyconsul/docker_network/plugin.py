@@ -1,0 +1,80 @@
+"""The plugin's Unix socket, on which the engine calls it: POST /CALL, with JSON in both directions."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from aiohttp import web
+
+from pyconsul.docker_network.driver import CONSTANT_RESPONSES, Driver
+from pyconsul.errors import PyconsulError, RetryError, StorageError
+from pyconsul.system.log import pairs
+
+TIMEOUT_SECONDS = 9.0
+"""After this, the user of ``docker`` gets an error. The engine's own timeout is much longer."""
+TYPE = "application/vnd.docker.plugins.v1.1+json"
+
+logger = logging.getLogger("docker-network")
+
+
+class Plugin:
+    """``driver`` is None until the agent has reported this host's name. ``activated`` is called whenever an engine
+    starts.
+    """
+
+    def __init__(self, path: Path, activated: Callable[[], None]) -> None:
+        self.driver: Driver | None = None
+        self._path = path
+        self._activated = activated
+        app = web.Application()
+        app.router.add_post("/{call}", self._handle)
+        self._runner = web.AppRunner(app, access_log=None)
+
+    async def start(self) -> None:
+        """Raises StorageError when the socket cannot be created."""
+        try:
+            await asyncio.to_thread(self._path.parent.mkdir, parents=True, exist_ok=True)
+            await self._runner.setup()
+            await web.UnixSite(self._runner, str(self._path)).start()
+            await asyncio.to_thread(self._path.chmod, 0o600)
+        except OSError as error:
+            raise StorageError(f"cannot listen at {self._path}: {error}") from error
+
+    async def stop(self) -> None:
+        await self._runner.cleanup()
+
+    async def _handle(self, request: web.Request) -> web.Response:
+        name = request.match_info["call"]
+        body = json.loads(await request.read() or b"null")
+        if name == "Plugin.Activate":
+            self._activated()
+        status, answer = 200, CONSTANT_RESPONSES.get(name)
+        if answer is None:
+            try:
+                async with asyncio.timeout(TIMEOUT_SECONDS):
+                    answer = await self._call(name, body)
+            except TimeoutError:
+                status, answer = _error("pyconsul does not answer in time: try again")
+            except PyconsulError as error:
+                logger.warning("Refused", extra=pairs(call=name, error=error))
+                status, answer = _error(str(error))
+        logger.debug("Called", extra=pairs(call=name, body=json.dumps(body), answer=json.dumps(answer)))
+        return web.Response(status=status, text=json.dumps(answer), content_type=TYPE)
+
+    async def _call(self, name: str, body: object) -> dict[str, object]:
+        if self.driver is None:
+            raise RetryError("the agent of pyconsul on this host does not answer yet: try again")
+        if name not in self.driver.calls:
+            raise web.HTTPNotFound
+        if not isinstance(body, dict):  # the engine retries without the body after a restart of the plugin
+            raise RetryError("the plugin of pyconsul was being restarted: try again")
+        return await self.driver.calls[name](body)
+
+
+def _error(text: str) -> tuple[int, dict[str, object]]:
+    """Network drivers and IPAM drivers use different fields for the error."""
+    return 400, {"Err": text, "Error": text}

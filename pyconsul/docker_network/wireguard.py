@@ -1,0 +1,109 @@
+"""Encrypts traffic between hosts, with a namespace whose only route out is a WireGuard device.
+
+The tunnels of encrypted networks are created there, so none of their packets can leave the host in plain text. Each
+host has the same address inside as outside. The private key exists only in the device.
+"""
+
+from __future__ import annotations
+
+import errno
+import subprocess
+from collections.abc import Mapping
+
+from pyroute2 import IPRoute, netns
+from pyroute2.netlink.exceptions import NetlinkError
+
+from pyconsul.docker_network.links import LinkError, index, mtu_of, namespace, netlink_in
+
+NAMESPACE = "pyconsul.encrypted"
+LINK = "pyconsul-wg"
+PORT = 51821
+OVERHEAD = 80
+"""The bytes that WireGuard adds to a packet in the worst case, over IPv6."""
+KEEPALIVE_SECONDS = 25
+"""Makes peers handshake as soon as they are configured, instead of at the first packet, which might be lost."""
+MISSING = "this host cannot encrypt: install wireguard-tools, and wireguard-go if the kernel has no WireGuard"
+
+
+class Wireguard:
+    """``address``: of this host. Raises LinkError, NetlinkError and OSError."""
+
+    def __init__(self, address: str) -> None:
+        self._address = address
+
+    def exists(self) -> bool:
+        return NAMESPACE in netns.listnetns()
+
+    def make(self) -> None:
+        """Creates or repairs the device, which may belong to a wireguard-go process that has exited."""
+        with IPRoute() as host:
+            mtu = mtu_of(host, self._address) - OVERHEAD
+            if not self._has_device():
+                if not host.link_lookup(ifname=LINK):
+                    _make_device(host)
+                self.renew_key(None)
+                _wg("set", LINK, "listen-port", str(PORT))
+                if not self.exists():
+                    netns.create(NAMESPACE)
+                host.link("set", index=index(host, LINK), net_ns_fd=NAMESPACE)
+        with netlink_in(NAMESPACE) as within:
+            link = index(within, LINK)
+            within.addr("replace", index=link, address=self._address, prefixlen=32)
+            within.link("set", index=link, mtu=mtu, state="up")
+            within.route("replace", dst="0.0.0.0/0", oif=link, scope="link")
+
+    def _has_device(self) -> bool:
+        if not self.exists():
+            return False
+        with netlink_in(NAMESPACE) as within:
+            return bool(within.link_lookup(ifname=LINK))
+
+    def key(self) -> str:
+        """The public key."""
+        with namespace(NAMESPACE):
+            return _wg("show", LINK, "public-key").strip()
+
+    def renew_key(self, where: str | None = NAMESPACE) -> None:
+        """Peers must learn the new key at once. ``where``: the device's namespace; None: the host's."""
+        with namespace(where):
+            _wg("set", LINK, "private-key", "/dev/stdin", stdin=_wg("genkey"))
+
+    def set_peers(self, keys: Mapping[str, str]) -> None:
+        """``keys``: the other hosts' public keys, by address."""
+        with namespace(NAMESPACE):
+            lines = [line.split() for line in _wg("show", LINK, "allowed-ips").splitlines()]
+            known = {words[1].partition("/")[0]: words[0] for words in lines}
+            for address, key in known.items():
+                if keys.get(address) != key:
+                    _wg("set", LINK, "peer", key, "remove")
+            for address, key in keys.items():
+                if known.get(address) != key:
+                    where = ("endpoint", f"{address}:{PORT}", "allowed-ips", f"{address}/32")
+                    _wg("set", LINK, "peer", key, *where, "persistent-keepalive", str(KEEPALIVE_SECONDS))
+
+
+def _make_device(host: IPRoute) -> None:
+    """Uses the kernel's WireGuard, or else a wireguard-go process that outlives this one."""
+    try:
+        host.link("add", ifname=LINK, kind="wireguard")
+        return
+    except NetlinkError as error:
+        if error.code != errno.EOPNOTSUPP:
+            raise
+    _run(["wireguard-go", LINK])
+
+
+def _wg(*arguments: str, stdin: str = "") -> str:
+    return _run(["wg", *arguments], stdin)
+
+
+def _run(command: list[str], stdin: str = "") -> str:
+    # wireguard-go daemonizes and inherits the descriptors, so a pipe would never close.
+    output = subprocess.DEVNULL if command[0] == "wireguard-go" else subprocess.PIPE
+    try:
+        done = subprocess.run(command, input=stdin, stdout=output, stderr=output, text=True, check=False)
+    except FileNotFoundError as error:
+        raise LinkError(MISSING) from error
+    if done.returncode != 0:
+        raise LinkError(f"{' '.join(command[:2])} ends with {done.returncode}: {(done.stderr or '').strip()}")
+    return done.stdout or ""

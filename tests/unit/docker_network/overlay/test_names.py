@@ -1,0 +1,61 @@
+"""What a name means depends on who asks."""
+
+from __future__ import annotations
+
+import msgspec
+
+from pyconsul.docker_network.overlay.names import find_addresses
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
+from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
+from pyconsul.model.kv import KVEntry
+
+PROD = {
+    "10.77.0.2": ContainerEndpoint("docker1", "aaa", ["web", "www"]),
+    "10.77.0.3": ContainerEndpoint("docker2", "bbb", ["db", "www"]),
+    "10.77.0.4": ContainerEndpoint("docker3", "ccc", ["lost"]),
+    "10.77.0.5": ContainerEndpoint("docker1"),
+}
+TEST = {
+    "10.77.1.2": ContainerEndpoint("docker2", "bbb", ["db"]),
+    "10.77.1.3": ContainerEndpoint("docker1", "ddd", ["web"]),
+}
+NETWORK = Network(1, "10.77.0.0/24", "10.77.0.1", "docker1", name="Prod_net")
+
+
+def view() -> View:
+    values: dict[str, object] = {
+        NETWORKS: Networks([NETWORK, Network(2, "10.77.1.0/24", "10.77.1.1", "docker1", name="test")]),
+        f"{ENDPOINTS}1": Endpoints("", PROD),
+        f"{ENDPOINTS}2": Endpoints("", TEST),
+        **{f"{HOSTS}docker{number}": Host(f"192.0.2.{number}") for number in (1, 2, 3)},
+    }
+    sessions = {f"{HOSTS}docker1": "s1", f"{HOSTS}docker2": "s2"}
+    return View(
+        KVEntry(key.encode(), msgspec.json.encode(value), 0, 1, 1, 0, sessions.get(key, ""))
+        for key, value in values.items()
+    )
+
+
+def find(vni: int, asker: str, name: str) -> list[str] | None:
+    return find_addresses(view(), vni, asker, name)
+
+
+def test_a_container_resolves_the_names_in_its_own_network() -> None:
+    assert find(1, "10.77.0.2", "DB") == ["10.77.0.3"]
+    assert find(1, "10.77.0.2", "www") == ["10.77.0.2", "10.77.0.3"]
+    assert find(1, "10.77.0.2", "db.prod_net") == ["10.77.0.3"]
+    assert find(1, "10.77.0.2", "db.test") is None
+    assert find(1, "10.77.0.2", "example.com") is None
+
+
+def test_a_container_in_two_networks_finds_names_of_both() -> None:
+    assert find(1, "10.77.0.3", "web") == find(2, "10.77.1.2", "web") == ["10.77.0.2", "10.77.1.3"]
+
+
+def test_containers_of_dead_hosts_are_not_found() -> None:
+    assert find(1, "10.77.0.2", "lost") is None
+
+
+def test_a_container_may_ask_before_it_is_known() -> None:
+    assert find(1, "10.77.0.5", "db") == find(1, "10.77.0.99", "db") == ["10.77.0.3"]
+    assert find(3, "10.77.0.2", "db") is None

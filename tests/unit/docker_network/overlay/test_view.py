@@ -1,0 +1,52 @@
+"""What is stored of networks, and who the other hosts are."""
+
+from __future__ import annotations
+
+import msgspec
+
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
+from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
+from pyconsul.formats import FORMAT
+from pyconsul.model.kv import KVEntry
+from tests.releases import layouts
+
+
+def entry(name: str, host: Host, session: str) -> KVEntry:
+    return KVEntry(f"{HOSTS}{name}".encode(), msgspec.json.encode(host), 0, 1, 1, 0, session)
+
+
+def test_a_host_with_the_address_of_a_dead_one_takes_its_place() -> None:
+    view = View(
+        [
+            entry("docker1", Host("192.0.2.1", "first"), "s1"),
+            entry("docker1b", Host("192.0.2.3", "new"), "s2"),
+            entry("docker3", Host("192.0.2.3", "old"), ""),
+        ]
+    )
+    assert view.peers("192.0.2.1") == {"192.0.2.3": "new"}
+    assert view.peers("192.0.2.3") == {"192.0.2.1": "first"}
+
+
+def test_hosts_of_all_versions_share_networks() -> None:
+    """``networks.json`` is what each host keeps of its own ones."""
+    kinds = {
+        NETWORKS: Networks,
+        f"{ENDPOINTS}VNI": Endpoints,
+        f"{HOSTS}NAME": Host,
+        "networks.json": dict[str, Network],
+    }
+    layouts.check_json("overlay", kinds, FORMAT)
+
+
+def test_what_a_host_leaves_out_has_the_same_meaning_for_all() -> None:
+    bare = b'{"vni":7340032,"subnet":"10.0.0.0/24","gateway":"10.0.0.1","maker":"docker1"}'
+    view = View(
+        [
+            KVEntry(NETWORKS.encode(), b'{"networks":[' + bare + b"]}", 0, 1, 1),
+            KVEntry(f"{ENDPOINTS}7340032".encode(), b'{"by_address":{"10.0.0.2":{"host":"docker1"}}}', 0, 1, 1),
+        ]
+    )
+    network = Network(7340032, "10.0.0.0/24", "10.0.0.1", "docker1", "", "", False, {}, {}, "", "")
+    assert view.networks == {7340032: network}
+    assert view.endpoints == {7340032: Endpoints("", {"10.0.0.2": ContainerEndpoint("docker1", "", [])}, "")}
+    assert msgspec.json.encode(network) == bare

@@ -1,0 +1,92 @@
+"""The store behind the agent's HTTP API, when it does not answer as it should."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+
+import pytest
+
+from pyconsul.client.http.settings import Settings
+from pyconsul.docker.damage import RepairWrite
+from pyconsul.docker_network import agent_store
+from pyconsul.docker_network.agent_store import AgentStore
+from pyconsul.docker_network.overlay.records import Host
+from pyconsul.docker_network.overlay.view import NETWORKS, PREFIX
+from pyconsul.errors import RetryError
+from pyconsul.system.clock import SystemClock
+from pyconsul.testing.memory_server import TestServer, server
+from tests.kit.virtual_time import until
+
+HOST = b'{"address": "192.0.2.1"}'
+NETWORK = b'{"networks": [{"vni": 7, "subnet": "10.77.0.0/24", "gateway": "10.77.0.1", "maker": "docker1"}]}'
+TRANSACTION = [RepairWrite(NETWORKS, 0, 0, None, NETWORK)]
+
+
+@pytest.fixture
+def consul() -> Iterator[TestServer]:
+    with server() as found:
+        yield found
+
+
+@pytest.fixture
+async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
+    made = AgentStore(Settings(consul.address), SystemClock())
+    await made.self_info()
+    await made.acquire_host(HOST, await made.create_session())
+    yield made
+    await made.close()
+
+
+async def test_a_commit_makes_a_conflicting_one_fail(store: AgentStore) -> None:
+    assert await store.commit(TRANSACTION)
+    assert not await store.commit([RepairWrite(NETWORKS, 0, 0, None, b'{"networks": []}')])
+    assert set((await store.read()).networks) == {7}
+
+
+async def test_a_change_whose_answer_is_lost_is_made_once(
+    store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def tries() -> int:
+        return sum(asked.path == "/v1/txn" for asked in consul.asked)
+
+    with consul.slow(100):
+        monkeypatch.setattr(agent_store, "TIMEOUT_SECONDS", 0.05)
+        change = asyncio.create_task(store.commit(TRANSACTION))
+        await until(lambda: tries() >= 2, "a second attempt")
+        monkeypatch.undo()
+    assert await change
+    assert set((await store.read()).networks) == {7}
+
+
+async def test_reads_and_commits_raise_a_retry_error_without_a_leader(
+    store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
+    with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
+        await store.read()
+    with consul.no_leader(), pytest.raises(RetryError, match="No cluster leader"):
+        await store.commit(TRANSACTION)
+
+
+async def test_a_host_is_held_by_its_session(store: AgentStore) -> None:
+    known, session = await store.read_host()
+    assert known == HOST
+    assert await store.renew_session(session)
+    assert not await store.renew_session("00000000-0000-0000-0000-000000000000")
+    assert not await store.acquire_host(HOST, await store.create_session())
+    view = await store.read()
+    assert list(view.hosts.values()) == [Host("192.0.2.1")]
+    assert list(view.sessions.values()) == [session]
+
+
+async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
+    store: AgentStore, consul: TestServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It looks the same: no hosts and no networks."""
+    monkeypatch.setattr(agent_store, "RETRY_DEADLINE_SECONDS", 0.0)
+    consul.client.kv.delete_all(PREFIX)
+    for ask in (store.read(), store.wait(0)):
+        with pytest.raises(RetryError, match="has the plugin's token all permissions"):
+            await ask
+    assert await store.read_host() == (b"", "")

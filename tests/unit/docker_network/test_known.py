@@ -1,0 +1,28 @@
+"""The file with the engine's networks."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pyconsul.docker_network.known_networks import KnownNetworks
+from pyconsul.docker_network.overlay.records import Network
+
+
+def network(vni: int, name: str = "prod") -> Network:
+    return Network(vni, "10.77.0.0/24", "10.77.0.1", "docker1", name=name, options={"encrypted": ""})
+
+
+def test_known_networks_survive_a_restart(tmp_path: Path) -> None:
+    known = KnownNetworks(tmp_path / "data")
+    for number, vni in (("aaa", 7), ("bbb", 8)):
+        known.add(number, network(vni))
+    known.add("ccc", network(9, name=""))
+    known.remove("aaa")
+    again = KnownNetworks(tmp_path / "data")
+    assert again.networks == {"bbb": network(8), "ccc": network(9, name="")}
+    assert (again.ids(8), again.named(8), again.named(9)) == (["bbb"], network(8), None)
+
+
+def test_a_damaged_file_is_no_harm(tmp_path: Path) -> None:
+    (tmp_path / "networks.json").write_text('{"aaa": 7}')
+    assert KnownNetworks(tmp_path).networks == {}

@@ -1,0 +1,167 @@
+"""The answers to Docker's own DNS server."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from ipaddress import ip_address
+from pathlib import Path
+
+import pytest
+
+from pyconsul.dns import wire
+from pyconsul.dns.server import DnsListener
+from pyconsul.docker_network import host_resolver
+from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.docker_network.name_server import ANSWERS_MAX, NameServer
+from pyconsul.system.clock import SystemClock, seeded_random
+
+NAMES = {
+    "db": ["10.77.0.3"],
+    "six": ["10.77.0.4", "fd00:5::4"],
+    "all": [*(f"10.77.0.{number}" for number in range(2, 200)), *(f"fd00:5::{number}" for number in range(2, 200))],
+}
+Asking = Callable[[str, int], bytes]
+
+
+@asynccontextmanager
+async def served(resolver: HostResolver | None = None, may_ask_it: bool = True) -> AsyncIterator[tuple[str, int]]:
+    """Where it answers, by UDP and TCP."""
+    server = NameServer(lambda asker, wanted: NAMES.get(wanted), seeded_random(1), resolver, lambda asker: may_ask_it)
+    port = DnsListener(server, SystemClock(), logging.getLogger("test"))
+    listening = await port.serve_tcp(host="127.0.41.1", port=0)
+    address: tuple[str, int] = listening.sockets[0].getsockname()
+    datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    datagrams.bind(address)
+    await port.serve_udp(datagrams)
+    yield address
+    await port.stop()
+
+
+async def ask(address: tuple[str, int], question: bytes, over_tcp: bool = False) -> bytes:
+    if over_tcp:
+        reader, writer = await asyncio.open_connection(*address)
+        writer.write(len(question).to_bytes(2, "big") + question)
+        answer = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
+        writer.close()
+        return answer
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        client.connect(address)
+        client.setblocking(False)
+        client.send(b"no question")
+        client.send(question)
+        return await asyncio.get_running_loop().sock_recv(client, 4096)
+
+
+@pytest.mark.parametrize("over_tcp", [False, True], ids=["udp", "tcp"])
+@pytest.mark.parametrize(
+    ("name", "kind", "code", "count"),
+    [
+        ("db", wire.A, wire.NOERROR, 1),
+        ("db", wire.AAAA, wire.NOERROR, 0),
+        ("six", wire.A, wire.NOERROR, 1),
+        ("six", wire.AAAA, wire.NOERROR, 1),
+        ("other", wire.A, wire.REFUSED, 0),
+        ("all", wire.A, wire.NOERROR, ANSWERS_MAX),
+        ("all", wire.AAAA, wire.NOERROR, ANSWERS_MAX),
+    ],
+)
+async def test_a_dns_answer_has_the_right_code_and_fits_into_a_datagram(
+    name: str, kind: int, code: int, count: int, over_tcp: bool
+) -> None:
+    async with served() as address:
+        answer = await ask(address, wire.write_question(name, kind), over_tcp)
+    assert answer[3] & 0xF == code
+    records = wire.read_records(answer)
+    assert len(records) == count
+    assert {record.type for record in records} <= {kind}
+    assert {str(ip_address(record.data)) for record in records} <= set(NAMES.get(name, []))
+    assert len(answer) <= wire.PLAIN_MAX
+
+
+class Host(asyncio.DatagramProtocol):
+    """A resolver that knows everything. ``before``: what it does first with each question."""
+
+    def __init__(self, known: str) -> None:
+        self.known = known
+        self.asked = 0
+        self.before: Callable[[bytes], object] = lambda question: None
+        self.transport: asyncio.DatagramTransport
+
+    async def start(self, address: str, port: int) -> None:
+        where = {"local_addr": (address, port)}
+        self.transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, **where)  # type: ignore[arg-type]
+
+    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+        self.asked += 1
+        self.before(data)
+        writer = wire.MessageWriter(wire.read_question(data), compress=True)
+        record = wire.address_record("", 60, self.known)
+        assert record is not None
+        writer.add([record])
+        self.transport.sendto(writer.end(0), addr)
+
+
+@pytest.fixture
+async def hosts(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[dict[str, Host]]:
+    """By their addresses. All have the same port."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.bind(("127.0.41.2", 0))
+        port = probe.getsockname()[1]
+    monkeypatch.setattr(host_resolver, "PORT", port)
+    found = {"127.0.41.2": Host("10.9.9.2"), "127.0.41.3": Host("10.9.9.3")}
+    for address, host in found.items():
+        await host.start(address, port)
+    yield found
+    for host in found.values():
+        host.transport.close()
+
+
+def addresses(answer: bytes) -> list[str]:
+    return [str(ip_address(record.data)) for record in wire.read_records(answer)]
+
+
+async def test_other_names_are_those_that_the_host_knows_at_that_moment(hosts: dict[str, Host], tmp_path: Path) -> None:
+    resolv_conf = tmp_path / "resolv.conf"
+    question = wire.write_question("vpn.example", wire.A)
+    async with served(HostResolver(seeded_random(1), "127.0.41.1", resolv_conf)) as address:
+        for server, known in (("127.0.41.2", "10.9.9.2"), ("127.0.41.3", "10.9.9.3")):
+            resolv_conf.write_text(f"# by DHCP\nnameserver 127.0.41.1\nnameserver {server}\n")
+            assert addresses(await ask(address, question)) == [known]
+        resolv_conf.unlink()  # it is being written anew
+        assert addresses(await ask(address, question)) == ["10.9.9.3"]
+        assert addresses(await ask(address, wire.write_question("db", wire.A))) == ["10.77.0.3"]
+    async with served(HostResolver(seeded_random(1), "127.0.41.1", resolv_conf), may_ask_it=False) as address:
+        assert (await ask(address, question))[3] & 0xF == wire.REFUSED
+
+
+@pytest.mark.virtual_time
+async def test_a_dns_forwarding_loop_ends_after_one_round(
+    hosts: dict[str, Host], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The host's resolver is a container, which asks Docker's DNS, which asks us."""
+    resolv_conf = tmp_path / "resolv.conf"
+    resolv_conf.write_text("nameserver 127.0.41.2\n")
+    resolver = HostResolver(seeded_random(1), "127.0.41.1", resolv_conf)
+    async with served(resolver) as address:
+        container = hosts["127.0.41.2"]
+
+        def ask_docker(data: bytes, where: tuple[str, int]) -> None:
+            container.asked += 1
+            container.transport.sendto(b"\x12\x34" + data[2:], address)
+
+        monkeypatch.setattr(container, "datagram_received", ask_docker)
+        answer = await ask(address, wire.write_question("nobody.example", wire.A))
+        assert answer[3] & 0xF == wire.SERVFAIL
+        assert container.asked <= 2  # the question, and perhaps already our answer to its own one
+
+
+def test_the_answer_for_a_long_name_fits_into_512_bytes():
+    answers = []
+    server = NameServer(lambda client, name: NAMES["all"], seeded_random(1), None, lambda client: False)
+    server.respond(wire.write_question(f"{'c' * 63}.{'n' * 63}", wire.AAAA), False, answers.append)
+    assert len(answers[0]) <= 512
+    assert len(wire.read_records(answers[0])) == 13
