@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+import logging
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import msgspec
 
 from pyconsul.client.aio import LoopTransport
 from pyconsul.client.http.client import Answer
-from pyconsul.client.http.errors import RequestError
+from pyconsul.client.http.errors import RequestError, SettingsError
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.transport import Call, Query
 from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker.scan import decode_entries
+from pyconsul.docker_network.overlay.records import Host
 from pyconsul.docker_network.overlay.view import HOSTS, PREFIX, View
 from pyconsul.errors import CallerError, DecodeError, RetryError
 from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 TIMEOUT_SECONDS = 3.0
@@ -28,20 +31,37 @@ RETRY = RetryPolicy(0.2)
 WAIT_SECONDS = 300
 SESSION_TTL_SECONDS = 30
 
+logger = logging.getLogger("docker-network")
+
 
 class AgentStore:
     """Raises RetryError when the agent is unreachable or has no leader, CallerError when it denies a request.
 
     ACL filtering hides keys silently, which must not look as if all networks and hosts were gone. So a result without
-    this host's own key raises RetryError, and ``acquire_host`` must be called first.
+    this host's own key raises RetryError, and ``acquire_host`` must be called first. ``host``: its name.
     """
 
-    def __init__(self, settings: Settings, clock: Clock) -> None:
+    def __init__(self, settings: Settings, clock: Clock, read_token: Callable[[], str] = str) -> None:
         """Must be called in the event loop."""
         self._clock = clock
         self._address = f"{settings.scheme}://{settings.authority}{settings.prefix}"
         self._transport = LoopTransport(settings)
-        self._host = ""
+        self._settings = settings
+        self._read_token = read_token
+        self.host = ""
+
+    async def reload_token(self) -> None:
+        """The token stays while its file is empty or missing, as during its replacement."""
+        try:
+            token = await asyncio.to_thread(self._read_token)
+        except SettingsError as error:
+            logger.warning("The token stays", extra=pairs(error=error))
+            return
+        if token and token != self._settings.token:
+            logger.info("Using a new token")
+            self._settings.token = token
+            former, self._transport = self._transport, LoopTransport(self._settings)
+            await former.close()
 
     async def close(self) -> None:
         await self._transport.close()
@@ -66,8 +86,8 @@ class AgentStore:
         if response.status not in (200, 404):
             raise _error(response)
         view = View(decode_entries(response.body) if response.status == 200 else ())
-        if self._host not in view.hosts:
-            raise RetryError(f"the store does not show the host {self._host}: has the plugin's token all permissions?")
+        if self.host not in view.hosts:
+            raise RetryError(f"the store does not show the host {self.host}: has the plugin's token all permissions?")
         return view, response.index
 
     async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
@@ -92,8 +112,7 @@ class AgentStore:
     async def self_info(self) -> tuple[str, str]:
         """Name and address of the agent's node."""
         info = await self._json("GET", "/v1/agent/self")
-        self._host = str(info["Config"]["NodeName"])
-        return self._host, str(info["Member"]["Addr"])
+        return str(info["Config"]["NodeName"]), str(info["Member"]["Addr"])
 
     async def create_session(self) -> str:
         """The session's keys are released as soon as the host dies."""
@@ -107,17 +126,22 @@ class AgentStore:
             raise _error(response)
         return response.status == 200
 
-    async def read_host(self) -> tuple[bytes, str]:
+    async def read_host(self) -> tuple[Host | None, str]:
         """This host's stored record, and the session that holds its key."""
-        response = await self._request("GET", f"/v1/kv/{HOSTS}{self._host}")
+        response = await self._request("GET", f"/v1/kv/{HOSTS}{self.host}")
         if response.status not in (200, 404):
             raise _error(response)
-        entry = decode_entries(response.body)[0] if response.status == 200 else None
-        return (entry.value, entry.session) if entry else (b"", "")
+        if response.status == 404:
+            return None, ""
+        entry = decode_entries(response.body)[0]
+        try:
+            return msgspec.json.decode(entry.value, type=Host), entry.session
+        except msgspec.MsgspecError:  # it is written anew
+            return None, entry.session
 
     async def acquire_host(self, host: bytes, session: str) -> bool:
         """False if another session holds this host's key."""
-        return bool(await self._json("PUT", f"/v1/kv/{HOSTS}{self._host}", host, [("acquire", session)]))
+        return bool(await self._json("PUT", f"/v1/kv/{HOSTS}{self.host}", host, [("acquire", session)]))
 
     async def _json(self, method: str, path: str, body: bytes = b"", query: Query = ()) -> Any:
         response = await self._request(method, path, body, query)

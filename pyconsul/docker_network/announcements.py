@@ -1,6 +1,6 @@
 """Gratuitous ARP and unsolicited neighbour advertisements for a container's address.
 
-Other hosts may have learned an earlier location of it.
+Other hosts may have learned an earlier location of it, and containers an earlier MAC address.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ def _for_ipv6(address: IPv6Address, source: bytes) -> bytes:
     body = struct.pack(">I16sBB6s", OVERRIDE, address.packed, 2, 1, source)
     ends = address.packed + ALL_NODES
     size = len(body) + 4
-    checksum = _checksum(ends + struct.pack(">IIBBH", size, ICMP6, ADVERTISEMENT, 0, 0) + body)
+    total = checksum(ends + struct.pack(">IIBBH", size, ICMP6, ADVERTISEMENT, 0, 0) + body)
     ethernet = struct.pack(">6s6sH", b"\x33\x33\0\0\0\x01", source, IPV6)
     return (
         ethernet
         + struct.pack(">IHBB", 6 << 28, size, ICMP6, 255)
         + ends
-        + struct.pack(">BBH", ADVERTISEMENT, 0, checksum)
+        + struct.pack(">BBH", ADVERTISEMENT, 0, total)
         + body
     )
 
 
-def _checksum(data: bytes) -> int:
+def checksum(data: bytes) -> int:
     """The checksum of an even number of bytes (RFC 1071)."""
     total = sum(struct.unpack(f">{len(data) // 2}H", data))
     while total >> 16:

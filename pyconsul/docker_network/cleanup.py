@@ -10,7 +10,9 @@ from pyconsul.docker_network.engine import DockerEngine, shared_networks
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.plugin import Plugin
+from pyconsul.docker_network.report import Findings
 from pyconsul.docker_network.segments import Segments
+from pyconsul.system.clock import SystemClock
 
 
 async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path) -> None:
@@ -21,7 +23,7 @@ async def clean_up_host(engine_socket: str, plugin_socket: Path, data_dir: Path)
     logging.getLogger("docker-network").setLevel(logging.ERROR)  # the stub rejects every call
     known = KnownNetworks(data_dir)
     engine = DockerEngine(engine_socket, known)
-    plugin = Plugin(plugin_socket, lambda: None)
+    plugin = Plugin(plugin_socket, lambda: None, Findings(SystemClock()))
     segments = Segments("", ADDRESS)
     try:
         await plugin.start()

@@ -6,37 +6,47 @@ import asyncio
 import logging
 import os
 import signal
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
 
-import msgspec
-
 from pyconsul.agent.systemd import Systemd
 from pyconsul.client.http.settings import Settings
+from pyconsul.docker_network import ping
 from pyconsul.docker_network.agent_store import SESSION_TTL_SECONDS, AgentStore
 from pyconsul.docker_network.data_plane import DataPlane
-from pyconsul.docker_network.driver import ENCRYPTED, Driver
+from pyconsul.docker_network.driver import Driver
 from pyconsul.docker_network.engine import DockerEngine
 from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.known_networks import KnownNetworks
+from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
 from pyconsul.docker_network.overlay.controller import Controller, EngineUnreachableError
-from pyconsul.docker_network.overlay.records import Host
-from pyconsul.docker_network.overlay.view import View
+from pyconsul.docker_network.overlay.names import Directory
+from pyconsul.docker_network.overlay.options import ENCRYPTED
+from pyconsul.docker_network.overlay.records import BrokenPath, Host
 from pyconsul.docker_network.plugin import Plugin
+from pyconsul.docker_network.registration import HostRegistration
+from pyconsul.docker_network.report import Findings
+from pyconsul.docker_network.saved_view import load_view, save_view
 from pyconsul.docker_network.segments import Segments
 from pyconsul.errors import ConfigError, PyconsulError
+from pyconsul.formats import FORMAT
+from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.descriptors import raise_limit
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 
 REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
-SILENT_SECONDS = 3 * REGISTER_SECONDS
-"""A host that has answered no ping for this long counts as unreachable."""
+CHECK_SECONDS = 5.0
+"""The interval of the checks of paths and conflicts. What two in a row find is reported."""
+SAVE_SECONDS = 1.0
+"""The view is saved at most this often, and at the end."""
 KEY_SECONDS = 24 * 3600.0
 """The rotation interval of this host's WireGuard key."""
 START_SECONDS = 120.0
@@ -57,6 +67,7 @@ class Options:
     """``agent``: its address and credentials. ``pool``: the default address pool, for networks without a subnet.
 
     ``encrypts``: encrypt all networks created here. ``resolves``: forward other DNS questions to the host's resolver.
+    ``read_token``: returns the current token, whose file may have been replaced.
     """
 
     agent: Settings
@@ -66,25 +77,36 @@ class Options:
     pool: IPv4Network
     encrypts: bool
     resolves: bool = False
+    read_token: Callable[[], str] = str
 
 
 class Daemon:
     def __init__(self, options: Options) -> None:
         """Must be called in the event loop."""
+        clock, random = SystemClock(), system_random()
         self._options = options
+        self._findings = Findings(clock)
         self._known = KnownNetworks(options.data_dir)
-        self._store = AgentStore(options.agent, SystemClock())
-        self._engine = DockerEngine(options.engine_socket, self._known)
-        self._plugin = Plugin(options.plugin_socket, self._engine_started)
-        self._systemd = Systemd(os.environ, SystemClock(), logger)
+        self._store = AgentStore(options.agent, clock, options.read_token)
+        self._engine = DockerEngine(options.engine_socket, self._known, may_activate=False)
+        self._plugin = Plugin(options.plugin_socket, self._engine_started, self._findings)
+        self._systemd = Systemd(os.environ, clock, logger)
         self._changed = asyncio.Event()
         self._wants_new_key = asyncio.Event()
-        self._view = View(())
-        self._segments = Segments("", ADDRESS)
-        resolver = HostResolver(system_random(), ADDRESS) if options.resolves else None
-        self._names = NameServers(self._segments, lambda: self._view, resolver, SystemClock(), system_random())
-        self._controller: Controller | None = None
-        self._session = ""
+        self._registered = asyncio.Event()
+        self._broken_paths: list[BrokenPath] = []
+        pinger, segments = ping.Pinger(clock), Segments("", ADDRESS)
+        self._directory = Directory(pinger.answers)
+        self._directory.view = self._saved = load_view(options.data_dir)
+        resolver = HostResolver(random, ADDRESS) if options.resolves else None
+        self._names = NameServers(segments, self._directory, resolver, clock, random)
+        self._data_plane = DataPlane(segments, self._names, pinger)
+        self._registration = HostRegistration(self._store, self._data_plane)
+        chosen = {ENCRYPTED: "true"} if options.encrypts else {}
+        self._controller = Controller(
+            options.pool, self._store, self._engine, segments.attached, logger.warning, chosen
+        )
+        self._driver = Driver(self._controller, self._known, self._data_plane, self._directory, random)
 
     async def run(self) -> None:
         """Runs until SIGTERM or SIGINT. Traffic between containers does not depend on this process."""
@@ -109,100 +131,128 @@ class Daemon:
             await self._names.stop()
             await self._engine.close()
             await self._store.close()
+            await self._save_view()
         if not stop.is_set():
             work.result()
 
     async def _work(self) -> None:
-        name, address = await self._wait_for_agent()
-        if ":" in address:
-            raise ConfigError(f"hosts reach each other by IPv4 here, but the agent of {name} has the address {address}")
-        random = system_random()
-        self._segments.address = address
-        data_plane = DataPlane(self._segments, self._names, SystemClock())
-        await data_plane.start()
-        chosen = {ENCRYPTED: "true"} if self._options.encrypts else {}
-        self._controller = Controller(name, self._options.pool, self._store, self._engine, logger.warning, chosen)
-        self._plugin.driver = Driver(self._controller, self._known, data_plane, random)
-        await self._wait_for_leader(name, address, data_plane)
-        self._systemd.ready()
-        logger.info("Ready", extra=pairs(host=name, address=address))
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._stay_registered(name, address, data_plane))
-            tasks.create_task(self._watch_store(address, data_plane))
-            tasks.create_task(self._renew_key(data_plane))
-            tasks.create_task(self._follow_engine())
-            tasks.create_task(self._reconcile(self._controller))
-            tasks.create_task(self._free_unused(self._controller))
-
-    async def _wait_for_agent(self) -> tuple[str, str]:
-        while True:
-            try:
-                return await self._store.self_info()
-            except PyconsulError as error:
-                logger.warning("Waiting for the agent", extra=pairs(error=error))
-            await asyncio.sleep(RETRY.delay())
-
-    async def _wait_for_leader(self, name: str, address: str, data_plane: DataPlane) -> None:
-        while True:
-            if await self._register(name, address, data_plane):
-                return
-            await asyncio.sleep(RETRY.delay())
+        await self._data_plane.resume()
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._ping())
+                tasks.create_task(self._stay_registered())
+                await self._registered.wait()
+                self._systemd.ready()
+                logger.info("Ready", extra=pairs(host=self._controller.host, address=self._controller.address))
+                for work in (self._watch_store, self._save_views, self._check, self._renew_key, self._follow_engine):
+                    tasks.create_task(work())
+                tasks.create_task(self._reconcile())
+                tasks.create_task(self._free_unused())
+        except* ConfigError as errors:
+            raise errors.exceptions[0] from None
 
     def _engine_started(self) -> None:
-        if self._controller is not None:
-            self._controller.engine_started()
+        self._controller.engine_started()
         self._changed.set()
 
-    async def _stay_registered(self, name: str, address: str, data_plane: DataPlane) -> None:
+    async def _ping(self) -> None:
         while True:
-            is_known = await self._register(name, address, data_plane)
-            data_plane.pinger.ping(self._view.peers(address))
-            await data_plane.new_key(
-                REGISTER_SECONDS if is_known and data_plane.pinger.reached(SILENT_SECONDS) else RETRY.delay()
-            )
+            self._data_plane.pinger.ping(self._directory.view.peers(self._data_plane.segments.address))
+            await asyncio.sleep(ping.RETRY_SECONDS)
 
-    async def _register(self, name: str, address: str, data_plane: DataPlane) -> bool:
-        """Publishes this host's address, liveness and reachable peers. Returns whether that succeeded.
+    async def _stay_registered(self) -> None:
+        while True:
+            self._data_plane.changed.clear()
+            is_settled = False
+            try:
+                await self._identify()
+                await self._registration.renew(host := self._record())
+                self._findings.clear("Cannot register this host")
+                self._registered.set()
+                is_settled = bool(host.reaches) or not self._directory.view.peers(host.address)
+            except ConfigError:
+                raise
+            except PyconsulError as error:
+                self._findings.problem("Cannot register this host", error)
+                if self._registration.is_rival_alive:
+                    self._systemd.ready()  # the engine would wait in vain
+            await _wait(self._data_plane.changed, REGISTER_SECONDS if is_settled else RETRY.delay())
 
-        Takes over the previous process's session, so that a restart goes unnoticed.
-        """
-        reached = data_plane.pinger.reached(SILENT_SECONDS)
-        reaches = sorted(other for other, host in self._view.hosts.items() if host.address in reached and other != name)
-        host = msgspec.json.encode(Host(address, data_plane.key, reaches))
+    async def _identify(self) -> None:
+        """Follows the agent's address. A new name alone would cut the running containers off from their records."""
+        await self._store.reload_token()
+        name, address = await self._store.self_info()
+        if ":" in address:
+            raise ConfigError(f"hosts reach each other by IPv4 here, but the agent of {name} has the address {address}")
+        if address != self._controller.address or not self._registration.is_owner:
+            self._store.host = self._controller.host = name
+            self._controller.address = address
         try:
-            known, holder = await self._store.read_host()
-            self._session = holder or self._session
-            if not self._session or not await self._store.renew_session(self._session):
-                self._session = await self._store.create_session()
-            return (known, holder) == (host, self._session) or await self._store.acquire_host(host, self._session)
-        except PyconsulError as error:
-            logger.warning("Cannot register this host", extra=pairs(error=error))
-            return False
+            await self._data_plane.start(address)
+            self._findings.clear("Networks do not work on this host")
+        except LinkError as error:
+            self._findings.problem("Networks do not work on this host", error)
+        self._findings.note(self._data_plane.segments.missing_features)
+        self._plugin.driver = self._driver
 
-    async def _renew_key(self, data_plane: DataPlane) -> None:
+    def _record(self) -> Host:
+        controller, answers = self._controller, self._data_plane.pinger.answers
+        hosts = self._directory.view.hosts.items()
+        reaches = sorted(name for name, host in hosts if name != controller.host and answers(host.address))
+        key = self._data_plane.key
+        return Host(controller.address, key, reaches, FORMAT, self._broken_paths, controller.kept_subnets)
+
+    async def _check(self) -> None:
+        """Large probes only inform: a path that loses them still carries small packets."""
+        paths_before: set[BrokenPath] = set()
+        conflicts_before: set[str] = set()
+        while True:
+            await asyncio.sleep(CHECK_SECONDS)
+            self._findings.conflicts(self._controller.conflicts & conflicts_before)
+            conflicts_before = self._controller.conflicts
+            try:
+                paths = await self._data_plane.broken_paths(self._known.networks.values())
+                self._findings.clear("Cannot probe the paths to other hosts")
+            except LinkError as error:
+                self._findings.problem("Cannot probe the paths to other hosts", error)
+                paths = set()
+            if (lasting := sorted(paths & paths_before)) != self._broken_paths:
+                self._broken_paths = lasting
+                self._data_plane.changed.set()
+            paths_before = paths
+
+    async def _renew_key(self) -> None:
         """Rotates the key daily, and on SIGHUP."""
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(KEY_SECONDS):
-                    await self._wants_new_key.wait()
+            await _wait(self._wants_new_key, KEY_SECONDS)
             self._wants_new_key.clear()
             try:
                 await self._store.read()  # without the store, peers could not learn the new key
-                await data_plane.renew_key()
+                await self._data_plane.renew_key()
             except PyconsulError as error:
                 logger.warning("The key for encrypted networks stays", extra=pairs(error=error))
 
-    async def _watch_store(self, address: str, data_plane: DataPlane) -> None:
+    async def _watch_store(self) -> None:
         index = 0
         while True:
             try:
-                self._view, new = await self._store.wait(index)
+                self._directory.view, new = await self._store.wait(index)
                 index = new if new >= index else 0
-                await data_plane.set_peers(self._view.peers(address))
                 self._changed.set()
+                await self._data_plane.set_peers(self._directory.view.peers(self._controller.address))
             except PyconsulError as error:
                 logger.warning("Cannot follow the changes of others", extra=pairs(error=error))
                 await asyncio.sleep(RETRY.delay())
+
+    async def _save_views(self) -> None:
+        while True:
+            await asyncio.sleep(SAVE_SECONDS)
+            await self._save_view()
+
+    async def _save_view(self) -> None:
+        if self._saved is not self._directory.view:
+            self._saved = self._directory.view
+            await run_in_file_queue(partial(save_view, self._options.data_dir, self._saved))
 
     async def _follow_engine(self) -> None:
         while True:
@@ -213,27 +263,33 @@ class Daemon:
                 logger.debug("Waiting for the engine", extra=pairs(error=error))
             await asyncio.sleep(RETRY.delay())
 
-    async def _free_unused(self, controller: Controller) -> None:
+    async def _free_unused(self) -> None:
         while True:
             await asyncio.sleep(UNUSED_SECONDS)
-            controller.age_allocations()
+            self._controller.age_allocations()
             self._changed.set()
 
-    async def _reconcile(self, controller: Controller) -> None:
+    async def _reconcile(self) -> None:
         failures = 0
         while True:
-            try:
-                async with asyncio.timeout(RETRY.delay(failures) if failures else RECONCILE_SECONDS):
-                    await self._changed.wait()
-            except TimeoutError:
-                logger.debug("Nothing has changed for a while")
+            await _wait(self._changed, RETRY.delay(failures) if failures else RECONCILE_SECONDS)
             self._changed.clear()
+            kept = self._controller.kept_subnets
             try:
-                await controller.reconcile()
+                await self._controller.reconcile()
+                self._findings.clear("Cannot reconcile this host's networks")
                 failures = 0
-            except EngineUnreachableError:
-                logger.debug("Nothing can be compared before the engine is back")  # _follow_engine notices its return
+            except EngineUnreachableError:  # _follow_engine notices its return
+                self._findings.clear("Cannot reconcile this host's networks")
             except PyconsulError as error:
-                logger.warning("Not everything is as it should be", extra=pairs(error=error))
+                self._findings.problem("Cannot reconcile this host's networks", error)
                 await asyncio.sleep(RETRY.delay())
                 failures += 1  # an engine may keep rejecting the same request
+            if kept != self._controller.kept_subnets:
+                self._data_plane.changed.set()
+
+
+async def _wait(event: asyncio.Event, seconds_max: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds_max):
+            await event.wait()

@@ -35,7 +35,7 @@ class Sandbox(NamedTuple):
 
 async def list_sandboxes(engine_socket: str) -> tuple[list[Sandbox], str]:
     """One sandbox for each set of networks of a running container, and the engine's version. Raises EngineError."""
-    engine = EngineApi(engine_socket)
+    engine = EngineApi(engine_socket, may_activate=False)
     try:
         networks = {network["Name"]: network for network in await engine.request("GET", "/networks")}
         found: dict[frozenset[str], Sandbox] = {}

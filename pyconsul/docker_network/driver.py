@@ -16,13 +16,13 @@ from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.overlay.changes import Refused, subnet6
 from pyconsul.docker_network.overlay.controller import Controller
+from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.pools import RANDOM_BITS
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.segments import mac_of
 from pyconsul.system.clock import Random
 
 SPACE = "pyconsul"
-ENCRYPTED = "encrypted"
 Body = dict[str, Any]
 
 CONSTANT_RESPONSES: dict[str, Body] = {
@@ -41,11 +41,16 @@ CONSTANT_RESPONSES: dict[str, Body] = {
 class Driver:
     """Raises PyconsulError with a message for the user of ``docker``."""
 
-    def __init__(self, controller: Controller, known: KnownNetworks, data_plane: DataPlane, random: Random) -> None:
+    def __init__(
+        self, controller: Controller, known: KnownNetworks, data_plane: DataPlane, directory: Directory, random: Random
+    ) -> None:
         self._random = random
         self._controller = controller
         self._known = known
         self._data_plane = data_plane
+        self._directory = directory
+        self._addresses: dict[str, tuple[int, str]] = {}
+        """By endpoint: its VNI and IPv4 address."""
         self._routes: dict[str, tuple[str, int]] = {}
         """By endpoint: its sandbox, and the prefix length of its route to the name server, unique in that sandbox."""
         self.calls = {
@@ -111,14 +116,11 @@ class Driver:
         if len(pools6) > 1:
             raise Refused("pyconsul networks have at most one --subnet for IPv6 addresses")
         options = (body.get("Options") or {}).get("com.docker.network.generic") or {}
-        unknown = set(options) - {ENCRYPTED}
-        if unknown:
-            raise Refused(f"pyconsul networks have no option {', '.join(sorted(unknown))}, only {ENCRYPTED}")
         vni = await self._controller.find_network(pools[0]["Pool"])
         for pool in pools6:
             await self._controller.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
         network = await self._controller.new_network(vni, options)
-        await self._data_plane.make(vni, _is_encrypted(network))
+        await self._data_plane.make(network)
         await asyncio.to_thread(self._known.add, body["NetworkID"], network)
         return {}
 
@@ -134,10 +136,13 @@ class Driver:
         interface = body["Interface"]
         network = self._network(body)
         address = interface["Address"].partition("/")[0]
+        self._controller.check_pending(network.vni, address)
         mac = interface.get("MacAddress") or mac_of(address)
-        await self._data_plane.make(network.vni, _is_encrypted(network))
+        mtu = await self._data_plane.make(network)
         address6 = interface.get("AddressIPv6", "").partition("/")[0]
-        await self._data_plane.segments.connect(network.vni, _link(body), mac, [address, *filter(None, [address6])])
+        addresses = [address, *filter(None, [address6])]
+        await self._data_plane.segments.connect(network.vni, _link(body), mac, addresses, mtu)
+        self._addresses[body["EndpointID"]] = (network.vni, address)
         return {"Interface": {} if interface.get("MacAddress") else {"MacAddress": mac}}
 
     async def _join(self, body: Body) -> Body:
@@ -146,6 +151,8 @@ class Driver:
         used |= await self._data_plane.segments.routes(container)
         bits = next(bits for bits in range(32, 0, -1) if bits not in used)
         self._routes[body["EndpointID"]] = (container, bits)
+        if address := self._addresses.get(body["EndpointID"]):
+            self._directory.sandboxes[address] = container
         route = {"Destination": str(IPv4Interface(f"{ADDRESS}/{bits}").network), "RouteType": 1, "NextHop": ""}
         return {
             "InterfaceName": {"SrcName": _link(body), "DstPrefix": "eth"},
@@ -155,6 +162,8 @@ class Driver:
 
     async def _delete_endpoint(self, body: Body) -> Body:
         self._routes.pop(body["EndpointID"], None)
+        if address := self._addresses.pop(body["EndpointID"], None):
+            self._directory.sandboxes.pop(address, None)
         await self._data_plane.segments.disconnect(self._network(body).vni, _link(body))
         return {}
 
@@ -168,11 +177,6 @@ class Driver:
 def _is_ipv6(body: Body) -> bool:
     """Whether an IPAM call is for an IPv6 pool."""
     return ":" in body["PoolID"]
-
-
-def _is_encrypted(network: Network) -> bool:
-    """``-o encrypted`` comes with an empty value."""
-    return network.options.get(ENCRYPTED, "false").lower() != "false"
 
 
 def _link(body: Body) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -14,25 +15,33 @@ from msgspec.structs import replace
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.overlay.changes import Container
-from pyconsul.docker_network.overlay.controller import EngineUnreachableError, LocalNetwork
+from pyconsul.docker_network.overlay.controller import EngineError, EngineUnreachableError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.overlay.view import View
+from pyconsul.system.log import pairs
 
 DRIVER = "pyconsul"
 JOIN = "vni"
 """The IPAM option with which the engine creates a network that other hosts already have."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
+STOPPED = ("created", "exited")
+CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority", "MacAddress")
+"""The settings of a container's endpoint that its user has chosen."""
+
+logger = logging.getLogger("docker-network")
 
 
 class DockerEngine(EngineApi):
-    def __init__(self, socket_path: str, known: KnownNetworks) -> None:
-        super().__init__(socket_path)
+    def __init__(self, socket_path: str, known: KnownNetworks, may_activate: bool = True) -> None:
+        super().__init__(socket_path, may_activate)
         self._known = known
+        self._reconnected: set[str] = set()
+        """The networks that no container of a predecessor waits for."""
         self._containers: dict[tuple[str, str], Container] = {}
         """A cache, by endpoint ID and name, since a container can be renamed."""
 
     async def networks(self, view: View) -> list[LocalNetwork]:
-        listed = await self.request("GET", f"/networks?filters={_filters({'driver': [DRIVER]})}")
+        listed = await self.request("GET", f"/networks?filters={filters({'driver': [DRIVER]})}")
         details = [await self.request("GET", f"/networks/{network['Id']}", missing=True) for network in listed]
         found = []
         containers: dict[tuple[str, str], Container] = {}
@@ -79,12 +88,10 @@ class DockerEngine(EngineApi):
         if not inspected:
             return None
         endpoint = inspected["NetworkSettings"]["Networks"].get(network) or {}
-        names = {
-            inspected["Name"].removeprefix("/"),
-            *(endpoint.get("Aliases") or ()),
-            *(endpoint.get("DNSNames") or ()),
-        }
-        return Container(container[:12], sorted({name.lower() for name in names}))
+        name = inspected["Name"].removeprefix("/").lower()
+        aliases = {alias.lower() for field in ("Aliases", "DNSNames") for alias in endpoint.get(field) or ()}
+        is_dynamic = not any((endpoint.get("IPAMConfig") or {}).get(field) for field in ("IPv4Address", "IPv6Address"))
+        return Container(container[:12], [name, *sorted(aliases - {name})], is_dynamic)
 
     async def make(self, network: Network) -> None:
         config = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.part}]
@@ -106,12 +113,53 @@ class DockerEngine(EngineApi):
         for network in self._known.ids(vni):
             await self.request("DELETE", f"/networks/{network}", missing=True)
 
+    async def has_stopped_containers(self, vni: int) -> bool:
+        network = self._known.named(vni)
+        return network is not None and bool(await self._containers_in(network.name))
+
+    async def reconnect(self, vni: int) -> None:
+        """A container remembers its network's ID. Connecting it again replaces that in one step."""
+        network, ids = self._known.named(vni), self._known.ids(vni)
+        if network is None or self._reconnected.issuperset(ids):
+            return
+        is_done = True
+        for listed in await self._containers_in(network.name):
+            endpoint = listed["NetworkSettings"]["Networks"].get(network.name) or {}
+            if endpoint.get("NetworkID", "") in ("", *ids):
+                continue
+            if listed["State"] in STOPPED:
+                await self._reconnect(listed["Id"], network.name)
+            else:  # it is between two restarts
+                is_done = False
+        if is_done:
+            self._reconnected = {*ids, *(self._reconnected & self._known.networks.keys())}
+
+    async def _reconnect(self, container: str, network: str) -> None:
+        """Only logs a refusal, as of a fixed address outside the new subnet."""
+        inspected = await self.request("GET", f"/containers/{container}/json", missing=True)
+        endpoint = inspected and inspected["NetworkSettings"]["Networks"].get(network)
+        if not endpoint:
+            return
+        about = {"container": inspected["Name"].removeprefix("/"), "network": network}
+        wanted = {"Container": container, "EndpointConfig": {field: endpoint.get(field) for field in CONFIGURED}}
+        try:
+            await self.request("POST", f"/networks/{quote(network, safe='')}/connect", wanted)
+            logger.info("Reconnected a stopped container", extra=pairs(**about))
+        except EngineUnreachableError:
+            raise
+        except EngineError as error:
+            logger.warning("Cannot reconnect a stopped container", extra=pairs(**about, error=error))
+
+    async def _containers_in(self, network: str) -> list[dict[str, Any]]:
+        """The running and the stopped ones."""
+        return list(await self.request("GET", f"/containers/json?all=1&filters={filters({'network': [network]})}"))
+
     def events(self) -> AsyncIterator[None]:
         """Yields once when subscribed, then for each event that may change what ``networks`` returns.
 
         Ends, or raises EngineUnreachableError, when the engine stops.
         """
-        return self.follow(f"/events?filters={_filters(EVENTS)}")
+        return self.follow(f"/events?filters={filters(EVENTS)}")
 
 
 async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwork]:
@@ -125,5 +173,6 @@ async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwo
         await engine.close()
 
 
-def _filters(filters: dict[str, list[str]]) -> str:
-    return quote(json.dumps(filters))
+def filters(wanted: dict[str, list[str]]) -> str:
+    """The value of the query parameter ``filters``."""
+    return quote(json.dumps(wanted))

@@ -10,6 +10,7 @@ from typing import Any
 import aiohttp
 
 from pyconsul.docker_network.overlay.controller import EngineError, EngineUnreachableError
+from pyconsul.docker_network.socket_activation import ActivatedSocket
 from pyconsul.local.docker_api import Versions, versions
 
 BASE = "http://docker"
@@ -17,12 +18,23 @@ TIMEOUT_SECONDS = 30.0
 
 
 class EngineApi:
-    """Must be created in the event loop. Raises EngineError or its subclass EngineUnreachableError."""
+    """Must be created in the event loop. Raises EngineError or its subclass EngineUnreachableError.
 
-    def __init__(self, socket_path: str) -> None:
-        self._session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path))
+    ``may_activate``: whether a request may start a stopped engine through systemd's socket activation.
+    """
+
+    def __init__(self, socket_path: str, may_activate: bool = True) -> None:
+        self._socket = ActivatedSocket(socket_path)
+        hooks = aiohttp.TraceConfig()
+        if not may_activate:
+            hooks.on_connection_create_start.append(self._before_connecting)
+        self._session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path), trace_configs=[hooks])
         self._versions: Versions | None = None
         """The versions of the running engine, cached."""
+
+    async def _before_connecting(self, *_: object) -> None:
+        if await asyncio.to_thread(self._socket.is_dormant):
+            raise ConnectionRefusedError("it is stopped")
 
     async def close(self) -> None:
         await self._session.close()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Callable, Sequence
 from ipaddress import ip_address
@@ -21,6 +22,8 @@ UNIT = f"etc/systemd/system/{SERVICE}.service"
 DAEMON = "etc/docker/daemon.json"
 BEFORE = f"{DAEMON}.before-pyconsul"
 """A backup of DAEMON; empty if there was none."""
+TOKEN = f"etc/{SERVICE}.token"
+"""For the token that was given as a flag: all users can read a unit file."""
 RESOLVERS = (
     "etc/resolv.conf",
     "run/systemd/resolve/resolv.conf",
@@ -68,20 +71,32 @@ class FileChange(NamedTuple):
     path: Path
     before: bytes | None
     after: bytes | None
+    is_secret: bool = False
 
     def make(self) -> None:
-        _replace(self.path, self.after)
+        self._write(self.after)
 
     def undo(self) -> None:
-        _replace(self.path, self.before)
+        self._write(self.before)
+
+    def _write(self, data: bytes | None) -> None:
+        if data is None:
+            self.path.unlink()
+            return
+        self.path.parent.mkdir(parents=True, exist_ok=True)
+        with open(self.path, "wb", opener=_open_privately if self.is_secret else None) as file:
+            file.write(data)
 
 
-def _replace(path: Path, data: bytes | None) -> None:
-    if data is None:
-        path.unlink()
-    else:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(data)
+def _open_privately(path: str, flags: int) -> int:
+    descriptor = os.open(path, flags, 0o600)
+    os.fchmod(descriptor, 0o600)  # it may exist
+    return descriptor
+
+
+def has_token_in_unit(root: Path) -> bool:
+    """As ``install -token`` wrote it before 0.5.0."""
+    return re.search(rb"^ExecStart=.*[ \"]-token=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
 
 
 def is_dns_configured(root: Path) -> bool:
@@ -90,9 +105,11 @@ def is_dns_configured(root: Path) -> bool:
 
 
 def changes_to_install(
-    root: Path, command: Sequence[str], own_resolver: Callable[[], str | None] = lambda: None
+    root: Path, command: Sequence[str], own_resolver: Callable[[], str | None] = lambda: None, token: str = ""
 ) -> list[FileChange]:
     """``command`` runs the plugin. Empty if nothing has to change. Raises ConfigError for an invalid file.
+
+    ``token`` is written to TOKEN, for the command to read. Without it, the file goes unless the command names it.
 
     Containers send all DNS questions to the plugin, which forwards them to the host's resolver. daemon.json lists
     fallback servers for when the plugin is down; ``own_resolver`` finds the host's own at an address that containers
@@ -105,8 +122,13 @@ def changes_to_install(
     others = chosen or _fallback_servers(root, own_resolver)
     if not any(word.partition("=")[0] == RESOLVE for word in command):
         command = [*command, f"{RESOLVE}={'false' if chosen else 'true'}"]
+    wanted = []
+    if f"-token-file=/{TOKEN}" not in command:
+        wanted.append(_change(root / TOKEN, f"{token}\n".encode() if token else None, is_secret=True))
+    if token:
+        command = [*command, f"-token-file=/{TOKEN}"]
     unit = UNIT_TEXT.format(command=command_line(command), servers="" if chosen else " ".join(others))
-    wanted = [_change(root / UNIT, unit.encode())]
+    wanted.append(_change(root / UNIT, unit.encode()))
     if ADDRESS not in _servers(config):
         wanted.append(_change(root / BEFORE, daemon or b""))
     if _servers(config) != [ADDRESS, *others]:
@@ -118,7 +140,7 @@ def changes_to_uninstall(root: Path) -> list[FileChange]:
     """Restores daemon.json, or, if it was edited since, removes only what the installation added."""
     daemon, before = _read(root / DAEMON), _read(root / BEFORE)
     config = _parse(root / DAEMON, daemon)
-    wanted = [_change(root / UNIT, None), _change(root / BEFORE, None)]
+    wanted = [_change(root / UNIT, None), _change(root / BEFORE, None), _change(root / TOKEN, None, is_secret=True)]
     if ADDRESS in _servers(config):
         chosen = _configured_servers(root, config)
         left = {name: value for name, value in config.items() if name != "dns"} | ({"dns": chosen} if chosen else {})
@@ -166,8 +188,8 @@ def _is_for_containers(server: str) -> bool:
     return server != ADDRESS and not (address.is_loopback or address.is_unspecified or is_behind_an_interface)
 
 
-def _change(path: Path, after: bytes | None) -> FileChange:
-    return FileChange(path, _read(path), after)
+def _change(path: Path, after: bytes | None, is_secret: bool = False) -> FileChange:
+    return FileChange(path, _read(path), after, is_secret)
 
 
 def _read(path: Path) -> bytes | None:

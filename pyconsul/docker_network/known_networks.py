@@ -1,13 +1,12 @@
 """Maps the engine's network IDs to overlay networks, in a file, since the engine keeps its networks over restarts.
 
 A starting engine requests its containers' addresses before it answers any request, so the plugin cannot ask it for this
-mapping. This is the only file that the running plugin writes.
+mapping.
 """
 
 from __future__ import annotations
 
 import logging
-import os
 from pathlib import Path
 from threading import Lock
 
@@ -15,6 +14,7 @@ import msgspec
 
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.errors import StorageError
+from pyconsul.storage.files import Files, Guard, replace_file
 from pyconsul.system.log import pairs
 
 logger = logging.getLogger("docker-network")
@@ -56,14 +56,5 @@ class KnownNetworks:
             self._write({other: network for other, network in self.networks.items() if other != network_id})
 
     def _write(self, networks: dict[str, Network]) -> None:
-        """Replaces the file atomically."""
-        new = self._path.with_suffix(".new")
-        try:
-            with new.open("wb") as file:
-                file.write(msgspec.json.format(msgspec.json.encode(networks)))
-                file.flush()
-                os.fsync(file.fileno())
-            new.rename(self._path)
-        except OSError as error:
-            raise StorageError(f"cannot write {self._path}: {error}") from error
+        replace_file(Files(), Guard(), self._path, msgspec.json.format(msgspec.json.encode(networks)), sync_dir=False)
         self.networks = networks

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,10 +25,29 @@ def index(netlink: Any, name: str) -> int:
     return int(found[0])
 
 
-def nsid_of(name: str | None, netlink: Any) -> int:
-    """The ID (nsid) that the namespace ``name`` has in that of ``netlink``. None: the host's namespace."""
-    with Path("/run/netns", name).open() if name else Path("/proc/thread-self/ns/net").open() as file:
-        return int(netlink.get_netnsid(fd=file.fileno())["nsid"])
+def nsid_of(name: str | None, netlink: Any) -> int | None:
+    """The ID (nsid) that the namespace ``name``, or else the host's, has in that of ``netlink``.
+
+    None if the kernel has no such IDs. The main thread never leaves the host's namespace.
+    """
+    with (Path("/run/netns", name) if name else Path("/proc/self/ns/net")).open() as file:
+        try:
+            return int(netlink.get_netnsid(fd=file.fileno())["nsid"])
+        except NetlinkError as error:
+            if error.code != errno.EOPNOTSUPP:
+                raise
+            return None
+
+
+def add_link(netlink: Any, kind: str, **settings: Any) -> None:
+    try:
+        netlink.link("add", kind=kind, **settings)
+    except NetlinkError as error:
+        if error.code != errno.EOPNOTSUPP:
+            raise
+        raise LinkError(
+            f"this host's kernel has no {kind} devices: install its modules, and run modprobe {kind}"
+        ) from error
 
 
 def mtu_of(netlink: Any, address: str) -> int:

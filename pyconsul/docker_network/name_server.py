@@ -13,10 +13,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from ipaddress import ip_address
 
 from pyconsul.dns import wire
+from pyconsul.dns.names import reversed_address
 from pyconsul.dns.responder import Send
 from pyconsul.docker_network.host_resolver import HostResolver
+from pyconsul.errors import DecodeError
 from pyconsul.system.clock import Random
 from pyconsul.system.tasks import Tasks
 
@@ -28,6 +31,8 @@ ANSWERS_MAX = 15
 
 Find = Callable[[str, str], list[str] | None]
 """Looks up addresses, by the client's address and the name."""
+FindName = Callable[[str, str], str | None]
+"""Looks up a name, by the client's address and the wanted one."""
 
 logger = logging.getLogger("docker-network")
 
@@ -36,9 +41,15 @@ class NameServer:
     """Answers for one network. ``resolver``: for other names, if ``may_recurse`` allows it for the client."""
 
     def __init__(
-        self, find: Find, random: Random, resolver: HostResolver | None, may_recurse: Callable[[str], bool]
+        self,
+        find: Find,
+        find_name: FindName,
+        random: Random,
+        resolver: HostResolver | None,
+        may_recurse: Callable[[str], bool],
     ) -> None:
         self._find = find
+        self._find_name = find_name
         self._random = random
         self._resolver = resolver
         self._may_recurse = may_recurse
@@ -53,16 +64,28 @@ class NameServer:
         except wire.RcodeError as error:
             send(wire.write_rcode(error.question, error.code))
             return
-        addresses = self._find(client, question.name)
-        if addresses is not None:
-            send(self._authoritative_answer(question, addresses, over_tcp))
+        records = self._pointers(client, question.name) or self._addresses(client, question.name)
+        if records:
+            send(self._authoritative_answer(question, records, over_tcp))
         elif self._resolver is not None and self._may_recurse(client):
             self._tasks.start(self._forward(self._resolver, message, question, over_tcp, send))
         else:
             send(wire.write_rcode(question, wire.REFUSED))
 
-    def _authoritative_answer(self, question: wire.Question, addresses: list[str], over_tcp: bool) -> bytes:
-        records = filter(None, (wire.address_record("", TTL_SECONDS, address) for address in addresses))
+    def _addresses(self, client: str, name: str) -> list[wire.Record]:
+        addresses = self._find(client, name) or ()
+        return list(filter(None, (wire.address_record("", TTL_SECONDS, address) for address in addresses)))
+
+    def _pointers(self, client: str, name: str) -> list[wire.Record]:
+        if not name.lower().endswith(".arpa"):
+            return []
+        try:
+            target = self._find_name(client, str(ip_address(reversed_address(name.lower()))))
+            return [wire.Record("", wire.PTR, TTL_SECONDS, target=target)] if target and wire.name_bytes(target) else []
+        except (ValueError, DecodeError):  # no address, or a container's name that DNS cannot carry
+            return []
+
+    def _authoritative_answer(self, question: wire.Question, records: list[wire.Record], over_tcp: bool) -> bytes:
         wanted = [record for record in records if question.type in (record.type, wire.ANY)]
         chosen = self._random.sample(wanted, min(len(wanted), ANSWERS_MAX))
         size_max = wire.MESSAGE_MAX if over_tcp else max(question.payload or 0, wire.PLAIN_MAX)

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import Callable
+from functools import partial
 
 from pyconsul.config.interfaces import host_interfaces
 from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import PORT, NameServer
-from pyconsul.docker_network.overlay.names import find_addresses, may_resolve_external
+from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.records import HOSTS_VNI
-from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.segments import Segments
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
@@ -25,18 +24,18 @@ logger = logging.getLogger("docker-network")
 
 
 class NameServers:
-    """``view`` gives the current state. ``resolver``: for all other names, which are refused without it."""
+    """``resolver``: for all other names, which are refused without it."""
 
     def __init__(
         self,
         segments: Segments,
-        view: Callable[[], View],
+        directory: Directory,
         resolver: HostResolver | None,
         clock: Clock,
         random: Random,
     ) -> None:
         self._segments = segments
-        self._view = view
+        self._directory = directory
         self._resolver = resolver
         self._clock = clock
         self._random = random
@@ -64,15 +63,12 @@ class NameServers:
 
     def _server(self, vni: int | None) -> NameServer:
         if vni is None:
-            return NameServer(lambda *_: None, self._random, self._resolver, OwnAddresses().__contains__)
-
-        def find(client: str, name: str) -> list[str] | None:
-            return find_addresses(self._view(), vni, client, name)
-
-        def may_recurse(client: str) -> bool:
-            return may_resolve_external(self._view(), vni, client)
-
-        return NameServer(find, self._random, self._resolver, may_recurse)
+            return NameServer(
+                lambda *_: None, lambda *_: None, self._random, self._resolver, OwnAddresses().__contains__
+            )
+        directory = self._directory
+        find, find_name = partial(directory.find_addresses, vni), partial(directory.find_name, vni)
+        return NameServer(find, find_name, self._random, self._resolver, partial(directory.may_resolve_external, vni))
 
     async def end(self, vni: int | None) -> None:
         port = self._ports.pop(vni, None)

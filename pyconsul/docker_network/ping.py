@@ -1,4 +1,4 @@
-"""Checks VXLAN connectivity between hosts, by pings through a network that contains only the hosts."""
+"""Checks which hosts are alive, by pings through a VXLAN network that contains only the hosts. The plugin answers."""
 
 from __future__ import annotations
 
@@ -11,6 +11,12 @@ from pyconsul.system.clock import Clock
 
 PORT = 4790
 PING, PONG = b"pyconsul?", b"pyconsul!"
+RETRY_SECONDS = 1.0
+"""The interval of the pings to a host that does not answer."""
+FRESH_SECONDS = 4.5
+"""A host gets no ping for this long after its answer."""
+SILENT_SECONDS = 12.0
+"""A host that has answered no ping for this long counts as unreachable. A restart of its plugin takes less."""
 
 
 class Pinger(asyncio.DatagramProtocol):
@@ -22,13 +28,19 @@ class Pinger(asyncio.DatagramProtocol):
     async def start(self, listening: socket.socket) -> None:
         await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, sock=listening)
 
+    def stop(self) -> None:
+        if self._transport is not None:
+            self._transport.close()
+            self._transport = None
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def ping(self, addresses: Iterable[str]) -> None:
-        assert self._transport is not None
+        """Call it every RETRY_SECONDS."""
         for address in addresses:
-            self._transport.sendto(PING, (address, PORT))
+            if self._transport is not None and not self.answers(address, FRESH_SECONDS):
+                self._transport.sendto(PING, (address, PORT))
 
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
         if data == PING and self._transport is not None:
@@ -36,7 +48,6 @@ class Pinger(asyncio.DatagramProtocol):
         elif data == PONG:
             self._last_pong[address[0]] = self._clock.monotonic()
 
-    def reached(self, within_seconds: float) -> set[str]:
-        """The addresses that have answered within ``within_seconds``."""
-        since = self._clock.monotonic() - within_seconds
-        return {address for address, at in self._last_pong.items() if at >= since}
+    def answers(self, address: str, within_seconds: float = SILENT_SECONDS) -> bool:
+        at = self._last_pong.get(address)
+        return at is not None and at >= self._clock.monotonic() - within_seconds

@@ -9,8 +9,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 from aiohttp import web
+from msgspec import to_builtins
 
 from pyconsul.docker_network.driver import CONSTANT_RESPONSES, Driver
+from pyconsul.docker_network.report import CALL, Findings
 from pyconsul.errors import PyconsulError, RetryError, StorageError
 from pyconsul.system.log import pairs
 
@@ -26,10 +28,11 @@ class Plugin:
     starts.
     """
 
-    def __init__(self, path: Path, activated: Callable[[], None]) -> None:
+    def __init__(self, path: Path, activated: Callable[[], None], findings: Findings) -> None:
         self.driver: Driver | None = None
         self._path = path
         self._activated = activated
+        self._findings = findings
         app = web.Application()
         app.router.add_post("/{call}", self._handle)
         self._runner = web.AppRunner(app, access_log=None)
@@ -52,15 +55,13 @@ class Plugin:
         body = json.loads(await request.read() or b"null")
         if name == "Plugin.Activate":
             self._activated()
-        status, answer = 200, CONSTANT_RESPONSES.get(name)
+        status, answer = 200, to_builtins(self._findings.report()) if name == CALL else CONSTANT_RESPONSES.get(name)
         if answer is None:
             try:
-                async with asyncio.timeout(TIMEOUT_SECONDS):
-                    answer = await self._call(name, body)
-            except TimeoutError:
-                status, answer = _error("pyconsul does not answer in time: try again")
+                answer = await self._call(name, body)
+                self._findings.call_ended(name, None)
             except PyconsulError as error:
-                logger.warning("Refused", extra=pairs(call=name, error=error))
+                self._findings.call_ended(name, error)
                 status, answer = _error(str(error))
         logger.debug("Called", extra=pairs(call=name, body=json.dumps(body), answer=json.dumps(answer)))
         return web.Response(status=status, text=json.dumps(answer), content_type=TYPE)
@@ -72,7 +73,11 @@ class Plugin:
             raise web.HTTPNotFound
         if not isinstance(body, dict):  # the engine retries without the body after a restart of the plugin
             raise RetryError("the plugin of pyconsul was being restarted: try again")
-        return await self.driver.calls[name](body)
+        try:
+            async with asyncio.timeout(TIMEOUT_SECONDS):
+                return await self.driver.calls[name](body)
+        except TimeoutError:
+            raise RetryError("pyconsul does not answer in time: try again") from None
 
 
 def _error(text: str) -> tuple[int, dict[str, object]]:

@@ -7,7 +7,6 @@ its packets leave through the host's namespace or, if encrypted, only through Wi
 from __future__ import annotations
 
 import asyncio
-import errno
 import socket
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -16,27 +15,22 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from pyroute2 import IPRoute, netns
-from pyroute2.netlink.exceptions import NetlinkError
 
-from pyconsul.docker_network.announcements import announcement
-from pyconsul.docker_network.links import LinkError, failing, index, mtu_of, namespace, netlink_in, nsid_of
+from pyconsul.docker_network import ports
+from pyconsul.docker_network.links import LinkError, add_link, failing, index, mtu_of, namespace, netlink_in, nsid_of
+from pyconsul.docker_network.overlay.options import VXLAN_OVERHEAD
 from pyconsul.docker_network.overlay.records import HOSTS_VNI
+from pyconsul.docker_network.ports import BRIDGE, TUNNEL
 from pyconsul.docker_network.wireguard import NAMESPACE, Wireguard
 
 T = TypeVar("T")
 NAME = "pyconsul-"
-BRIDGE = "br0"
 BRIDGE_MAC = "02:42:00:00:00:01"
 """The same on all hosts: traffic from a container to its bridge never leaves the host."""
-TUNNEL = "vxlan0"
 PORT = 4789
-OVERHEAD = 50
-"""The bytes that VXLAN encapsulation adds."""
 FLOOD_MAC = "00:00:00:00:00:00"
 """The FDB entries of this address flood packets for unknown destinations to all hosts."""
 BRIDGE_FAMILY = 7
-NTF_MASTER = 4
-"""NTF_MASTER: the FDB entry is the bridge's, not the tunnel's."""
 HOST_DNS = "pyconsul.names"
 """The namespace that has the service address for all clients outside our segments. It is reached by routing. The host
 itself must not have the address: its firewall may drop input, and its own name server may bind that port on all
@@ -45,6 +39,11 @@ addresses.
 HOST_DNS_LINK = "pyconsul-names"
 HOST_DNS_MAC = "02:42:00:00:00:02"
 """Both ends of the veth pair have this address: without ARP, each sends to its own."""
+NO_SUPPRESSION = (
+    "This host's kernel cannot suppress ARP on bridge ports (Linux 4.15). Networks work, but it may log that br0 has "
+    "received packets with its own address"
+)
+NO_NSID = "This host's kernel has no IDs of network namespaces (Linux 4.0), so it cannot use encrypted networks"
 
 
 class Segments:
@@ -57,6 +56,8 @@ class Segments:
     def __init__(self, address: str, service: str) -> None:
         self.address = address
         self._service = service
+        self.missing_features: frozenset[str] = frozenset()
+        """Messages about what the kernel lacks, as found so far."""
         self._thread = ThreadPoolExecutor(1, "netlink")
 
     def close(self) -> None:
@@ -69,9 +70,23 @@ class Segments:
     async def _in_thread(self, work: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, *arguments)
 
-    async def make(self, vni: int, peers: Iterable[str], is_encrypted: bool = False) -> None:
-        """Creates or repairs a segment. ``peers``: the other hosts. Call ``encrypt`` first for an encrypted one."""
-        await self._in_thread(self._make, vni, peers, is_encrypted)
+    async def make(self, vni: int, peers: Iterable[str], is_encrypted: bool = False) -> int:
+        """Creates or repairs a segment. ``peers``: the other hosts. Call ``encrypt`` first for an encrypted one.
+
+        Returns the largest MTU for new containers. The tunnel keeps its own, which the running ones need.
+        """
+        return await self._in_thread(self._make, vni, peers, is_encrypted)
+
+    async def former_address(self) -> str:
+        """The VXLAN endpoint that the existing segments have; "" if there are none."""
+        return await self._in_thread(self._former_address)
+
+    async def interface_mtu(self) -> int:
+        return await self._in_thread(self._interface_mtu)
+
+    async def icmp_socket(self, is_encrypted: bool) -> socket.socket:
+        """A raw socket whose packets reach the other hosts through VXLAN, or else through WireGuard."""
+        return await self._in_thread(_icmp_socket, NAMESPACE if is_encrypted else f"{NAME}{HOSTS_VNI}")
 
     async def set_peers(self, peers: Iterable[str]) -> None:
         """Updates the peers of all existing segments."""
@@ -102,12 +117,16 @@ class Segments:
     async def present(self) -> set[int]:
         return {int(name.removeprefix(NAME)) for name in await self._in_thread(_names)}
 
-    async def connect(self, vni: int, link: str, mac: str, addresses: Iterable[str]) -> None:
+    async def connect(self, vni: int, link: str, mac: str, addresses: list[str], mtu: int) -> None:
         """``link`` is the container's end of a veth pair to the bridge; the engine moves it into the container."""
-        await self._in_thread(self._connect, vni, link, mac, addresses)
+        await self._in_thread(ports.connect, f"{NAME}{vni}", link, mac, addresses, mtu)
 
     async def disconnect(self, vni: int, link: str) -> None:
-        await self._in_thread(self._disconnect, vni, link)
+        await self._in_thread(ports.disconnect, f"{NAME}{vni}", link)
+
+    async def attached(self, vni: int) -> set[str] | None:
+        """The addresses of the containers that are connected. None: an older version has connected one."""
+        return await self._in_thread(ports.attached, f"{NAME}{vni}")
 
     async def routes(self, container: str) -> set[int]:
         """The prefix lengths of a container's routes to the service address; ``container``: the path of its namespace.
@@ -129,7 +148,7 @@ class Segments:
                 self._wireguard.set_peers(keys)
             return self._wireguard.key()
 
-    def _make(self, vni: int, peers: Iterable[str], is_encrypted: bool) -> None:
+    def _make(self, vni: int, peers: Iterable[str], is_encrypted: bool) -> int:
         name, outside = f"{NAME}{vni}", NAMESPACE if is_encrypted else None
         with failing(f"the segment {vni} cannot be made"):
             if vni == HOSTS_VNI and name in netns.listnetns() and self._has_moved(name):
@@ -137,31 +156,54 @@ class Segments:
             if name not in netns.listnetns():
                 netns.create(name)
             with netlink_in(name) as within, netlink_in(outside) as host:
-                mtu = mtu_of(host, self.address) - OVERHEAD
+                mtu = mtu_of(host, self.address) - VXLAN_OVERHEAD
                 bridge = self._make_bridge(vni, within, mtu)
+                nsid = nsid_of(outside, within)
+                if nsid is None:
+                    self.missing_features |= {NO_NSID}
+                    if is_encrypted:  # a plain tunnel could not be told from an encrypted one
+                        raise LinkError(NO_NSID)
                 for tunnel in within.link_lookup(ifname=TUNNEL):
                     # Encryption was switched on or off, or the host's address has changed.
-                    if _underlay_of(within, tunnel) != (nsid_of(outside, within), self.address):
+                    if _underlay_of(within, tunnel) != (nsid, self.address):
                         within.link("del", index=tunnel)
                 if not within.link_lookup(ifname=TUNNEL):
                     settings = {"vxlan_id": vni, "vxlan_port": PORT, "vxlan_local": self.address}
-                    host.link("add", ifname=TUNNEL, kind="vxlan", mtu=mtu, net_ns_fd=name, **settings)
+                    add_link(host, "vxlan", ifname=TUNNEL, mtu=mtu, net_ns_fd=name, **settings)
                     _set_peers(within, set(peers))
                 tunnel = index(within, TUNNEL)
                 within.link("set", index=tunnel, master=bridge, state="up")
-                # Only the local bridge answers ARP for the service address.
+                if vni == HOSTS_VNI:  # it carries the probes of full size
+                    for each in (tunnel, bridge):
+                        within.link("set", index=each, mtu=mtu)
+                # Only the local bridge answers ARP for the service address. Older kernels ignore the setting.
                 within.brport("set", index=tunnel, neigh_suppress=1)
+                (link,) = within.get_links(tunnel)
+                if not link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_DATA", "IFLA_BRPORT_NEIGH_SUPPRESS"):
+                    self.missing_features |= {NO_SUPPRESSION}
+                return min(mtu, int(link.get_attr("IFLA_MTU")))
 
     def _make_bridge(self, vni: int, within: Any, mtu: int) -> int:
         if not within.link_lookup(ifname=BRIDGE):
             mac = mac_of(self.address) if vni == HOSTS_VNI else BRIDGE_MAC
-            within.link("add", ifname=BRIDGE, kind="bridge", address=mac, mtu=mtu)
+            add_link(within, "bridge", ifname=BRIDGE, address=mac, mtu=mtu)
         bridge = index(within, BRIDGE)
         for each in (index(within, "lo"), bridge):
             within.link("set", index=each, state="up")
         within.addr("replace", index=bridge, address=self._service_in(vni), prefixlen=32)
         within.route("replace", dst="0.0.0.0/0", oif=bridge, scope="link")
         return bridge
+
+    def _former_address(self) -> str:
+        name = f"{NAME}{HOSTS_VNI}"
+        if name not in netns.listnetns():
+            return ""
+        with failing(f"the segment {HOSTS_VNI} cannot be read"), netlink_in(name) as within:
+            return next((_underlay_of(within, tunnel)[1] for tunnel in within.link_lookup(ifname=TUNNEL)), "")
+
+    def _interface_mtu(self) -> int:
+        with failing("the MTU cannot be read"), IPRoute() as host:
+            return mtu_of(host, self.address)
 
     def _has_moved(self, name: str) -> bool:
         """Whether a segment's tunnel uses a former address of this host."""
@@ -172,7 +214,8 @@ class Segments:
         if not self._wireguard.exists():
             return False
         with netlink_in(name) as within:
-            return _underlay_of(within, index(within, TUNNEL))[0] == nsid_of(NAMESPACE, within)
+            nsid = nsid_of(NAMESPACE, within)
+            return nsid is not None and _underlay_of(within, index(within, TUNNEL))[0] == nsid
 
     def _set_peers(self, peers: set[str]) -> None:
         with failing("packets cannot be sent to all hosts"):
@@ -200,27 +243,6 @@ class Segments:
             if self._wireguard.exists():
                 netns.remove(NAMESPACE)
 
-    def _connect(self, vni: int, link: str, mac: str, addresses: Iterable[str]) -> None:
-        name = f"{NAME}{vni}"
-        with failing(f"a container cannot be connected to the segment {vni}"), netlink_in(name) as within:
-            bridge = index(within, BRIDGE)
-            mtu = within.get_links(bridge)[0].get_attr("IFLA_MTU")
-            if not within.link_lookup(ifname=link):
-                with IPRoute() as host:
-                    other = {"ifname": link, "net_ns_fd": name, "mtu": mtu}
-                    host.link("add", ifname=link, kind="veth", address=mac, mtu=mtu, peer=other)
-            within.link("set", index=index(within, link), master=bridge, state="up")
-            _delete_fdb_entry(within, mac)
-            _announce(name, mac, addresses)
-
-    def _disconnect(self, vni: int, link: str) -> None:
-        name = f"{NAME}{vni}"
-        if name not in netns.listnetns():
-            return
-        with failing(f"a container cannot be disconnected from the segment {vni}"), netlink_in(name) as within:
-            for found in within.link_lookup(ifname=link):
-                within.link("del", index=found)
-
     def _routes(self, container: str) -> set[int]:
         try:
             with failing("the routes of a container cannot be read"), netlink_in(container) as within:
@@ -247,7 +269,7 @@ class Segments:
         with netlink_in(HOST_DNS) as within, IPRoute() as host:
             if not host.link_lookup(ifname=HOST_DNS_LINK):
                 other = {"ifname": HOST_DNS_LINK, "net_ns_fd": HOST_DNS, "address": HOST_DNS_MAC}
-                host.link("add", ifname=HOST_DNS_LINK, kind="veth", address=HOST_DNS_MAC, peer=other)
+                add_link(host, "veth", ifname=HOST_DNS_LINK, address=HOST_DNS_MAC, peer=other)
             for side in (within, host):
                 side.link("set", index=index(side, HOST_DNS_LINK), arp=False, state="up")
             within.addr("replace", index=index(within, HOST_DNS_LINK), address=self._service, prefixlen=32)
@@ -275,32 +297,22 @@ def _underlay_of(within: Any, tunnel: int) -> tuple[int | None, str]:
 
 def _set_peers(within: Any, peers: set[str]) -> None:
     tunnel = index(within, TUNNEL)
-    flooded = [
-        entry.get_attr("NDA_DST")
+    entries = [
+        (entry.get_attr("NDA_LLADDR"), entry.get_attr("NDA_DST"))
         for entry in within.get_neighbours(family=BRIDGE_FAMILY, ifindex=tunnel)
-        if entry.get_attr("NDA_LLADDR") == FLOOD_MAC
     ]
-    for peer in peers.difference(flooded):
+    flooded = {peer for mac, peer in entries if mac == FLOOD_MAC}
+    for peer in peers - flooded:
         within.fdb("append", ifindex=tunnel, lladdr=FLOOD_MAC, dst=peer)
-    for peer in set(flooded) - peers:
-        within.fdb("del", ifindex=tunnel, lladdr=FLOOD_MAC, dst=peer)
+    gone = flooded - peers
+    for mac, peer in entries:
+        if peer in gone:  # also the learned ones, or packets would go to a host's former address for minutes
+            ports.delete_fdb_entry(within, lladdr=mac, dst=peer)
 
 
-def _delete_fdb_entry(within: Any, mac: str) -> None:
-    """Deletes a MAC address's FDB entry that points to another host."""
-    try:
-        within.fdb("del", ifindex=index(within, TUNNEL), lladdr=mac, flags=NTF_MASTER)
-    except NetlinkError as error:
-        if error.code != errno.ENOENT:
-            raise
-
-
-def _announce(name: str, mac: str, addresses: Iterable[str]) -> None:
-    """Announces the addresses to the other hosts."""
-    with namespace(name), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sender:
-        sender.bind((TUNNEL, 0))
-        for address in addresses:
-            sender.send(announcement(address, mac))
+def _icmp_socket(name: str) -> socket.socket:
+    with failing("no probes can be sent"), namespace(name):
+        return socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
 
 
 def _disable_icmp_rate_limit() -> None:

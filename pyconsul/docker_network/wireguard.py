@@ -7,6 +7,7 @@ host has the same address inside as outside. The private key exists only in the 
 from __future__ import annotations
 
 import errno
+import socket
 import subprocess
 from collections.abc import Mapping
 
@@ -14,12 +15,11 @@ from pyroute2 import IPRoute, netns
 from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul.docker_network.links import LinkError, index, mtu_of, namespace, netlink_in
+from pyconsul.docker_network.overlay.options import WIREGUARD_OVERHEAD
 
 NAMESPACE = "pyconsul.encrypted"
 LINK = "pyconsul-wg"
 PORT = 51821
-OVERHEAD = 80
-"""The bytes that WireGuard adds to a packet in the worst case, over IPv6."""
 KEEPALIVE_SECONDS = 25
 """Makes peers handshake as soon as they are configured, instead of at the first packet, which might be lost."""
 MISSING = "this host cannot encrypt: install wireguard-tools, and wireguard-go if the kernel has no WireGuard"
@@ -37,7 +37,7 @@ class Wireguard:
     def make(self) -> None:
         """Creates or repairs the device, which may belong to a wireguard-go process that has exited."""
         with IPRoute() as host:
-            mtu = mtu_of(host, self._address) - OVERHEAD
+            mtu = mtu_of(host, self._address) - WIREGUARD_OVERHEAD
             if not self._has_device():
                 if not host.link_lookup(ifname=LINK):
                     _make_device(host)
@@ -49,6 +49,9 @@ class Wireguard:
         with netlink_in(NAMESPACE) as within:
             link = index(within, LINK)
             within.addr("replace", index=link, address=self._address, prefixlen=32)
+            for found in list(within.get_addr(index=link, family=socket.AF_INET)):
+                if (former := found.get_attr("IFA_LOCAL")) != self._address:
+                    within.addr("del", index=link, address=former, prefixlen=32)
             within.link("set", index=link, mtu=mtu, state="up")
             within.route("replace", dst="0.0.0.0/0", oif=link, scope="link")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import resource
 import shutil
@@ -14,12 +15,17 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from ipaddress import IPv4Network
 from pathlib import Path
+from unittest.mock import patch
 
 import dns.message
 import dns.rrset
 import pytest
+from msgspec.structs import replace
+from pyroute2 import AsyncIPRoute, IPRoute
+from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul.client.http.settings import Settings
+from pyconsul.docker_network import daemon
 from pyconsul.docker_network.daemon import Daemon, Options
 from pyconsul.docker_network.data_plane import DataPlane
 from pyconsul.docker_network.dns_probe import Sandbox, find_dns_problems
@@ -27,9 +33,12 @@ from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
-from pyconsul.docker_network.overlay.records import HOSTS_VNI
-from pyconsul.docker_network.overlay.view import View
-from pyconsul.docker_network.segments import Segments
+from pyconsul.docker_network.overlay.names import Directory
+from pyconsul.docker_network.overlay.options import MTU
+from pyconsul.docker_network.overlay.records import HOSTS_VNI, Network
+from pyconsul.docker_network.ping import Pinger
+from pyconsul.docker_network.report import ask_plugin
+from pyconsul.docker_network.segments import NO_NSID, NO_SUPPRESSION, Segments, mac_of
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.testing.memory_server import server
 from tests.kit.processes import wait_for
@@ -39,6 +48,9 @@ from tests.support.paths import ROOT
 pytestmark = pytest.mark.slow
 
 VNI = 0x700001
+HERE = "127.0.0.1"
+PLAIN = Network(VNI, "10.77.0.0/24", "10.77.0.1", "docker1")
+ENCRYPTED = replace(PLAIN, options={"encrypted": ""})
 MACHINE = (
     'mount --make-rprivate / && mount -t tmpfs none /run && mkdir /run/netns && ip link set lo up && exec "$0" "$@"'
 )
@@ -51,13 +63,13 @@ def show_tunnel() -> str:
     return f"{shown.stdout.split(':')[0]} {'encrypted' if 'link-netns pyconsul.encrypted' in shown.stdout else 'plain'}"
 
 
-def new_paths(address: str = "127.0.0.1") -> DataPlane:
-    segments = Segments(address, ADDRESS)
-    return DataPlane(segments, new_names(segments), SystemClock())
+def new_paths() -> DataPlane:
+    segments = Segments(HERE, ADDRESS)
+    return DataPlane(segments, new_names(segments), Pinger(SystemClock()))
 
 
 def new_names(segments: Segments, resolver: HostResolver | None = None) -> NameServers:
-    return NameServers(segments, lambda: View(()), resolver, SystemClock(), system_random())
+    return NameServers(segments, Directory(lambda address: False), resolver, SystemClock(), system_random())
 
 
 def shown(vni: int, *what: str) -> str:
@@ -69,15 +81,69 @@ def shown(vni: int, *what: str) -> str:
 async def a_host_gets_another_address() -> None:
     """Its agent and the plugin start again. The networks are there, and containers run."""
     before = new_paths()
-    await before.start()
-    await before.make(VNI, is_encrypted=False)
+    await before.start(HERE)
+    await before.make(PLAIN)
     subprocess.run(["ip", "addr", "add", "127.0.0.9/32", "dev", "lo"], check=True)
-    after = new_paths("127.0.0.9")
-    await after.start()
+    after = new_paths()
+    await after.resume()
+    await after.start("127.0.0.9")
+    assert after.own_addresses == {HERE, "127.0.0.9"}
     await after.set_peers({"127.0.0.2": ""})
     for vni in (HOSTS_VNI, VNI):
         assert " local 127.0.0.9 " in shown(vni, "link", "show", "vxlan0")
     assert "02:42:7f:00:00:09" in shown(HOSTS_VNI, "link", "show", "br0")
+
+
+async def packets_do_not_go_to_the_former_address_of_a_peer() -> None:
+    paths = new_paths()
+    await paths.set_peers({"127.0.0.2": "", "127.0.0.3": ""})
+    await paths.make(PLAIN)
+    fdb = ["bridge", "-n", f"pyconsul-{VNI}", "fdb"]
+    for peer in "23":
+        learned = [f"02:42:0a:4d:00:0{peer}", "dev", "vxlan0", "dst", f"127.0.0.{peer}", "self", "dynamic"]
+        subprocess.run([*fdb, "add", *learned], check=True)
+    await paths.set_peers({"127.0.0.2": "", "127.0.0.9": ""})
+    entries = subprocess.run(fdb, capture_output=True, text=True, check=True).stdout
+    assert [entries.count(f"dst 127.0.0.{peer} ") for peer in "239"] == [2, 0, 1]
+
+
+async def new_containers_follow_the_mtu_option_and_a_lowered_mtu_of_the_interface() -> None:
+    """The tunnel keeps its MTU for the containers that run."""
+    paths, mtus = new_paths(), []
+    for interface, network in ((1500, PLAIN), (1500, replace(PLAIN, options={MTU: "1300"})), (1400, PLAIN)):
+        subprocess.run(["ip", "link", "set", "lo", "mtu", str(interface)], check=True)
+        mtus.append(await paths.make(network))
+    assert mtus == [1450, 1250, 1350]
+    assert " mtu 1450 " in shown(VNI, "link", "show", "vxlan0")
+
+
+async def the_kernel_knows_the_addresses_of_connected_containers() -> None:
+    """Unless an older version has connected one."""
+    paths = new_paths()
+    assert await paths.segments.attached(VNI) == set()
+    mtu = await paths.make(PLAIN)
+    for link, addresses in (("one", ["10.77.0.2", "fd00::2"]), ("other", ["10.77.0.3"])):
+        await paths.segments.connect(VNI, link, mac_of(addresses[0]), addresses, mtu)
+    await paths.segments.disconnect(VNI, "other")
+    assert await Segments("", ADDRESS).attached(VNI) == {"10.77.0.2", "fd00::2"}
+    shown(VNI, "link", "set", "one", "alias", "")
+    assert await paths.segments.attached(VNI) is None
+
+
+async def an_old_kernel_carries_plain_networks_and_its_limits_are_named() -> None:
+    paths = new_paths()
+    await paths.start(HERE)
+    assert not paths.segments.missing_features
+    unsupported = NetlinkError(errno.EOPNOTSUPP)
+    with (
+        patch.object(IPRoute, "brport", create=True),
+        patch.object(IPRoute, "get_netnsid", side_effect=unsupported, create=True),
+    ):
+        await paths.make(PLAIN)
+        with pytest.raises(LinkError, match="cannot use encrypted networks"):
+            subprocess.run(["ip", "netns", "attach", "pyconsul.encrypted", "1"], check=True)
+            await paths.segments.make(VNI, (), is_encrypted=True)
+    assert paths.segments.missing_features == {NO_NSID, NO_SUPPRESSION}
 
 
 async def a_name_server_of_the_host_works_beside_ours() -> None:
@@ -181,11 +247,11 @@ def ask_in_container(*names: str) -> str:
 async def without_tools_nothing_is_encrypted() -> None:
     """And nothing is sent without encryption instead, whatever other hosts do meanwhile."""
     paths = new_paths()
-    await paths.start()
+    await paths.start(HERE)
     os.environ["PATH"] = "/nonexistent"
     for peers in ({"127.0.0.2": ""}, {"127.0.0.3": ""}):
         with pytest.raises(LinkError, match="this host cannot encrypt"):
-            await paths.make(VNI, is_encrypted=True)
+            await paths.make(ENCRYPTED)
         await paths.set_peers(peers)
     assert await paths.segments.present() == {HOSTS_VNI}
 
@@ -193,8 +259,8 @@ async def without_tools_nothing_is_encrypted() -> None:
 async def a_plain_tunnel_is_replaced() -> None:
     paths = new_paths()
     shown = []
-    for is_encrypted in (False, True, True):
-        await paths.make(VNI, is_encrypted)
+    for network in (PLAIN, ENCRYPTED, ENCRYPTED):
+        await paths.make(network)
         shown.append(show_tunnel())
     assert [one.split()[1] for one in shown] == ["plain", "encrypted", "encrypted"]
     assert shown[1] == shown[2]
@@ -209,10 +275,10 @@ async def encryption_comes_back() -> None:
     subprocess.run(["ip", "-n", "pyconsul.encrypted", "link", "del", "pyconsul-wg"], check=True)
     paths, path = new_paths(), os.environ["PATH"]
     os.environ["PATH"] = "/nonexistent"
-    await paths.start()
+    await paths.start(HERE)
     assert paths.key == ""
     os.environ["PATH"] = path
-    await paths.make(VNI, is_encrypted=True)
+    await paths.make(ENCRYPTED)
     assert paths.key not in ("", before)
     assert show_tunnel() == tunnel
 
@@ -222,8 +288,8 @@ async def encrypted_paths_outlive_a_restart_without_the_store() -> None:
     segments = Segments("127.0.0.1", ADDRESS)
     await segments.encrypt({"127.0.0.2": "B" * 42 + "A="})
     paths = new_paths()
-    await paths.start()
-    await paths.make(VNI, is_encrypted=True)
+    await paths.start(HERE)
+    await paths.make(ENCRYPTED)
     command = ["ip", "netns", "exec", "pyconsul.encrypted", "wg", "show", "pyconsul-wg", "allowed-ips"]
     assert "127.0.0.2/32" in subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
@@ -250,6 +316,30 @@ async def the_engine_waits_for_a_leader() -> None:
         helper.cancel()
 
 
+async def the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it() -> None:
+    """Until the module is loaded."""
+    folder, link = Path(tempfile.mkdtemp(dir="/run")), AsyncIPRoute.link
+
+    async def link_without_vxlan(self, command, **settings):
+        if settings.get("kind") == "vxlan":
+            raise NetlinkError(errno.EOPNOTSUPP)
+        return await link(self, command, **settings)
+
+    def problems() -> list[str]:
+        return asyncio.run(ask_plugin(str(folder / "plugin.sock"))).problems
+
+    with server() as consul:
+        pool = IPv4Network("10.77.0.0/16")
+        options = Options(Settings(consul.address), "none.sock", folder / "plugin.sock", folder, pool, False)
+        with patch.object(AsyncIPRoute, "link", link_without_vxlan), patch.object(daemon, "REGISTER_SECONDS", 0.1):
+            plugin = asyncio.create_task(Daemon(options).run())
+            await asyncio.to_thread(wait_for, "the host is registered", (folder / "view.json").exists)
+            (problem,) = await asyncio.to_thread(problems)
+            assert "no vxlan devices" in problem and "modprobe vxlan" in problem
+        await asyncio.to_thread(wait_for, "the problem has ended", lambda: not problems())
+        plugin.cancel()
+
+
 needs_wireguard = pytest.mark.skipif(
     not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here"
 )
@@ -262,6 +352,11 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
     "scenario",
     [
         a_host_gets_another_address,
+        packets_do_not_go_to_the_former_address_of_a_peer,
+        new_containers_follow_the_mtu_option_and_a_lowered_mtu_of_the_interface,
+        the_kernel_knows_the_addresses_of_connected_containers,
+        an_old_kernel_carries_plain_networks_and_its_limits_are_named,
+        the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it,
         a_name_server_of_the_host_works_beside_ours,
         pytest.param(containers_of_all_networks_ask_the_resolver_of_the_host, marks=needs_iptables),
         without_tools_nothing_is_encrypted,

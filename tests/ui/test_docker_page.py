@@ -159,9 +159,9 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
             "docker-network/endpoints/7340032",
             json.dumps({"by_address": {"10.7.0.2": web, "fd07::2": web}}).encode(),
         )
-        for name, reaches in (("h1", ["h2"]), ("h2", []), ("h3", [])):
-            held = f"?acquire={session(agent)}" if name != "h3" else ""
-            host = {"address": "192.0.2.1", "reaches": reaches}
+        for name, reaches in (("h1", ["h2", "h4"]), ("h2", []), ("h3", []), ("h4", [])):
+            held = f"?acquire={session(agent)}" if name in ("h1", "h2") else ""
+            host = {"address": f"192.0.2.{name[1]}", "reaches": reaches, "broken_paths": [{"address": "192.0.2.2"}]}
             put(agent, f"docker-network/hosts/{name}", json.dumps(host).encode(), held)
         with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/docker")
@@ -171,8 +171,10 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
             ).to_be_visible()
             expect(page.get_by_role("table", name="Endpoints by the plugin")).to_contain_text("web")
             expect(page.get_by_text("Packets do not get from h2 to h1 and back")).to_be_visible()
+            expect(page.get_by_text("Large or encrypted packets do not get from h1 to h2")).to_be_visible()
             expect(page.get_by_text("h3 is not there")).to_be_visible()
+            expect(page.get_by_text("The plugin on h4 has no contact with the servers")).to_be_visible()
             assert violations(page) == []
             page.get_by_role("link", name="Overview").click()
-            expect(page.get_by_role("link", name="3 hosts share 1 network")).to_be_visible()
+            expect(page.get_by_role("link", name="4 hosts share 1 network")).to_be_visible()
             assert site.failed == []

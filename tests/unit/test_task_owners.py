@@ -17,6 +17,8 @@ BARE = {
     "api/agent_cache.py": (1, "awaited"),
     "api/blocking.py": (1, "fails the request"),
     "api/shared_results.py": (1, "the event loop logs it; each request then reads for itself"),
+    "docker_network/daemon.py": (7, "ends the plugin"),
+    "docker_network/host_resolver.py": (1, "awaited"),
     "gossip/pool/snapshot_writer.py": (1, "catches and logs"),
     "local/file_writer.py": (1, "fails the request, or is logged by the event loop"),
     "local/leaf_certificates.py": (2, "awaited"),

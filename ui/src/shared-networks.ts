@@ -29,8 +29,12 @@ export interface SharedEndpoint {
 export interface SharedHost {
   name: string;
   address: string;
+  /** It has a session, or a host with one reaches it. */
   alive: boolean;
+  hasSession: boolean;
   reaches: string[];
+  /** The addresses that answer its pings, but not its large or encrypted probes. */
+  brokenPaths: string[];
 }
 
 export interface Shared {
@@ -45,6 +49,7 @@ interface Stored {
   by_address?: Record<string, { host: string; container?: string; names?: string[] }>;
   address?: string;
   reaches?: string[];
+  broken_paths?: { address: string }[];
 }
 
 /** null while there are none. */
@@ -72,19 +77,28 @@ function decodeShared(entries: RawEntry[]): Shared {
     const containers = own.filter(([address]) => !address.includes(":")).length; // some have an IPv6 address, too
     return { ...network, name, internal: network.internal ?? false, endpoints: containers };
   });
-  const hosts = entries
+  const records = entries
     .filter(({ Key }) => Key.startsWith(`${SHARED}hosts/`))
-    .map(({ Key, Session }): SharedHost => {
-      const { address = "", reaches = [] } = values.get(Key) ?? {};
-      return { name: Key.slice(`${SHARED}hosts/`.length), address, alive: Boolean(Session), reaches };
+    .map(({ Key, Session }) => {
+      const { address = "", reaches = [], broken_paths: broken = [] } = values.get(Key) ?? {};
+      return { name: Key.slice(`${SHARED}hosts/`.length), address, hasSession: Boolean(Session), reaches, brokenPaths: broken.map((path) => path.address) };
     });
+  const registered = records.filter(({ hasSession }) => hasSession);
+  const isReached = (name: string, address: string): boolean => registered.some(({ reaches }) => reaches.includes(name)) && !registered.some((other) => other.address === address);
+  const hosts = records.map((host): SharedHost => ({ ...host, alive: host.hasSession || isReached(host.name, host.address) }));
   return { networks, endpoints, hosts, problems: [...problems, ...problemsBetween(hosts)] };
 }
 
 function problemsBetween(hosts: SharedHost[]): string[] {
-  return hosts.flatMap(({ name, alive, reaches }) => {
+  return hosts.flatMap(({ name, alive, hasSession, reaches, brokenPaths }) => {
     if (!alive) return [`${name} is not there. Its containers are not found by name, and their addresses stay in use. If it never comes back: pyconsul docker-network forget ${shellWord(name)}`];
-    const silent = hosts.filter((other) => other.name !== name && other.alive && !reaches.includes(other.name)).map((other) => other.name);
-    return silent.length > 0 ? [`Packets do not get from ${name} to ${joinWords(silent)} and back. UDP port 4789 must be open between the hosts`] : [];
+    if (!hasSession) return [`The plugin on ${name} has no contact with the servers. Its containers run on and keep their names, but no other can start in a shared network. Start the agent on ${name}`];
+    const others = hosts.filter((other) => other.name !== name && other.hasSession);
+    const silent = others.filter((other) => !reaches.includes(other.name)).map((other) => other.name);
+    const lossy = others.filter((other) => brokenPaths.includes(other.address)).map((other) => other.name);
+    return [
+      ...(silent.length > 0 ? [`Packets do not get from ${name} to ${joinWords(silent)} and back. UDP port 4789 must be open between the hosts`] : []),
+      ...(lossy.length > 0 ? [`Large or encrypted packets do not get from ${name} to ${joinWords(lossy)} and back. For the remedy: pyconsul docker-network status`] : []),
+    ];
   });
 }

@@ -12,9 +12,11 @@ from pyconsul_cli.extras import needing_extra
 def run(context: Context) -> int:
     import asyncio
     import logging
+    from functools import partial
     from ipaddress import IPv4Network
     from pathlib import Path
 
+    from pyconsul.client.http.environment import token_of
     from pyconsul.errors import PyconsulError
     from pyconsul.system.lazy_import import preload
     from pyconsul_cli.lazy_modules import OF_DAEMONS
@@ -38,6 +40,7 @@ def run(context: Context) -> int:
         pool,
         flags.boolean("encrypt"),
         flags.boolean("resolve"),
+        partial(token_of, context.environ, {name: flags.string(name) for name in ("token", "token-file")}),
     )
 
     async def serve() -> None:
@@ -111,7 +114,7 @@ COMMANDS = {
         flags=FLAGS,
         about="Runs the Docker network plugin, which connects the containers of several hosts by overlay networks. "
         "Run it as root on each host, beside an agent, and start it before the Docker engine. SIGHUP rotates this "
-        "host's key for encrypted networks.",
+        "host's key for encrypted networks. A replaced token file is read within five seconds.",
         examples=("docker-network",),
     )
 }

@@ -33,7 +33,8 @@ def install(context: Context) -> int:
     from pyconsul.docker_network.installation import SERVICE, changes_to_install
 
     context.no_arguments()
-    given = sorted(context.flags.given - {flag.name for flag in _COMMON})
+    given = sorted(context.flags.given - {flag.name for flag in _COMMON} - {"token"})
+    token = "" if context.flags.string("token-file") else context.flags.string("token")  # the file wins
     program = [*own_program(), "docker-network"]
     program += [f"-{name}={_text(name, context.flags.optional(name))}" for name in given]
     root = context.flags.string("root")
@@ -41,7 +42,7 @@ def install(context: Context) -> int:
     if is_here:
         _check_host(context.flags.string("engine"))
     try:
-        changes = changes_to_install(Path(root), program, resolver_for_containers if is_here else lambda: None)
+        changes = changes_to_install(Path(root), program, resolver_for_containers if is_here else lambda: None, token)
     except ConfigError as error:
         raise CommandError(str(error)) from error
     for change in changes:
@@ -221,6 +222,8 @@ def _diff(change: FileChange) -> list[str]:
 
     if change.after is None:
         return [f"remove {change.path}"]
+    if change.is_secret:
+        return [f"write the token to {change.path}, which only its owner can read"]
     before, after = (decode_text(data or b"").splitlines() for data in (change.before, change.after))
     lines = list(unified_diff(before, after, lineterm="", n=1))
     return [f"{'write' if change.before is None else 'change'} {change.path}", *(f"  {line}" for line in lines[3:])]
@@ -266,8 +269,8 @@ COMMANDS = {
         flags=(*FLAGS, *_COMMON),
         about="Installs the Docker network plugin as a systemd service that starts before Docker, and configures "
         "Docker to resolve container names through it. It needs root, shows all changes first, and asks for "
-        "confirmation. All flags but -yes and -root are written into the service's unit file, so prefer -token-file "
-        "to -token. Restart Docker afterwards.",
+        "confirmation. All flags but -yes, -root and -token are written into the service's unit file. The token goes "
+        "to /etc/pyconsul-docker-network.token, which only root can read. Restart Docker afterwards.",
         examples=("docker-network install",),
     ),
     "docker-network uninstall": CliCommand(

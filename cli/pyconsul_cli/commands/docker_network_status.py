@@ -13,6 +13,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pyconsul.client.http.client import Client
     from pyconsul.docker_network.overlay.view import View
+    from pyconsul.docker_network.report import Report
 
 PROBLEMS = 2
 SOCKETS = tuple(flag for flag in FLAGS if flag.name in ("engine", "socket"))
@@ -22,10 +23,15 @@ def status(context: Context) -> int:
     from pyconsul.docker_network.overlay.health import find_problems
 
     context.no_arguments()
-    view = _read(context.client())
+    try:
+        view = _read(context.client())
+    except CommandError:
+        for problem in _plugin_report(context).problems:  # it may know why
+            context.err(f"- {problem}.")
+        raise
     hosts = [["Host", "Address", "Alive", "Reaches"]]
     for name, host in sorted(view.hosts.items()):
-        hosts.append([name, host.address, "yes" if view.sessions[name] else "no", ", ".join(host.reaches) or "-"])
+        hosts.append([name, host.address, "yes" if view.is_alive(name) else "no", ", ".join(host.reaches) or "-"])
     context.table(hosts)
     networks = [["Network", "Subnet", "Containers"]]
     for network in sorted(view.all.networks, key=lambda network: network.name):
@@ -35,48 +41,67 @@ def status(context: Context) -> int:
     if len(networks) > 1:
         context.out("")
         context.table(networks)
-    problems = [*_local_problems(context), *find_problems(view)]
+    local = _local_report(context, view)
+    problems = [*local.problems, *find_problems(view)]
+    if local.notes:
+        context.lines(["", *(f"Note: {note}." for note in local.notes)])
     context.lines(["", *([f"- {problem}." for problem in problems] or ["All is well"])])
     return PROBLEMS if problems else 0
 
 
-def _local_problems(context: Context) -> list[str]:
-    """The problems of this host that other hosts cannot see."""
-    import socket
+def _local_report(context: Context, view: View) -> Report:
+    """What other hosts cannot see of this one."""
     from pathlib import Path
 
-    from pyconsul.docker_network.installation import DAEMON, SERVICE, is_dns_configured
+    from pyconsul.docker_network.installation import DAEMON, UNIT, has_token_in_unit, is_dns_configured
 
-    problems = []
-    with socket.socket(socket.AF_UNIX) as plugin:
-        try:
-            plugin.connect(context.flags.string("socket"))
-        except OSError as error:
-            problems.append(f"The plugin does not run on this host ({error.strerror}): systemctl start {SERVICE}")
-    if not is_dns_configured(Path("/")):
-        problems.append(
+    report = _plugin_report(context)
+    if has_token_in_unit(Path("/")):
+        report.notes.append(f"All users can read the token in /{UNIT}: run pyconsul docker-network install again")
+    has_dns = is_dns_configured(Path("/"))
+    if not has_dns:
+        report.problems.append(
             f"Containers of this host do not find those of others by name: /{DAEMON} does not say where to ask. "
             "Run pyconsul docker-network install"
         )
-    elif os.geteuid() == 0:  # entering containers' namespaces needs root
-        problems += _dns_problems(context)
-    return problems
+    _add_containers(context, view, report, probes_dns=has_dns and os.geteuid() == 0)  # it enters their namespaces
+    return report
 
 
-def _dns_problems(context: Context) -> list[str]:
+def _plugin_report(context: Context) -> Report:
     import asyncio
 
+    from pyconsul.docker_network.installation import SERVICE
+    from pyconsul.docker_network.report import Report, ask_plugin
+
+    try:
+        return asyncio.run(ask_plugin(context.flags.string("socket")))
+    except PermissionError:
+        return Report(notes=["Only root sees the problems of this host's plugin and containers"])
+    except OSError as error:
+        return Report([f"The plugin does not run on this host ({error.strerror}): systemctl start {SERVICE}"])
+
+
+def _add_containers(context: Context, view: View, report: Report, probes_dns: bool) -> None:
+    import asyncio
+
+    from pyconsul.docker_network.diagnosis import diagnose_containers
     from pyconsul.docker_network.overlay.controller import EngineUnreachableError
     from pyconsul.errors import PyconsulError
 
-    with needing_extra():
-        from pyconsul.docker_network.dns_probe import find_dns_problems, list_sandboxes
+    engine = context.flags.string("engine")
     try:
-        return find_dns_problems(*asyncio.run(list_sandboxes(context.flags.string("engine"))))
+        found = asyncio.run(diagnose_containers(engine, view))
+        report.problems += found.problems
+        report.notes += found.notes
+        if probes_dns:
+            with needing_extra():
+                from pyconsul.docker_network.dns_probe import find_dns_problems, list_sandboxes
+            report.problems += find_dns_problems(*asyncio.run(list_sandboxes(engine)))
     except EngineUnreachableError:
-        return []  # no engine, no containers
+        return  # no engine, no containers
     except PyconsulError as error:
-        return [f"It cannot be tried whether containers find names: {error}"]
+        report.problems.append(f"It cannot be tried whether containers find names: {error}")
 
 
 def forget(context: Context) -> int:
@@ -120,7 +145,8 @@ COMMANDS = {
         sets="C",
         flags=SOCKETS,
         about="Lists the hosts that run the Docker network plugin, which other hosts each can reach, and their "
-        "overlay networks. If it finds a problem, it prints the remedy and exits with 2.",
+        "overlay networks. If it finds a problem, it prints the remedy and exits with 2. Notes do not change the exit "
+        "code: they name this host's last failed operation, and the containers that cannot resolve all names.",
         examples=("docker-network status",),
     ),
     "docker-network forget": CliCommand(
@@ -128,7 +154,8 @@ COMMANDS = {
         sets="C",
         usage="HOST",
         about="Removes a host that will never come back from the Docker network plugin's records. This releases the "
-        "IP addresses of its containers, which otherwise prevent the removal of their networks.",
+        "IP addresses of its containers, which otherwise prevent the removal of their networks. It refuses a host that "
+        "other hosts still reach.",
         examples=("docker-network forget docker3",),
     ),
 }

@@ -6,7 +6,7 @@ a new view. No changes: the state is already as wanted. Raises Refused.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import NamedTuple, TypeVar
 
@@ -16,7 +16,7 @@ from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker_network.overlay import pools
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Subnet
 from pyconsul.docker_network.overlay.view import View
-from pyconsul.errors import CallerError
+from pyconsul.errors import CallerError, RetryError
 
 SUBNET_BITS = 24
 
@@ -39,11 +39,27 @@ class NetworkInUseError(Refused):
     """There are containers in the network."""
 
 
+class AddressInUseError(Refused):
+    """The wanted address is allocated, or all are."""
+
+
+class HostConflictError(RetryError):
+    """The record with this host's name has another address."""
+
+    def __init__(self, host: str, address: str, stored: str) -> None:
+        super().__init__(
+            f"the node name {host} belongs to the host at {stored}, so this one, at {address}, cannot use shared "
+            "networks. If it is a clone, start its agent with another -node and an empty -data-dir. If its address has "
+            "just changed, wait a minute"
+        )
+
+
 class Container(NamedTuple):
-    """``id``: the short ID. ``names``: its DNS names in one network."""
+    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: it has no fixed address there."""
 
     id: str
     names: list[str]
+    is_dynamic: bool = False
 
 
 def network(view: View, vni: int) -> Network:
@@ -65,7 +81,9 @@ def add_network(
     if wanted_subnet:
         subnet = _check_no_overlap(_subnet(wanted_subnet, IPv4Network), taken)
     else:
-        free = pools.free_subnet(pool, max(SUBNET_BITS, pool.prefixlen), taken)
+        bits = max(SUBNET_BITS, pool.prefixlen)
+        kept = [IPv4Network(one) for other in view.hosts.values() for one in other.kept_subnets]
+        free = pools.free_subnet(pool, bits, [*taken, *kept]) or pools.free_subnet(pool, bits, taken)
         if free is None:
             raise Refused(f"all subnets of {pool} are in use: remove a network, or choose another one by --subnet")
         subnet = free
@@ -160,11 +178,18 @@ def remove_network(view: View, vni: int) -> list[RepairWrite]:
 
 
 def add_endpoint(
-    view: View, vni: int, host: str, wanted: str, busy: Collection[str] = (), is_ipv6: bool = False
+    view: View,
+    vni: int,
+    host: str,
+    wanted: str,
+    busy: Collection[str] = (),
+    is_ipv6: bool = False,
+    preferred: Iterable[str] = (),
 ) -> tuple[list[RepairWrite], str]:
     """Allocates the ``wanted`` address, or a free one, for a container of the host.
 
-    ``busy``: addresses that the host is allocating concurrently. Raises NotSharedError before the network has its name.
+    ``busy``: addresses that the host is allocating concurrently. ``preferred``: the free ones to try first. Raises
+    NotSharedError before the network has its name, and AddressInUseError.
     """
     found = network(view, vni)
     if not found.name:
@@ -177,12 +202,14 @@ def add_endpoint(
         if wanted == gateway:
             raise Refused(f"{wanted} is the gateway of {found.name}")
         if wanted in taken:
-            raise Refused(f"{wanted} is in use on {endpoints.by_address.get(wanted, ContainerEndpoint(host)).host}")
+            owner = endpoints.by_address.get(wanted, ContainerEndpoint(host)).host
+            raise AddressInUseError(f"{wanted} is in use on {owner}")
     taken.update((gateway, str(subnet[0]), str(subnet[-1])))
-    address = wanted or pools.free_address(ip_range, taken, endpoints.last6 if is_ipv6 else endpoints.last)
+    address = wanted or next((one for one in preferred if one not in taken and ip_address(one) in ip_range), None)
     if address is None:
-        raise Refused(f"all addresses of {found.name} ({subnet}) are in use")
-    if not wanted:
+        address = pools.free_address(ip_range, taken, endpoints.last6 if is_ipv6 else endpoints.last)
+        if address is None:
+            raise AddressInUseError(f"all addresses of {found.name} ({subnet}) are in use")
         endpoints = replace(endpoints, **{"last6" if is_ipv6 else "last": address})
     after = replace(endpoints, by_address={**endpoints.by_address, address: ContainerEndpoint(host)})
     return [view.with_endpoints(vni, after)], address
@@ -217,6 +244,8 @@ def forget_host(view: View, host: str) -> list[RepairWrite]:
         raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
     if view.sessions[host]:
         raise Refused(f"{host} is alive: stop its plugin first, and wait a minute")
+    if view.is_alive(host):
+        raise Refused(f"{host} is alive: other hosts reach it. Stop its plugin first, and wait a minute")
     transaction = [view.without_host(host)]
     unfinished = {one.vni for one in view.all.networks if not one.name and one.maker == host}
     if unfinished:

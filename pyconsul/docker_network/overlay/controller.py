@@ -6,7 +6,7 @@ containers, and the engine does not learn of other hosts' changes: ``reconcile``
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Network
 from types import MappingProxyType
@@ -16,15 +16,25 @@ from msgspec.structs import replace
 
 from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker_network.overlay import changes
-from pyconsul.docker_network.overlay.changes import Container, NetworkInUseError, NotSharedError, Refused
+from pyconsul.docker_network.overlay.changes import (
+    AddressInUseError,
+    Container,
+    HostConflictError,
+    NetworkInUseError,
+    NotSharedError,
+    Refused,
+)
+from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
 from pyconsul.docker_network.overlay.pools import free_vni
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Network
 from pyconsul.docker_network.overlay.view import View
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import PyconsulError, RetryError
 
 T = TypeVar("T")
 Decide = Callable[[View], tuple[list[RepairWrite], T]]
 Step = Callable[[], Awaitable[None]]
+Attached = Callable[[int], Awaitable[Collection[str] | None]]
+"""The addresses that this host's interfaces in a network have, by the kernel and not the engine. None: not known."""
 
 
 class EngineError(PyconsulError):
@@ -44,7 +54,7 @@ class LocalNetwork(NamedTuple):
 
 class OverlayStore(Protocol):
     async def read(self) -> View:
-        """A linearizable read. Also raises RetryError if the result is ACL-filtered."""
+        """A linearizable read. Also raises RetryError if it lacks this host's record, as when ACLs filter it."""
 
     async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
         """False: a key has changed, and nothing was written. Raises RetryError if the outcome is unknown."""
@@ -65,32 +75,47 @@ class Engine(Protocol):
 
     async def remove(self, vni: int) -> None: ...
 
+    async def has_stopped_containers(self, vni: int) -> bool: ...
+
+    async def reconnect(self, vni: int) -> None:
+        """Connects the stopped containers of a removed network with the same name, which could not start otherwise."""
+
 
 class Controller:
     """``warn`` gets messages for the administrator. ``options``: the default options of networks created on this host.
 
-    Raises Refused for an invalid call of the engine, RetryError when the store is unavailable.
+    Raises Refused for an invalid call of the engine, RetryError when the store is unavailable. It changes nothing, and
+    raises HostConflictError, unless the stored record of ``host`` has this host's ``address``.
     """
 
     def __init__(
         self,
-        host: str,
         pool: IPv4Network,
         store: OverlayStore,
         engine: Engine,
+        attached: Attached,
         warn: Callable[[str], None],
         options: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
+        self.host = self.address = ""
+        self.kept_subnets: list[str] = []
+        """Of the removed networks that stay on this host for its stopped containers."""
+        self.conflicts: set[str] = set()
+        """Messages about running containers that contradict the store. The other host may be about to correct it."""
         self._options = options
-        self._host = host
         self._pool = pool
         self._store = store
         self._engine = engine
+        self._attached = attached
         self._warn = warn
         # The engine's recent allocations. Only other ones can have leaked.
         self._new_networks: set[int] = set()
         self._new_endpoints: set[tuple[int, str]] = set()
         self._old_endpoints: set[tuple[int, str]] = set()
+        # The engine does not say whom an address is for, so a restarted container gets the one released last. Fixed
+        # addresses are left out: their containers could not start again.
+        self._dynamic: set[tuple[int, str]] = set()
+        self._released: list[tuple[int, str]] = []
 
     def engine_started(self) -> None:
         """Forgets the pending allocations of the previous engine."""
@@ -112,26 +137,34 @@ class Controller:
 
         def decide(view: View) -> tuple[list[RepairWrite], int]:
             vni = free_vni(random, {*view.networks, *self._new_networks})
-            change, added = changes.add_network(view, self._host, self._pool, (subnet, part), vni)
+            change, added = changes.add_network(view, self.host, self._pool, (subnet, part), vni)
             found[added.vni] = added
             return change, added.vni
 
         return found[await self._allocate(self._new_networks, decide)]
 
     async def network(self, vni: int) -> Network:
-        return changes.network(await self._store.read(), vni)
+        return changes.network(await self._read(), vni)
 
     async def find_network(self, subnet: str) -> int:
         """The VNI of the network with this subnet."""
-        for network in (await self._store.read()).all.networks:
+        for network in (await self._read()).all.networks:
             if subnet in (network.subnet, network.subnet6):
                 return network.vni
         raise Refused(f"no network has the subnet {subnet} any more")
 
     async def new_network(self, vni: int, chosen: Mapping[str, str]) -> Network:
         """A network that the engine is creating, with the ``chosen`` options merged over the defaults."""
-        network = await self.network(vni)
-        return network if network.name else replace(network, options={**self._options, **chosen})
+        view = await self._read()
+        network = changes.network(view, vni)
+        if network.name:
+            check_options(network)
+            return network
+        network = replace(network, options={**self._options, **chosen})
+        check_options(network)
+        if old := hosts_that_refuse(view, network):
+            raise Refused(f"the option {MTU} needs pyconsul 0.5.0 on all hosts: upgrade the plugin on {', '.join(old)}")
+        return network
 
     async def set_gateway(self, vni: int, address: str) -> None:
         await self._change(lambda view: (changes.set_gateway(view, vni, address), None))
@@ -146,20 +179,55 @@ class Controller:
 
         def decide(view: View) -> tuple[list[RepairWrite], tuple[int, str]]:
             busy = {address for of, address in self._new_endpoints if of == vni}
-            change, address = changes.add_endpoint(view, vni, self._host, wanted, busy, is_ipv6)
+            preferred = [address for of, address in reversed(self._released) if of == vni]
+            change, address = changes.add_endpoint(view, vni, self.host, wanted, busy, is_ipv6, preferred)
             return change, (vni, address)
 
         try:
-            return (await self._allocate(self._new_endpoints, decide))[1]
+            endpoint = await self._allocate(self._new_endpoints, decide)
+        except AddressInUseError:
+            await self._free_stale_records(vni, wanted)
+            endpoint = await self._allocate(self._new_endpoints, decide)
         except NotSharedError:
             # Share it first: once it has a container, it cannot yield to another network of the same name.
             shared = await self._engine.network(vni)
             if shared is None:
                 raise
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
-            return (await self._allocate(self._new_endpoints, decide))[1]
+            endpoint = await self._allocate(self._new_endpoints, decide)
+        if endpoint in self._released:
+            self._released.remove(endpoint)
+        if wanted:
+            self._dynamic.discard(endpoint)
+        else:
+            self._dynamic.add(endpoint)
+        return endpoint[1]
+
+    def check_pending(self, vni: int, address: str) -> None:
+        """Call it before an interface gets the address. What an earlier process allocated may have been freed since."""
+        if (vni, address) not in self._new_endpoints:
+            raise RetryError("the plugin of pyconsul was being restarted: try again")
+
+    async def _free_stale_records(self, vni: int, wanted: str) -> None:
+        """Frees the ``wanted`` address, or else all, if it is this host's but has no interface and is not pending.
+
+        A release is lost while the store is unavailable. ``reconcile`` comes too late for the containers that start
+        with the engine, which answers no request until then.
+        """
+        attached = await self._attached(vni)
+        if attached is None:
+            return
+
+        def decide(view: View) -> tuple[list[RepairWrite], None]:
+            stored = view.endpoints[vni].by_address if vni in view.endpoints else {}
+            stale = [address for address in stored if address not in attached and wanted in ("", address)]
+            return self._update_endpoints(view, vni, dict.fromkeys(stale)), None
+
+        await self._change(decide)
 
     async def remove_endpoint(self, vni: int, address: str) -> None:
+        if (vni, address) in self._dynamic and (vni, address) not in self._released:
+            self._released.append((vni, address))
         for pending in (self._new_endpoints, self._old_endpoints):
             pending.discard((vni, address))
         await self._change(lambda view: (self._update_endpoints(view, vni, {address: None}), None))
@@ -167,7 +235,7 @@ class Controller:
     async def release_network(self, vni: int) -> None:
         """Frees its subnet, unless it is already shared."""
         self._new_networks.discard(vni)
-        found = (await self._store.read()).networks.get(vni)
+        found = (await self._read()).networks.get(vni)
         if found is not None and not found.name:
             await self.network_removed(vni)
 
@@ -183,46 +251,77 @@ class Controller:
             self._warn(str(reason))
 
     async def reconcile(self) -> None:
-        """Shares networks that are new here or lost in the store, applies other hosts' creations and removals, and
-        frees leaked addresses. Call it after every event, and periodically.
+        """Shares networks that are new here or lost in the store, applies other hosts' creations and removals, frees
+        leaked addresses and reconnects stopped containers. Call it after every event, and periodically.
 
         Raises EngineError or RetryError, after doing all that it can. It writes only if the store is unchanged since
         before the engine was queried; otherwise the next call does it.
         """
-        view = await self._store.read()
+        view = await self._read()
         local = {one.network.vni: one for one in await self._engine.networks(view)}
         self._new_networks -= set(local)
         unshared = local.keys() - {network.vni for network in view.all.networks if network.name}
-        steps: list[Step] = [partial(self._share_or_remove, view, local[vni]) for vni in unshared]
+        conflicts = self._check_addresses(view, local)
+        kept: list[str] = []
+        steps: list[Step] = [partial(self._engine.reconnect, vni) for vni in local]
+        steps += [partial(self._share_or_remove, view, local[vni], kept, conflicts) for vni in unshared]
         for vni in view.networks.keys() - local.keys() - self._new_networks:
             steps.append(partial(self._create_or_release, vni))
         for vni in view.endpoints:
             steps.append(partial(self._reconcile_endpoints, view, vni, local[vni].endpoints if vni in local else {}))
-        await _run_all(steps)
+        try:
+            await _run_all(steps)
+        finally:
+            self.kept_subnets, self.conflicts = sorted(kept), conflicts
 
-    async def _share_or_remove(self, view: View, local: LocalNetwork) -> None:
-        """A network with containers cannot have been removed, so the store must have lost it."""
+    def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
+        """Learns which addresses are dynamic, also after a restart of the plugin. Returns the conflicts."""
+        self._dynamic = {endpoint for endpoint in self._dynamic if endpoint[0] in local}
+        self._released = [endpoint for endpoint in self._released if endpoint[0] in local]
+        conflicts = set()
+        for vni, (_, running) in local.items():
+            stored = view.endpoints[vni].by_address if vni in view.endpoints else {}
+            for address, container in running.items():
+                if (vni, address) in self._new_endpoints:
+                    continue  # what the allocation knows is newer
+                if container.is_dynamic:
+                    self._dynamic.add((vni, address))
+                if address in stored and (host := stored[address].host) != self.host:
+                    conflicts.add(f"containers here and on {host} have the same address {address}: restart one of them")
+        return conflicts
+
+    async def _share_or_remove(self, view: View, local: LocalNetwork, kept: list[str], conflicts: set[str]) -> None:
+        """A network with running containers cannot have been removed, so the store must have lost it.
+
+        One with stopped containers stays on this host, and its subnet is added to ``kept``, until another network takes
+        its name or addresses. The first container that starts shares it again.
+        """
         network, running = local
         try:
             if network.vni in view.networks or running:
                 endpoints = {
-                    address: ContainerEndpoint(self._host, *container) for address, container in running.items()
+                    address: ContainerEndpoint(self.host, one.id, one.names) for address, one in running.items()
                 }
                 await self._store.commit(changes.share_network(view, network, endpoints))
+            elif await self._engine.has_stopped_containers(network.vni):
+                view = await self._read()
+                if changes.share_network(view, network, {}):  # only to see whether it could be shared
+                    kept.append(network.subnet)
             else:
                 await self.network(network.vni)  # it may be newer than the view
         except Refused as reason:
             if running:
-                self._warn(f"remove the containers of {network.name} on this host, which cannot be shared: {reason}")
+                conflicts.add(f"remove the containers of {network.name} on this host, which cannot be shared: {reason}")
             else:
                 self._warn(f"removing the network {network.name} from this host: {reason}")
                 await self._engine.remove(network.vni)
 
     async def _create_or_release(self, vni: int) -> None:
-        network = (await self._store.read()).networks.get(vni)  # it may have been removed meanwhile
+        network = (await self._read()).networks.get(vni)  # it may have been removed meanwhile
         if network is not None and network.name:
             await self._engine.make(network)
-        elif network is not None and network.maker == self._host:
+            await self._engine.reconnect(vni)
+        elif network is not None and network.maker == self.host:
             await self.release_network(vni)
 
     async def _reconcile_endpoints(self, view: View, vni: int, running: dict[str, Container]) -> None:
@@ -230,10 +329,6 @@ class Controller:
         change = self._update_endpoints(view, vni, {**dict.fromkeys(stored), **running})
         if change:
             await self._store.commit(change)
-        for address in running.keys() & stored.keys():
-            host = stored[address].host
-            if host != self._host and (vni, address) not in self._new_endpoints:
-                self._warn(f"containers here and on {host} have the same address {address}: restart one of them")
 
     def _update_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
         """None frees the address, unless the engine has just requested it."""
@@ -242,7 +337,7 @@ class Controller:
             for address, container in containers.items()
             if container is not None or (vni, address) not in self._new_endpoints
         }
-        return changes.update_endpoints(view, vni, self._host, known)
+        return changes.update_endpoints(view, vni, self.host, known)
 
     async def _allocate(self, new: set[T], decide: Decide[T]) -> T:
         """Commits an allocation and records it in ``new``, unless it fails."""
@@ -262,9 +357,16 @@ class Controller:
             new.difference_update(taken)
             raise
 
+    async def _read(self) -> View:
+        view = await self._store.read()
+        stored = view.hosts[self.host].address
+        if stored != self.address:
+            raise HostConflictError(self.host, self.address, stored)
+        return view
+
     async def _change(self, decide: Decide[T]) -> T:
         while True:
-            transaction, result = decide(await self._store.read())
+            transaction, result = decide(await self._read())
             if not transaction or await self._store.commit(transaction):
                 return result
 

@@ -3,26 +3,53 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator
 
+from pyconsul.docker_network.overlay.options import MTU, hosts_that_refuse
 from pyconsul.docker_network.overlay.view import View
 
 
 def find_problems(view: View) -> list[str]:
-    """Messages with remedies. For a dead host, nothing else is reported."""
-    problems = []
-    for name, host in view.hosts.items():
-        if not view.sessions[name]:
+    """Messages with remedies. For a host without a session, nothing else is reported."""
+    problems: list[str] = []
+    for name in view.hosts:
+        if view.sessions[name]:
+            problems += _of_paths(view, name)
+        elif view.is_alive(name):
+            problems.append(
+                f"The plugin on {name} has no contact with the servers: its containers run on and keep their names, "
+                f"but no other can start in a shared network. Start the agent on {name}, or see the plugin's log there"
+            )
+        else:
             problems.append(
                 f"{name} is not there: its containers are not found by name, and their addresses stay in use. If it "
                 f"never comes back: pyconsul docker-network forget {shlex.quote(name)}"
             )
-            continue
-        cut_off = [
-            other for other in view.hosts if other != name and view.sessions[other] and other not in host.reaches
-        ]
-        if cut_off:
-            problems.append(
-                f"No packets of networks get from {name} to {', '.join(cut_off)} and back: UDP port 4789 must be open "
-                "between the hosts"
-            )
+    for network in view.all.networks:
+        if old := hosts_that_refuse(view, network):
+            problems.append(f"{network.name} has the option {MTU}: upgrade the plugin on {', '.join(old)} to 0.5.0")
     return problems
+
+
+def _of_paths(view: View, name: str) -> Iterator[str]:
+    host = view.hosts[name]
+    others = [other for other in view.hosts if other != name and view.sessions[other]]
+    if cut_off := [other for other in others if other not in host.reaches]:
+        yield (
+            f"No packets of networks get from {name} to {', '.join(cut_off)} and back: UDP port 4789 must be open "
+            "between the hosts"
+        )
+    targets: dict[tuple[bool, int], list[str]] = {}
+    for path in host.broken_paths:
+        targets.setdefault((path.is_encrypted, path.size), []).extend(
+            other for other in others if view.hosts[other].address == path.address
+        )
+    for (is_encrypted, size), names in targets.items():
+        way = f"from {name} to {', '.join(names)} and back"
+        if names and size:
+            yield (
+                f"{'Encrypted packets' if is_encrypted else 'Packets'} of {size} bytes do not get {way}, but small "
+                f"ones do: create the networks with -o {MTU}=BYTES, or lower the MTU of the hosts' interfaces"
+            )
+        elif names:
+            yield f"No packets of encrypted networks get {way}: UDP port 51821 must be open between the hosts"

@@ -25,8 +25,8 @@ def private_subnet6(random: int) -> IPv6Network:
 
 
 def free_address(ip_range: Subnet, taken: Iterable[str], last: str) -> str | None:
-    """The first free address after ``last``. A freed one is reused as late as possible, because it lingers in neighbour
-    caches.
+    """The first free address after ``last``. A freed one comes last, so that it stays available to the host that
+    has released it.
     """
     used = {int(ip_address(address)) for address in taken}
     first, end = int(ip_range.network_address), int(ip_range.broadcast_address) + 1

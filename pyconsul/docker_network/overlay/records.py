@@ -51,7 +51,10 @@ class Networks(msgspec.Struct, frozen=True):
 
 
 class ContainerEndpoint(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An address of a container in a network. ``names``: its DNS names there, in lower case."""
+    """An address of a container in a network. ``names``: its DNS names there, in lower case, its own first.
+
+    Plugins before format 6 sort them.
+    """
 
     host: str
     container: str = ""
@@ -70,11 +73,25 @@ class Endpoints(msgspec.Struct, frozen=True, omit_defaults=True):
         return sum(":" not in address for address in self.by_address)
 
 
+class BrokenPath(msgspec.Struct, frozen=True, order=True):
+    """The host at ``address`` answers pings, but not packets of ``size`` bytes on the wire; 0: of no size."""
+
+    address: str
+    is_encrypted: bool
+    size: int
+
+
 class Host(msgspec.Struct, frozen=True):
     """``address``: its VXLAN endpoint. ``key``: its public WireGuard key. ``reaches``: the hosts that answer its
-    pings.
+    pings. ``kept_subnets``: of the removed networks that it keeps for stopped containers.
+
+    Only the host itself writes its record. So no older plugin drops a field of it, except after a downgrade of this
+    host, which resets ``format`` (formats.py) as it should.
     """
 
     address: str
     key: str = ""
     reaches: list[str] = []
+    format: int = 0
+    broken_paths: list[BrokenPath] = []
+    kept_subnets: list[str] = []

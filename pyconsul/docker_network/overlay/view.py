@@ -2,7 +2,7 @@
 
 PREFIX/networks         all networks
 PREFIX/endpoints/VNI    a network's endpoints, by address
-PREFIX/hosts/NAME       a host; a session holds the key while it is alive
+PREFIX/hosts/NAME       a host; its plugin's session holds the key
 
 Adding an endpoint changes ``endpoints/VNI``, and removing the network deletes that key, so check-and-set lets only one
 of the two succeed. A container with an IPv6 address has two entries there.
@@ -44,18 +44,34 @@ class View:
             key.removeprefix(HOSTS): self._read(key, Host) for key in self._entries if key.startswith(HOSTS)
         }
         self.sessions = {name: self._entries[HOSTS + name].session for name in self.hosts}
-        """The sessions of the hosts; "" for those that are not alive."""
+        """The sessions of the hosts; "" for those that are down, or whose agent is."""
+        by_age = sorted(
+            self.hosts, key=lambda name: (bool(self.sessions[name]), self._entries[HOSTS + name].modify_index)
+        )
+        self._current = {self.hosts[name].address: name for name in by_age}
+
+    def entries(self) -> list[KVEntry]:
+        return list(self._entries.values())
+
+    def is_current(self, name: str) -> bool:
+        """Of several hosts with the same address, that with a session is, or else the one that had it last. The others
+        are its former names, or hosts that it has replaced.
+        """
+        return name in self.hosts and self._current[self.hosts[name].address] == name
+
+    def is_alive(self, name: str) -> bool:
+        """Whether a host has a session, or answers the pings of one that has."""
+        return bool(self.sessions[name]) or (
+            self.is_current(name)
+            and any(name in host.reaches for peer, host in self.hosts.items() if self.sessions[peer])
+        )
 
     def named(self, name: str) -> Network | None:
         return next((network for network in self.all.networks if network.name == name), None)
 
     def peers(self, address: str) -> dict[str, str]:
-        """The other hosts' public keys, by address; ``address`` is this host's.
-
-        Of several hosts with the same address, a live one wins: the others are its former names.
-        """
-        hosts = sorted(self.hosts.items(), key=lambda item: bool(self.sessions[item[0]]))
-        return {host.address: host.key for _, host in hosts if host.address != address}
+        """The other hosts' public keys, by address; ``address`` is this host's."""
+        return {other: self.hosts[name].key for other, name in self._current.items() if other != address}
 
     def has(self, transaction: Iterable[RepairWrite]) -> bool:
         """Whether all keys have the values that the transaction would leave."""

@@ -50,6 +50,27 @@ def test_uninstall_undoes_install(run: Run, root: Path) -> None:
     assert notes(root) == ["enable pyconsul-docker-network", "disable pyconsul-docker-network"]
 
 
+def test_a_token_goes_into_a_private_file_and_not_into_the_unit_or_the_output(run: Run, root: Path) -> None:
+    token_file = root / installation.TOKEN
+    for secret in ("first-secret", "second-secret"):
+        code, stdout, _ = run("docker-network", "install", f"-root={root}", "-yes", f"-token={secret}")
+        assert code == 0 and "-secret" not in stdout + (root / UNIT).read_text()
+        assert (token_file.read_text(), token_file.stat().st_mode & 0o777) == (f"{secret}\n", 0o600)
+        assert f" -token-file=/{installation.TOKEN}\n" in (root / UNIT).read_text()
+        token_file.chmod(0o644)
+    assert not installation.has_token_in_unit(root)
+    run("docker-network", "install", f"-root={root}", "-yes", f"-token-file=/{installation.TOKEN}")
+    assert token_file.exists()
+    run("docker-network", "uninstall", f"-root={root}", "-yes")
+    assert not token_file.exists()
+
+
+def test_a_token_in_the_unit_of_an_earlier_version_is_noticed(root: Path) -> None:
+    for change in changes_to_install(root, ["pyconsul", "docker-network", "-token=secret"]):
+        change.make()
+    assert installation.has_token_in_unit(root)
+
+
 def test_the_service_finds_files_that_were_named_from_here(
     run: Run, root: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -30,7 +30,8 @@ SIGNS_OF_READING = re.compile(
 EXEMPT = {
     "reads datagrams, which arrive whole": """
         dns/wildcard_udp:WildcardTransport._read docker_network/dns_probe:_timed_out
-        docker_network/host_resolver:_answers local/check_sockets:run_udp migration/agent_probe:silent_members""",
+        docker_network/host_resolver:_answers docker_network/path_probe:unanswered
+        local/check_sockets:run_udp migration/agent_probe:silent_members""",
     "decodes a message that is complete": """
         gossip/msgpack_codec:Cursor.__init__ rpc/consul/accounting:counting rpc/wire/calls:unpack_all
         server/secondary/config_entry_replication:_unpacked

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer as AiohttpServer
 
+from pyconsul.client.http.environment import token_of
 from pyconsul.client.http.settings import Settings
 from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker_network import agent_store
@@ -32,7 +36,7 @@ def consul() -> Iterator[TestServer]:
 @pytest.fixture
 async def store(consul: TestServer) -> AsyncIterator[AgentStore]:
     made = AgentStore(Settings(consul.address), SystemClock())
-    await made.self_info()
+    made.host, _ = await made.self_info()
     await made.acquire_host(HOST, await made.create_session())
     yield made
     await made.close()
@@ -71,7 +75,7 @@ async def test_reads_and_commits_raise_a_retry_error_without_a_leader(
 
 async def test_a_host_is_held_by_its_session(store: AgentStore) -> None:
     known, session = await store.read_host()
-    assert known == HOST
+    assert known == Host("192.0.2.1")
     assert await store.renew_session(session)
     assert not await store.renew_session("00000000-0000-0000-0000-000000000000")
     assert not await store.acquire_host(HOST, await store.create_session())
@@ -89,4 +93,25 @@ async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
     for ask in (store.read(), store.wait(0)):
         with pytest.raises(RetryError, match="has the plugin's token all permissions"):
             await ask
-    assert await store.read_host() == (b"", "")
+    assert await store.read_host() == (None, "")
+
+
+async def test_a_replaced_token_file_is_read_again_and_a_missing_or_empty_one_keeps_the_token(tmp_path) -> None:
+    tokens, file = [], tmp_path / "token"
+
+    async def answer(request: web.Request) -> web.Response:
+        tokens.append(request.headers["X-Consul-Token"])
+        return web.json_response([])
+
+    app = web.Application()
+    app.router.add_put("/{path:.*}", answer)
+    async with AiohttpServer(app) as agent:
+        read_token = partial(token_of, {}, {"token-file": str(file)})
+        store = AgentStore(Settings(f"{agent.host}:{agent.port}", "first"), SystemClock(), read_token)
+        for text in (None, "", "second\r\n"):
+            if text is not None:
+                file.write_text(text)
+            await store.reload_token()
+            await store.renew_session("session")
+        await store.close()
+    assert tokens == ["first", "first", "second"]

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 from ipaddress import ip_address
 from pathlib import Path
 
+import dns.message
 import pytest
 
 from pyconsul.dns import wire
@@ -24,13 +25,20 @@ NAMES = {
     "six": ["10.77.0.4", "fd00:5::4"],
     "all": [*(f"10.77.0.{number}" for number in range(2, 200)), *(f"fd00:5::{number}" for number in range(2, 200))],
 }
+POINTERS = {"10.77.0.3": "db.prod", "fd00:5::4": "six.prod", "10.77.0.8": f"{'long' * 20}.prod"}
 Asking = Callable[[str, int], bytes]
 
 
 @asynccontextmanager
 async def served(resolver: HostResolver | None = None, may_ask_it: bool = True) -> AsyncIterator[tuple[str, int]]:
     """Where it answers, by UDP and TCP."""
-    server = NameServer(lambda asker, wanted: NAMES.get(wanted), seeded_random(1), resolver, lambda asker: may_ask_it)
+    server = NameServer(
+        lambda _, name: NAMES.get(name),
+        lambda _, address: POINTERS.get(address),
+        seeded_random(1),
+        resolver,
+        lambda _: may_ask_it,
+    )
     port = DnsListener(server, SystemClock(), logging.getLogger("test"))
     listening = await port.serve_tcp(host="127.0.41.1", port=0)
     address: tuple[str, int] = listening.sockets[0].getsockname()
@@ -80,6 +88,24 @@ async def test_a_dns_answer_has_the_right_code_and_fits_into_a_datagram(
     assert {record.type for record in records} <= {kind}
     assert {str(ip_address(record.data)) for record in records} <= set(NAMES.get(name, []))
     assert len(answer) <= wire.PLAIN_MAX
+
+
+@pytest.mark.parametrize(
+    ("name", "code", "targets"),
+    [
+        ("3.0.77.10.IN-ADDR.ARPA", wire.NOERROR, ["db.prod"]),
+        (ip_address("fd00:5::4").reverse_pointer, wire.NOERROR, ["six.prod"]),
+        ("9.0.77.10.in-addr.arpa", wire.REFUSED, []),
+        ("8.0.77.10.in-addr.arpa", wire.REFUSED, []),
+        ("77.10.in-addr.arpa", wire.REFUSED, []),
+        ("a.b.c.d.in-addr.arpa", wire.REFUSED, []),
+    ],
+)
+async def test_a_reverse_lookup_is_answered_for_known_addresses_only(name, code, targets):
+    async with served() as address:
+        answer = await ask(address, wire.write_question(name, wire.PTR))
+    assert answer[3] & 0xF == code
+    assert [str(record)[:-1] for records in dns.message.from_wire(answer).answer for record in records] == targets
 
 
 class Host(asyncio.DatagramProtocol):
@@ -161,7 +187,9 @@ async def test_a_dns_forwarding_loop_ends_after_one_round(
 
 def test_the_answer_for_a_long_name_fits_into_512_bytes():
     answers = []
-    server = NameServer(lambda client, name: NAMES["all"], seeded_random(1), None, lambda client: False)
+    server = NameServer(
+        lambda client, name: NAMES["all"], lambda *_: None, seeded_random(1), None, lambda client: False
+    )
     server.respond(wire.write_question(f"{'c' * 63}.{'n' * 63}", wire.AAAA), False, answers.append)
     assert len(answers[0]) <= 512
     assert len(wire.read_records(answers[0])) == 13

@@ -9,7 +9,11 @@ from typing import Any
 
 import aiohttp
 
+from pyconsul.docker_network.links import LinkError
+from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.plugin import Plugin
+from pyconsul.docker_network.report import Findings, Report, ask_plugin
+from pyconsul.system.clock import SystemClock
 
 
 async def test_a_call_that_is_repeated_without_its_body_does_nothing(tmp_path: Path) -> None:
@@ -20,7 +24,7 @@ async def test_a_call_that_is_repeated_without_its_body_does_nothing(tmp_path: P
         pools.append(body["Pool"])
         return {}
 
-    plugin = Plugin(tmp_path / "plugin.sock", lambda: None)
+    plugin = Plugin(tmp_path / "plugin.sock", lambda: None, Findings(SystemClock()))
     plugin.driver = SimpleNamespace(calls={"IpamDriver.RequestPool": request_pool})  # type: ignore[assignment]
     await plugin.start()
     async with aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(tmp_path / "plugin.sock"))) as engine:
@@ -35,3 +39,27 @@ async def test_a_call_that_is_repeated_without_its_body_does_nothing(tmp_path: P
     await plugin.stop()
     assert told["Error"] == "the plugin of pyconsul was being restarted: try again"
     assert pools == ["10.5.0.0/16"]
+
+
+async def test_the_last_failed_call_is_reported_and_is_a_problem_only_while_the_host_is_at_fault(tmp_path):
+    outcomes = [Refused("10.5.0.9 is in use"), LinkError("no veth devices"), None]
+
+    async def create_endpoint(body):
+        if error := outcomes.pop(0):
+            raise error
+        return {}
+
+    path, call = str(tmp_path / "plugin.sock"), "NetworkDriver.CreateEndpoint"
+    plugin = Plugin(Path(path), lambda: None, Findings(SystemClock()))
+    plugin.driver = SimpleNamespace(calls={call: create_endpoint})
+    await plugin.start()
+    reports = [await ask_plugin(path)]
+    async with aiohttp.ClientSession(connector=aiohttp.UnixConnector(path)) as engine:
+        while outcomes:
+            async with engine.post(f"http://plugin/{call}", data=b"{}"):
+                reports.append(await ask_plugin(path))
+    await plugin.stop()
+    assert reports[0] == Report()
+    assert [report.problems for report in reports[1:]] == [[], [f"The engine's call {call} fails: no veth devices"], []]
+    errors = [note.rpartition(" UTC: ")[2] for report in reports for note in report.notes]
+    assert errors == ["10.5.0.9 is in use", "no veth devices", "no veth devices"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -20,7 +21,7 @@ from pyconsul.docker_network.overlay.changes import (
     Refused,
 )
 from pyconsul.docker_network.overlay.pools import free_address, free_subnet, free_vni
-from pyconsul.docker_network.overlay.records import FIRST_VNI, LAST_VNI, ContainerEndpoint, Network
+from pyconsul.docker_network.overlay.records import FIRST_VNI, LAST_VNI, ContainerEndpoint, Host, Network
 from pyconsul.docker_network.overlay.view import HOSTS, NETWORKS, View
 from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
@@ -59,6 +60,9 @@ class Stored:
         named = replace(self.view.networks[vni], name=name, labels={"team": "a"})
         self.apply(changes.share_network(self.view, named, {}))
         return self.view.networks[vni]
+
+    def host(self, name: str, host: Host, session: str = "") -> None:
+        self.entries[HOSTS + name] = KVEntry((HOSTS + name).encode(), msgspec.json.encode(host), 0, 1, 1, 0, session)
 
     def endpoint(self, vni: int, host: str = "docker1", wanted: str = "", is_ipv6: bool = False) -> str:
         transaction, address = changes.add_endpoint(self.view, vni, host, wanted, is_ipv6=is_ipv6)
@@ -215,6 +219,31 @@ def test_a_lost_host_is_forgotten(stored: Stored) -> None:
     stored.entries[f"{HOSTS}docker2"] = KVEntry(f"{HOSTS}docker2".encode(), HOST, 0, 1, 1, 0, "session")
     with pytest.raises(Refused, match="docker2 is alive"):
         changes.forget_host(stored.view, "docker2")
+
+
+def test_a_host_that_others_reach_cannot_be_forgotten_unless_another_has_replaced_it(stored: Stored) -> None:
+    stored.host("docker1", Host("192.0.2.1", reaches=["docker2"]), "session")
+    stored.host("docker2", Host("192.0.2.2"))
+    with pytest.raises(Refused, match="docker2 is alive: other hosts reach it"):
+        changes.forget_host(stored.view, "docker2")
+    stored.host("renamed", Host("192.0.2.2"), "other session")
+    stored.apply(changes.forget_host(stored.view, "docker2"))
+    assert set(stored.view.hosts) == {"docker1", "renamed"}
+
+
+def test_a_subnet_that_a_host_keeps_for_stopped_containers_is_given_out_last(stored: Stored) -> None:
+    stored.host("docker2", Host("192.0.2.2", kept_subnets=["10.77.0.0/24"]))
+    assert stored.network().subnet == "10.77.1.0/24"
+    _, last = changes.add_network(stored.view, "docker1", IPv4Network("10.77.0.0/23"), ("", ""), LAST_VNI)
+    assert last.subnet == "10.77.0.0/24"
+
+
+def test_a_preferred_address_is_taken_only_if_it_is_free_and_in_the_ip_range(stored: Stored) -> None:
+    vni = stored.network("10.5.0.0/24", "10.5.0.0/25").vni
+    stored.endpoint(vni, "docker2", "10.5.0.9")
+    preferred = ["10.5.0.9", "10.5.0.200", "fd00::7", "10.5.0.8", "10.5.0.7"]
+    assert changes.add_endpoint(stored.view, vni, "docker1", "", ["10.5.0.8"], preferred=preferred)[1] == "10.5.0.7"
+    assert changes.add_endpoint(stored.view, vni, "docker1", "", preferred=preferred[:3])[1] == "10.5.0.2"
 
 
 def test_a_lost_network_comes_back_unless_others_have_its_addresses(stored: Stored) -> None:

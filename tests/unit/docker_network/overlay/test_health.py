@@ -5,17 +5,17 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.docker_network.overlay.health import find_problems
-from pyconsul.docker_network.overlay.records import Host
+from pyconsul.docker_network.overlay.records import BrokenPath, Host
 from pyconsul.docker_network.overlay.view import HOSTS, View
 from pyconsul.model.kv import KVEntry
 
 
-def view(**reaches: list[str] | None) -> View:
+def view(*broken: BrokenPath, **reaches: list[str] | None) -> View:
     """Hosts with those that they reach; None: the host is not alive."""
     return View(
         KVEntry(
             f"{HOSTS}{name}".encode(),
-            msgspec.json.encode(Host("", reaches=its or [])),
+            msgspec.json.encode(Host(f"address of {name}", reaches=its or [], broken_paths=list(broken))),
             0,
             1,
             1,
@@ -42,3 +42,15 @@ def test_a_dead_host_has_no_other_problem() -> None:
     assert problem.endswith("pyconsul docker-network forget b")
     (problem,) = find_problems(view(**{"b;date": None}))
     assert problem.endswith("forget 'b;date'")
+
+
+def test_a_host_without_a_session_that_others_reach_is_not_called_dead() -> None:
+    (problem,) = find_problems(view(a=["b"], b=None))
+    assert problem.startswith("The plugin on b has no contact with the servers")
+
+
+def test_paths_that_lose_large_or_encrypted_packets_are_reported_with_their_remedies() -> None:
+    broken = BrokenPath("address of b", False, 1500), BrokenPath("address of b", True, 0), BrokenPath("gone", True, 900)
+    large, encrypted = find_problems(view(*broken, a=["b"], b=["a"]))
+    assert large.startswith("Packets of 1500 bytes do not get from a to b") and "driver.mtu=" in large
+    assert encrypted.startswith("No packets of encrypted networks get from a to b") and "51821" in encrypted

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from pyconsul.docker_network.overlay.names import find_addresses
+from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
 from pyconsul.model.kv import KVEntry
 
 PROD = {
     "10.77.0.2": ContainerEndpoint("docker1", "aaa", ["web", "www"]),
-    "10.77.0.3": ContainerEndpoint("docker2", "bbb", ["db", "www"]),
+    "10.77.0.3": ContainerEndpoint("docker2", "bbb", ["bbb", "db", "www"]),
     "10.77.0.4": ContainerEndpoint("docker3", "ccc", ["lost"]),
     "10.77.0.5": ContainerEndpoint("docker1"),
 }
@@ -36,8 +36,14 @@ def view() -> View:
     )
 
 
+def directory(*answering: str) -> Directory:
+    made = Directory(answering.__contains__)
+    made.view = view()
+    return made
+
+
 def find(vni: int, asker: str, name: str) -> list[str] | None:
-    return find_addresses(view(), vni, asker, name)
+    return directory().find_addresses(vni, asker, name)
 
 
 def test_a_container_resolves_the_names_in_its_own_network() -> None:
@@ -54,6 +60,32 @@ def test_a_container_in_two_networks_finds_names_of_both() -> None:
 
 def test_containers_of_dead_hosts_are_not_found() -> None:
     assert find(1, "10.77.0.2", "lost") is None
+
+
+def test_containers_of_a_host_without_a_session_are_found_while_it_answers_pings() -> None:
+    assert directory("192.0.2.3").find_addresses(1, "10.77.0.2", "lost") == ["10.77.0.4"]
+
+
+def test_containers_of_a_replaced_host_are_not_found_although_its_address_answers() -> None:
+    found = directory("192.0.2.3")
+    successor = KVEntry(f"{HOSTS}new".encode(), msgspec.json.encode(Host("192.0.2.3")), 0, 2, 2)
+    found.view = View([successor, *view().entries()])
+    assert found.find_addresses(1, "10.77.0.2", "lost") is None
+
+
+def test_a_starting_container_finds_the_names_of_all_networks_that_its_sandbox_has_joined() -> None:
+    found = directory()
+    found.sandboxes = {(1, "10.77.0.5"): "starting", (2, "10.77.1.9"): "starting", (1, "10.77.0.6"): "other"}
+    assert found.find_addresses(1, "10.77.0.5", "web") == ["10.77.0.2", "10.77.1.3"]
+    assert found.find_addresses(1, "10.77.0.6", "web") == ["10.77.0.2"]
+
+
+def test_a_reverse_lookup_gives_name_and_network_of_a_live_container_in_the_networks_of_the_client() -> None:
+    find_name = directory().find_name
+    assert find_name(1, "10.77.0.3", "10.77.1.3") == "web.test"
+    assert find_name(1, "10.77.0.2", "10.77.0.3") == "db.Prod_net"  # an older plugin has sorted the ID first
+    for unknown in ("10.77.1.3", "10.77.0.4", "10.77.0.5", "192.0.2.1"):
+        assert find_name(1, "10.77.0.2", unknown) is None
 
 
 def test_a_container_may_ask_before_it_is_known() -> None:

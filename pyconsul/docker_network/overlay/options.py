@@ -1,0 +1,49 @@
+"""The driver options of a network (``docker network create -o``), with the meaning of Docker's overlay driver."""
+
+from __future__ import annotations
+
+from pyconsul.docker_network.overlay.changes import Refused
+from pyconsul.docker_network.overlay.records import Network
+from pyconsul.docker_network.overlay.view import View
+from pyconsul.formats import FORMAT_6
+
+ENCRYPTED = "encrypted"
+MTU = "com.docker.network.driver.mtu"
+"""The MTU of the path between the hosts. That of containers is smaller by the ``overhead``."""
+VXLAN_OVERHEAD = 50
+WIREGUARD_OVERHEAD = 80
+"""In the worst case, over IPv6."""
+MTU_MIN, MTU_MIN_IPV6, MTU_MAX = 68, 1280, 65535
+
+
+def is_encrypted(network: Network) -> bool:
+    """``-o encrypted`` comes with an empty value."""
+    return network.options.get(ENCRYPTED, "false").lower() != "false"
+
+
+def overhead(network: Network) -> int:
+    """The bytes that encapsulation adds to each packet of a container."""
+    return VXLAN_OVERHEAD + (WIREGUARD_OVERHEAD if is_encrypted(network) else 0)
+
+
+def path_mtu(network: Network) -> int:
+    """The largest packet that the network may send between hosts, if their interfaces allow it."""
+    return int(network.options.get(MTU, "0")) or MTU_MAX
+
+
+def check_options(network: Network) -> None:
+    """Raises Refused."""
+    unknown = set(network.options) - {ENCRYPTED, MTU}
+    if unknown:
+        raise Refused(f"pyconsul networks have no option {', '.join(sorted(unknown))}, only {ENCRYPTED} and {MTU}")
+    text = network.options.get(MTU, "0")
+    least = (MTU_MIN_IPV6 if network.subnet6 else MTU_MIN) + overhead(network)
+    if not (text.isascii() and text.isdigit() and len(text) < 10 and least <= path_mtu(network) <= MTU_MAX):
+        raise Refused(f"{MTU}={text} is no MTU for this network: use a number from {least} to {MTU_MAX}")
+
+
+def hosts_that_refuse(view: View, network: Network) -> list[str]:
+    """The live hosts whose plugin is too old for the network's options."""
+    if MTU not in network.options:
+        return []
+    return sorted(name for name, host in view.hosts.items() if host.format < FORMAT_6 and view.is_alive(name))

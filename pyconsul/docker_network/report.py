@@ -1,0 +1,88 @@
+"""What the plugin has found wrong on its own host. It logs it, and tells ``status`` through its socket."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+import aiohttp
+import msgspec
+
+from pyconsul.errors import CallerError, PyconsulError, RetryError
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+
+CALL = "Pyconsul.Report"
+TIMEOUT_SECONDS = 5.0
+
+logger = logging.getLogger("docker-network")
+
+
+class Report(msgspec.Struct):
+    """``problems`` need an administrator, ``notes`` only inform."""
+
+    problems: list[str] = []
+    notes: list[str] = []
+
+
+class Findings:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._problems: dict[str, str] = {}
+        self._conflicts: set[str] = set()
+        self._notes: set[str] = set()
+        self._last_failure = ""
+
+    def problem(self, title: str, error: PyconsulError) -> None:
+        """Holds until ``clear``. It is logged when it begins or changes."""
+        if self._problems.get(title) != str(error):
+            logger.warning(title, extra=pairs(error=error))
+        self._problems[title] = str(error)
+
+    def clear(self, title: str) -> None:
+        if self._problems.pop(title, None) is not None:
+            logger.info("A problem has ended", extra=pairs(problem=title))
+
+    def conflicts(self, texts: set[str]) -> None:
+        """Replaces the earlier ones."""
+        for text in texts - self._conflicts:
+            logger.warning(text)
+        self._conflicts = texts
+
+    def note(self, texts: Iterable[str]) -> None:
+        for text in set(texts) - self._notes:
+            logger.warning(text)
+            self._notes.add(text)
+
+    def call_ended(self, call: str, error: PyconsulError | None) -> None:
+        """A fault of this host, unlike a user's mistake or an outage, is a problem until the same call succeeds."""
+        title = f"The engine's call {call} fails"
+        if error is None:
+            self.clear(title)
+            return
+        time = datetime.fromtimestamp(self._clock.wall(), UTC)
+        self._last_failure = f"The last failed operation was {call} at {time:%Y-%m-%d %H:%M:%S} UTC: {error}"
+        logger.warning("Refused", extra=pairs(call=call, error=error))
+        if not isinstance(error, CallerError | RetryError):
+            self._problems[title] = str(error)
+
+    def report(self) -> Report:
+        problems = [f"{title}: {error}" for title, error in self._problems.items()]
+        problems += [text[0].upper() + text[1:] for text in sorted(self._conflicts)]
+        return Report(problems, [*sorted(self._notes), *filter(None, [self._last_failure])])
+
+
+async def ask_plugin(socket_path: str) -> Report:
+    """Empty from a plugin before 0.5.0. Raises OSError."""
+    connector, timeout = aiohttp.UnixConnector(socket_path), aiohttp.ClientTimeout(TIMEOUT_SECONDS)
+    try:
+        async with (
+            aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
+            session.post(f"http://plugin/{CALL}") as response,
+        ):
+            return msgspec.json.decode(await response.read(), type=Report) if response.status == 200 else Report()
+    except aiohttp.ClientConnectorError as error:
+        raise error.os_error from None
+    except (aiohttp.ClientError, TimeoutError, msgspec.MsgspecError):
+        return Report(["The plugin on this host does not answer: see its log"])

@@ -1,0 +1,63 @@
+"""The containers that ``docker-network status`` names."""
+
+import msgspec
+
+from pyconsul.docker_network.diagnosis import diagnose
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Networks
+from pyconsul.docker_network.overlay.view import ENDPOINTS, NETWORKS, View
+from pyconsul.docker_network.report import Report
+from pyconsul.model.kv import KVEntry
+
+VALUES = {
+    NETWORKS: Networks([Network(1, "10.77.0.0/24", "10.77.0.1", "docker1", name="prod")]),
+    f"{ENDPOINTS}1": Endpoints(
+        by_address={
+            "10.77.0.2": ContainerEndpoint("docker1", "plain", ["plain", "local"]),
+            "10.77.0.3": ContainerEndpoint("docker2", "db", ["db", "web"]),
+        }
+    ),
+}
+VIEW = View(KVEntry(key.encode(), msgspec.json.encode(value), 0, 1, 1) for key, value in VALUES.items())
+
+
+def container(name, endpoint=None, error=None, restart="no", **host_config):
+    return {
+        "Id": name,
+        "Name": f"/{name}",
+        "State": {"Running": error is None, "Error": error or ""},
+        "ResolvConfPath": "",
+        "HostConfig": {"RestartPolicy": {"Name": restart}, **host_config},
+        "NetworkSettings": {"Networks": {"prod": endpoint or {}}},
+    }
+
+
+def test_containers_that_resolve_all_names_are_not_named():
+    containers = [
+        container("plain", {"Aliases": ["local"]}, Dns=[], DnsOptions=["ndots:0"]),
+        container(
+            "twin", {"Aliases": ["local"], "Links": ["plain:other", "db:db"]}, Dns=["169.254.53.53", "192.0.2.1"]
+        ),
+        container("stopped", error="", Dns=["192.0.2.1"]),
+        container("broken", error="exec: no such file", restart="always"),
+    ]
+    assert diagnose(containers, VIEW) == Report()
+
+
+def test_each_limit_of_lookups_is_a_note_that_names_its_containers(tmp_path):
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.11\noptions rotate ndots:2\n")
+    containers = [
+        container("own-dns", Dns=["192.0.2.1"]),
+        container("dots") | {"ResolvConfPath": str(tmp_path / "resolv.conf")},
+        container("linked", {"Links": ["db:other"]}),
+        container("replica", {"Aliases": ["Web"]}),
+    ]
+    report = diagnose(containers, VIEW)
+    assert [note.rpartition(": ")[2] for note in report.notes] == ["own-dns", "dots", "linked", "replica"]
+    assert not report.problems
+
+
+def test_a_refused_container_is_a_problem_if_it_has_a_restart_policy_and_else_a_note():
+    refusal = "IpamDriver.RequestAddress: no leader"
+    report = diagnose([container("db", error=refusal, restart="always"), container("once", error=refusal)], VIEW)
+    assert report.problems == [f"The container db could not start ({refusal}): docker start db"]
+    assert report.notes == [f"The container once could not start ({refusal}): docker start once"]

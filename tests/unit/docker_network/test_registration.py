@@ -1,0 +1,64 @@
+"""Which plugin owns a host's record, when the name is the same but the address is not."""
+
+from contextlib import nullcontext
+
+import msgspec
+import pytest
+
+from pyconsul.client.http.settings import Settings
+from pyconsul.docker_network.agent_store import AgentStore
+from pyconsul.docker_network.overlay.changes import HostConflictError
+from pyconsul.docker_network.overlay.records import Host
+from pyconsul.docker_network.registration import HostRegistration
+from pyconsul.system.clock import SystemClock
+from pyconsul.testing.memory_server import server
+
+FORMER, PRESENT = "192.0.2.1", "192.0.2.2"
+
+
+class DataPlane:
+    def __init__(self, answers=False, own_addresses=()):
+        self.own_addresses = own_addresses
+        self._answers = answers
+        self._peers = {}
+
+    async def set_peers(self, peers):
+        self._peers = peers
+
+    async def answers_now(self, address):
+        return self._answers and address in self._peers
+
+
+@pytest.fixture
+async def store():
+    with server() as consul:
+        made = AgentStore(Settings(consul.address), SystemClock())
+        made.host = "docker1"
+        made.consul = consul
+        yield made
+        await made.close()
+
+
+async def test_a_restarted_plugin_takes_over_the_session_of_its_record(store):
+    await HostRegistration(store, DataPlane()).renew(Host(PRESENT))
+    _, session = await store.read_host()
+    await HostRegistration(store, DataPlane()).renew(Host(PRESENT, "key"))
+    assert await store.read_host() == (Host(PRESENT, "key"), session)
+
+
+@pytest.mark.parametrize("was_own", [False, True], ids=["other machine", "this machine"])
+@pytest.mark.parametrize("answers", [False, True], ids=["silent", "answers"])
+@pytest.mark.parametrize("is_held", [False, True], ids=["released", "held"])
+async def test_a_record_with_another_address_is_taken_only_if_that_is_silent_and_no_other_plugin_holds_it(
+    store, is_held, answers, was_own
+):
+    if is_held:
+        await HostRegistration(store, DataPlane()).renew(Host(FORMER))
+    else:
+        store.consul.client.kv.put("docker-network/hosts/docker1", msgspec.json.encode(Host(FORMER)))
+    may_take = not answers and (was_own or not is_held)
+    registration = HostRegistration(store, DataPlane(answers, {FORMER} if was_own else ()))
+    with nullcontext() if may_take else pytest.raises(HostConflictError, match="If it is a clone, start its agent"):
+        await registration.renew(Host(PRESENT))
+    assert (await store.read_host())[0] == Host(PRESENT if may_take else FORMER)
+    assert (registration.is_owner, registration.is_rival_alive) == (may_take, answers)
