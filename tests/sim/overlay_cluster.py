@@ -1,4 +1,4 @@
-"""Docker hosts that share networks: engines, helpers that die, a store that is slow or fails, and what must hold.
+"""Docker hosts that share networks: engines, plugins that die, a store that is slow or fails, and what must hold.
 
 Whatever waits here lets others run first, in an order that the seed decides.
 """
@@ -11,11 +11,12 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Network
 from typing import Any, TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
 from pyconsul.docker.damage import RepairWrite
+from pyconsul.docker_network.overlay import records
 from pyconsul.docker_network.overlay.changes import Container
-from pyconsul.docker_network.overlay.changes import subnet6 as choose_subnet6
 from pyconsul.docker_network.overlay.controller import Controller, EngineError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.overlay.view import HOSTS, View
@@ -85,8 +86,8 @@ class Runtime:
         return True
 
 
-class HelperStore:
-    """The store as one helper reaches it. After the helper's end nothing can be done through it."""
+class PluginStore:
+    """The store as one plugin reaches it. After the plugin's end nothing can be done through it."""
 
     def __init__(self, runtime: Runtime, host: str) -> None:
         self.runtime = runtime
@@ -118,7 +119,7 @@ class HelperStore:
 class EngineNetwork:
     shared: Network
     is_known: bool = True
-    """Whether the helper's file has it."""
+    """Whether the plugin's file has it."""
     endpoints: dict[str, Container] = field(default_factory=dict)
     users: int = 0
     """Containers that are in it or on the way there: it cannot be removed."""
@@ -130,48 +131,57 @@ class EngineNetwork:
 
 
 class Host:
-    """An engine, which calls the helper as Docker does, and the helper."""
+    """An engine, which calls the plugin as Docker does, and the plugin."""
 
-    def __init__(self, runtime: Runtime, name: str) -> None:
+    def __init__(self, runtime: Runtime, name: str, address: str) -> None:
         self.runtime = runtime
         self.name = name
+        self.address = address
+        self.is_reconciling = False
         self.networks: list[EngineNetwork] = []
         self.life = 0
         """Grows whenever the engine dies: what it was doing then does not go on."""
-        self.start_helper()
+        self.start_plugin()
 
-    def start_helper(self) -> None:
-        self.store = HelperStore(self.runtime, self.name)
-        self.keeper = Controller(self.name, POOL, self.store, _EngineApi(self, self.store), self.hear)
+    def start_plugin(self) -> None:
+        self.store = PluginStore(self.runtime, self.name)
+        self.controller = Controller(POOL, self.store, _EngineApi(self, self.store), self.attached, self.hear)
+        self.controller.host, self.controller.address = self.name, self.address
         self.register()
 
     def register(self) -> None:
         if self.name not in self.runtime.view().hosts:
-            self.runtime.apply([RepairWrite(f"{HOSTS}{self.name}", 0, 0, None, b'{"address": ""}')])
+            record = msgspec.json.encode(records.Host(self.address))
+            self.runtime.apply([RepairWrite(f"{HOSTS}{self.name}", 0, 0, None, record)])
+
+    async def attached(self, vni: int) -> set[str]:
+        found = {address for one in self.networks if one.shared.vni == vni for address in one.endpoints}
+        await Turn()
+        return found
 
     def hear(self, text: str) -> None:
         self.runtime.seen[next(said for said in SAID if said in text)] += 1
 
-    def kill_helper(self) -> None:
+    def kill_plugin(self) -> None:
         self.store.closed = True
-        self.start_helper()
+        self.start_plugin()
 
     def kill_machine(self) -> None:
         self.life += 1
         self.networks = [EngineNetwork(one.shared, one.is_known) for one in self.networks]
-        self.kill_helper()
+        self.kill_plugin()
 
     def lose_files(self) -> None:
-        """Those of the helper."""
+        """Those of the plugin."""
         for network in self.networks:
             network.is_known = False
-        self.kill_helper()
+        self.kill_plugin()
 
     def named(self, name: str) -> EngineNetwork | None:
         return next((one for one in self.networks if one.shared.name == name and not one.deleting), None)
 
     async def _alive(self, step: Awaitable[T]) -> T:
-        """What a call of the helper returns, if this is still the same life of the engine."""
+        """What a call of the plugin returns, if this is still the same life of the engine."""
         life = self.life
         try:
             answer = await step
@@ -180,36 +190,33 @@ class Host:
                 raise EngineError("the engine has died")
         return answer
 
-    async def create(self, name: str, subnet: str) -> None:
+    async def create(self, name: str, subnet: str, subnet6: str = "") -> None:
         """``docker network create``."""
         if self.named(name):
             raise EngineError("exists")
-        vni = (await self._alive(self.keeper.add_network(self.runtime.random.getrandbits(24), subnet))).vni
-        subnet6 = self.runtime.random.choice(
-            ["", "fd00:5::/64", choose_subnet6("", self.runtime.random.getrandbits(9))]
-        )
+        vni = (await self._alive(self.controller.add_network(self.runtime.random.getrandbits(24), subnet))).vni
         try:
             if subnet6:
-                await self._alive(self.keeper.set_ipv6(vni, subnet6, subnet6.replace("/64", "1")))
-            made = await self._alive(self.keeper.new_network(vni, {"made": self.name}))
+                await self._alive(self.controller.set_ipv6(vni, subnet6, subnet6.replace("/64", "1")))
+            made = await self._alive(self.controller.new_network(vni, {}))
         except PyconsulError:
-            await self._alive(self.keeper.release_network(vni))
+            await self._alive(self.controller.release_network(vni))
             raise
         self.networks.append(EngineNetwork(replace(made, name=name)))
         self.notice()
 
     async def make(self, network: Network) -> None:
-        """The same, by the helper."""
+        """The same, by the plugin."""
         if self.named(network.name):
             raise EngineError("exists")
-        self.networks.append(EngineNetwork(await self._alive(self.keeper.network(network.vni))))
+        self.networks.append(EngineNetwork(await self._alive(self.controller.network(network.vni))))
 
     async def remove(self, network: EngineNetwork) -> None:
-        """``docker network rm``; the engine does not care whether the helper succeeds."""
+        """``docker network rm``; the engine does not care whether the plugin succeeds."""
         if network.users or network.deleting:
             raise EngineError("has active endpoints")
         network.deleting = True
-        for tell in (self.keeper.release_network, self.keeper.network_removed)[: 1 + network.is_known]:
+        for tell in (self.controller.release_network, self.controller.network_removed)[: 1 + network.is_known]:
             try:
                 await self._alive(tell(network.shared.vni))
             except RetryError:
@@ -233,12 +240,13 @@ class Host:
         network.users += 1
         try:
             vni = network.shared.vni
-            addresses = [await self._alive(self.keeper.add_endpoint(vni, wanted))]
+            addresses = [await self._alive(self.controller.add_endpoint(vni, wanted))]
             if network.shared.subnet6:  # if this fails, nobody gives back the first one
-                addresses.append(await self._alive(self.keeper.add_endpoint(vni, is_ipv6=True)))
+                addresses.append(await self._alive(self.controller.add_endpoint(vni, is_ipv6=True)))
             await self._alive(Turn())
             if not network.is_known:
-                raise EngineError("the helper does not know the network")
+                raise EngineError("the plugin does not know the network")
+            self.controller.check_pending(vni, addresses[0])
         except BaseException:
             network.users -= 1
             self.notice()
@@ -254,7 +262,7 @@ class Host:
         try:
             await self._alive(Turn())
             for address in addresses:
-                await self._alive(self.keeper.remove_endpoint(network.shared.vni, address))
+                await self._alive(self.controller.remove_endpoint(network.shared.vni, address))
         finally:
             network.users -= 1
             self.notice()
@@ -265,20 +273,20 @@ class Host:
             self.runtime.start(self.reconcile())
 
     async def reconcile(self) -> None:
-        if not self.comparing:
-            self.comparing = True
+        if not self.is_reconciling:
+            self.is_reconciling = True
             try:
-                await self.keeper.reconcile()
+                await self.controller.reconcile()
             finally:
-                self.comparing = False
-
-    comparing = False
+                self.is_reconciling = False
+                for conflict in self.controller.conflicts:
+                    self.hear(conflict)
 
 
 class _EngineApi:
-    """What a helper can ask of its engine."""
+    """What a plugin can ask of its engine."""
 
-    def __init__(self, host: Host, store: HelperStore) -> None:
+    def __init__(self, host: Host, store: PluginStore) -> None:
         self.host = host
         self.store = store
 
@@ -312,7 +320,14 @@ class _EngineApi:
                 await self.host.remove(network)
                 return
 
+    async def has_stopped_containers(self, vni: int) -> bool:
+        await self._travel()
+        return False
+
+    async def reconnect(self, vni: int) -> None:
+        await self._travel()
+
     async def _travel(self) -> None:
         await Turn()
         if self.store.closed:
-            raise EngineError("the helper has died")
+            raise EngineError("the plugin has died")

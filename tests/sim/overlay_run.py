@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import combinations
 
-from pyconsul.docker_network.overlay.changes import forget_host
+from pyconsul.docker_network.overlay.changes import forget_host, subnet6
 from pyconsul.model.kv import KVEntry
 from tests.sim.overlay_cluster import NAMES, Host, Runtime
 from tests.sim.runtime import Violation
@@ -18,7 +18,7 @@ ROUNDS_MAX = 12
 class Run:
     def __init__(self, seed: int) -> None:
         self.runtime = Runtime(seed)
-        self.hosts = [Host(self.runtime, f"docker{number}") for number in (1, 2, 3)]
+        self.hosts = [Host(self.runtime, f"docker{number}", f"192.0.2.{number}") for number in (1, 2, 3)]
         self.backup: dict[str, KVEntry] = {}
 
     def live(self, actions: int) -> None:
@@ -35,13 +35,14 @@ class Run:
         match runtime.random.randrange(12):
             case 0 | 1 | 2:
                 subnet = runtime.random.choice(["", "", "10.5.0.0/24", "10.5.0.0/16"])
-                runtime.start(host.create(name, subnet))
+                ipv6 = runtime.random.choice(["", "fd00:5::/64", subnet6("", runtime.random.getrandbits(9))])
+                runtime.start(host.create(name, subnet, ipv6))
             case 3 | 4 | 5 | 6 if network:
                 runtime.start(host.run(network, f"c{runtime.random.randrange(99)}", runtime.random.randrange(60)))
             case 7 | 8 if network:
                 runtime.start(host.remove(network))
             case 9:
-                host.kill_helper()
+                host.kill_plugin()
             case 10 if runtime.random.random() < 0.3:
                 host.kill_machine()
             case _:
@@ -73,7 +74,7 @@ class Run:
         host, *others = self.runtime.random.sample(self.hosts, 3)
         assert self.runtime.apply(forget_host(self.runtime.view(), host.name))
         self.remove_networks(others[0])
-        host.kill_helper()
+        host.kill_plugin()
 
     def lose_a_host(self) -> None:
         """For ever, while it makes a network."""
@@ -121,11 +122,11 @@ class Run:
         self.runtime.run(lambda: None)
 
     def settle(self, check: Callable[[], None]) -> None:
-        """Nothing fails any more, and every host compares until nothing changes."""
+        """Nothing fails any more, and every host reconciles until nothing changes."""
         self.runtime.faults = 0.0
         self.runtime.run(check)
         for host in self.hosts * 2:
-            host.keeper.age_allocations()
+            host.controller.age_allocations()
         for _ in range(ROUNDS_MAX):
             before = self.runtime.index, [list(host.networks) for host in self.hosts]
             for host in self.hosts:
@@ -134,6 +135,10 @@ class Run:
             if before == (self.runtime.index, [list(host.networks) for host in self.hosts]):
                 return
         raise AssertionError(f"no peace after {ROUNDS_MAX} rounds")
+
+    def conflicts(self) -> set[str]:
+        """What the hosts' last reconciliations have left."""
+        return {conflict for host in self.hosts for conflict in host.controller.conflicts}
 
     def check_harmony(self) -> None:
         view = self.runtime.view()
@@ -160,12 +165,15 @@ def run_disaster(seed: int, disaster: str) -> None:
         run.start_containers("old")
         getattr(run, disaster)()
         run.settle(lambda: None)
+        assert not any("same address" in conflict for conflict in run.conflicts()), run.conflicts()
+        run.runtime.seen["same address"] = 0
         run.start_containers("new")
         run.check_addresses()
         for host in run.hosts:
             run.stop_containers(host)
         run.settle(run.check_addresses)
         run.check_harmony()
-        assert not run.runtime.seen["same address"], "a warning about the same address"
+        assert not run.runtime.seen["same address"], "a conflict after all hosts had reconciled"
+        assert not run.conflicts()
     except Exception as error:
         raise Violation(f"{error!r} with seed {seed} and disaster {disaster}") from error

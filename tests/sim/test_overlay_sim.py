@@ -1,4 +1,4 @@
-"""Docker hosts share networks while helpers and machines die, the store fails, and all of them want the same names."""
+"""Docker hosts share networks while plugins and machines die, the store fails, and all of them want the same names."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_network_whose_name_is_taken_in_a_restored_store_stays_a_reservation_a
     run.settle(run.check_addresses)
 
     async def replace_the_network() -> None:
-        reserved = await host.keeper.add_network(1)
+        reserved = await host.controller.add_network(1)
         run.backup = dict(run.runtime.entries)
         await host.remove(host.networks[0])
         host.networks.append(EngineNetwork(replace(reserved, name="db")))
@@ -66,12 +66,7 @@ def test_a_network_whose_name_is_taken_in_a_restored_store_stays_a_reservation_a
     run.check_addresses()
 
 
-class FalseWarning(Exception):
-    """An administrator is told to restart a container whose address no other has."""
-
-
-@pytest.mark.xfail(strict=True, raises=FalseWarning, reason="a stale record is taken for a running container")
-def test_the_restored_record_of_a_stopped_container_causes_no_warning_about_its_address() -> None:
+def test_the_restored_record_of_a_stopped_container_leaves_no_conflict_about_its_address() -> None:
     run = Run(1)
     former, present, _ = run.hosts
     run.runtime.start(former.create("db", "10.5.0.0/24"))
@@ -84,22 +79,42 @@ def test_the_restored_record_of_a_stopped_container_causes_no_warning_about_its_
     run.settle(run.check_addresses)
     run.restore_the_store()
     run.runtime.start(present.reconcile())  # before the former host frees the address again
+    run.runtime.run(lambda: None)
+    assert run.conflicts()
     run.settle(lambda: None)
     run.check_addresses()
-    if run.runtime.seen["same address"]:
-        raise FalseWarning
+    assert not run.conflicts()
+
+
+def test_two_running_containers_with_one_address_are_a_conflict_until_one_stops() -> None:
+    run = Run(1)
+    first, second, _ = run.hosts
+    run.runtime.start(first.create("db", "10.5.0.0/24"))
+    run.settle(run.check_addresses)
+    run.backup = dict(run.runtime.entries)
+    run.runtime.start(first.start(first.named("db"), "old", "10.5.0.9"))
+    run.settle(run.check_addresses)
+    run.restore_the_store()
+    run.runtime.start(second.start(second.named("db"), "new", "10.5.0.9"))
+    run.runtime.run(lambda: None)  # before the first host records its container again
+    run.settle(lambda: None)
+    assert run.conflicts() == {"containers here and on docker2 have the same address 10.5.0.9: restart one of them"}
+    run.stop_containers(second)
+    run.settle(lambda: None)
+    run.check_addresses()
+    assert not run.conflicts()
 
 
 def test_a_network_that_is_being_made_is_left_alone() -> None:
     runtime = Runtime(1)
-    host = Host(runtime, "docker1")
+    host = Host(runtime, "docker1", "192.0.2.1")
 
     async def create() -> None:
-        network = await host.keeper.add_network(1)
-        await host.keeper.reconcile()
+        network = await host.controller.add_network(1)
+        await host.controller.reconcile()
         assert network.vni in runtime.view().networks
-        host.kill_helper()  # now nobody makes it any more
-        await host.keeper.reconcile()
+        host.kill_plugin()  # now nobody makes it any more
+        await host.controller.reconcile()
         assert network.vni not in runtime.view().networks
 
     runtime.start(create())
@@ -110,17 +125,17 @@ def test_a_network_that_is_being_made_is_left_alone() -> None:
 def test_an_address_that_is_asked_for_again_is_new() -> None:
     """A container with an address of its own restarts: it is not connected yet when the time passes."""
     runtime = Runtime(1)
-    host = Host(runtime, "docker1")
+    host = Host(runtime, "docker1", "192.0.2.1")
 
     async def restart() -> None:
         await host.create("prod", "")
         network = host.networks[0]
         address = await host.start(network, "web")
-        host.keeper.age_allocations()
+        host.controller.age_allocations()
         await host.stop(network, "web")
-        assert await host.keeper.add_endpoint(network.shared.vni, address) == address
-        host.keeper.age_allocations()
-        await host.keeper.reconcile()
+        assert await host.controller.add_endpoint(network.shared.vni, address) == address
+        host.controller.age_allocations()
+        await host.controller.reconcile()
         assert address in runtime.view().endpoints[network.shared.vni].by_address
 
     runtime.start(restart())
