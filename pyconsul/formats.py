@@ -40,7 +40,9 @@ FORMAT_5 = 5
 # Older versions ignore the new files in raft/ and checks/owners/, and are not asked to verify or to measure their load.
 
 FORMAT_6 = 6
-"""0.5.0. Servers tell each other of a dispute. Older versions ignore its files in raft/."""
+"""0.5.0. Servers tell each other of a dispute; older versions ignore its files in raft/. Docker plugins know the MTU
+option.
+"""
 
 FORMAT = 6
 """What this version writes, and the newest that it reads."""

@@ -53,12 +53,13 @@ class PluginHost:
         self._log = folder / f"{self.host.name}-plugin.log"
         self._helper: subprocess.Popen[bytes] | None = None
 
-    def start_helper(self) -> None:
+    def start_helper(self, waits: bool = True) -> None:
         starts = self.log().count(READY)
         with self._log.open("ab") as log:
             command = [*tutorial.console_script(), "docker-network", "-log-level=DEBUG", *self.flags]
             self._helper = self._start("helper", command, log)
-        wait_for_log(self, READY, count=starts + 1)
+        if waits:
+            wait_for_log(self, READY, count=starts + 1)
 
     def start_inside(self, name: str, command: Sequence[str]) -> subprocess.Popen[bytes]:
         """A program of the host in the network of its container."""

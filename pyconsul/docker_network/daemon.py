@@ -95,6 +95,7 @@ class Daemon:
         self._wants_new_key = asyncio.Event()
         self._registered = asyncio.Event()
         self._broken_paths: list[BrokenPath] = []
+        self._published: Host | None = None
         pinger, segments = ping.Pinger(clock), Segments("", ADDRESS)
         self._directory = Directory(pinger.answers)
         self._directory.view = self._saved = load_view(options.data_dir)
@@ -106,7 +107,7 @@ class Daemon:
         self._controller = Controller(
             options.pool, self._store, self._engine, segments.attached, logger.warning, chosen
         )
-        self._driver = Driver(self._controller, self._known, self._data_plane, self._directory, random)
+        self._plugin.driver = Driver(self._controller, self._known, self._data_plane, self._directory, random)
 
     async def run(self) -> None:
         """Runs until SIGTERM or SIGINT. Traffic between containers does not depend on this process."""
@@ -159,24 +160,26 @@ class Daemon:
         while True:
             self._data_plane.pinger.ping(self._directory.view.peers(self._data_plane.segments.address))
             await asyncio.sleep(ping.RETRY_SECONDS)
+            if self._published not in (None, self._record()):
+                self._data_plane.changed.set()
 
     async def _stay_registered(self) -> None:
         while True:
             self._data_plane.changed.clear()
-            is_settled = False
+            self._published = None
             try:
                 await self._identify()
                 await self._registration.renew(host := self._record())
                 self._findings.clear("Cannot register this host")
                 self._registered.set()
-                is_settled = bool(host.reaches) or not self._directory.view.peers(host.address)
+                self._published = host
             except ConfigError:
                 raise
             except PyconsulError as error:
                 self._findings.problem("Cannot register this host", error)
                 if self._registration.is_rival_alive:
                     self._systemd.ready()  # the engine would wait in vain
-            await _wait(self._data_plane.changed, REGISTER_SECONDS if is_settled else RETRY.delay())
+            await _wait(self._data_plane.changed, REGISTER_SECONDS if self._published else RETRY.delay())
 
     async def _identify(self) -> None:
         """Follows the agent's address. A new name alone would cut the running containers off from their records."""
@@ -189,11 +192,11 @@ class Daemon:
             self._controller.address = address
         try:
             await self._data_plane.start(address)
+            await self._names.serve(None)
             self._findings.clear("Networks do not work on this host")
         except LinkError as error:
             self._findings.problem("Networks do not work on this host", error)
         self._findings.note(self._data_plane.segments.missing_features)
-        self._plugin.driver = self._driver
 
     def _record(self) -> Host:
         controller, answers = self._controller, self._data_plane.pinger.answers
@@ -216,10 +219,7 @@ class Daemon:
             except LinkError as error:
                 self._findings.problem("Cannot probe the paths to other hosts", error)
                 paths = set()
-            if (lasting := sorted(paths & paths_before)) != self._broken_paths:
-                self._broken_paths = lasting
-                self._data_plane.changed.set()
-            paths_before = paths
+            self._broken_paths, paths_before = sorted(paths & paths_before), paths
 
     async def _renew_key(self) -> None:
         """Rotates the key daily, and on SIGHUP."""

@@ -42,8 +42,12 @@ class DataPlane:
 
     async def resume(self) -> None:
         """Starts at the address that the previous process had, if there was one since the machine booted."""
-        if address := await self.segments.former_address():
-            await self._try(self.start(address))
+
+        async def start() -> None:
+            if address := await self.segments.former_address():
+                await self.start(address)
+
+        await self._try(start())
 
     async def start(self, address: str) -> None:
         """Starts pinging, and restores the encryption of existing networks. Moves them if the address has changed."""
@@ -120,6 +124,8 @@ class DataPlane:
             self._mtu = mtu
         kinds = {(options.is_encrypted(one), min(mtu, options.path_mtu(one))) for one in networks} or {(False, mtu)}
         broken = await self._probe(peers, {size for is_encrypted, size in kinds if not is_encrypted}, False)
+        if not self.key and any(is_encrypted for is_encrypted, _ in kinds) and await self.segments.encrypts():
+            await self._encrypt()  # it has failed at the start
         if self.key:
             with_keys = [address for address, key in peers.items() if key]
             broken |= await self._probe(with_keys, {size for is_encrypted, size in kinds if is_encrypted}, True)

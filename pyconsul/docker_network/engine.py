@@ -25,7 +25,7 @@ JOIN = "vni"
 """The IPAM option with which the engine creates a network that other hosts already have."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
 STOPPED = ("created", "exited")
-CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority", "MacAddress")
+CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority")
 """The settings of a container's endpoint that its user has chosen."""
 
 logger = logging.getLogger("docker-network")
@@ -141,7 +141,10 @@ class DockerEngine(EngineApi):
         if not endpoint:
             return
         about = {"container": inspected["Name"].removeprefix("/"), "network": network}
-        wanted = {"Container": container, "EndpointConfig": {field: endpoint.get(field) for field in CONFIGURED}}
+        config = {field: endpoint.get(field) for field in CONFIGURED}
+        if not endpoint.get("IPAddress"):  # else both are left from its last run, and may be another container's now
+            config["MacAddress"] = endpoint.get("MacAddress")
+        wanted = {"Container": container, "EndpointConfig": config}
         try:
             await self.request("POST", f"/networks/{quote(network, safe='')}/connect", wanted)
             logger.info("Reconnected a stopped container", extra=pairs(**about))

@@ -24,9 +24,7 @@ logger = logging.getLogger("docker-network")
 
 
 class Plugin:
-    """``driver`` is None until the agent has reported this host's name. ``activated`` is called whenever an engine
-    starts.
-    """
+    """Without a ``driver``, it refuses all calls. ``activated`` is called whenever an engine starts."""
 
     def __init__(self, path: Path, activated: Callable[[], None], findings: Findings) -> None:
         self.driver: Driver | None = None
@@ -68,7 +66,7 @@ class Plugin:
 
     async def _call(self, name: str, body: object) -> dict[str, object]:
         if self.driver is None:
-            raise RetryError("the agent of pyconsul on this host does not answer yet: try again")
+            raise RetryError("the plugin of pyconsul is being removed from this host")
         if name not in self.driver.calls:
             raise web.HTTPNotFound
         if not isinstance(body, dict):  # the engine retries without the body after a restart of the plugin

@@ -7,10 +7,14 @@ socket, whatever its name. A stopping engine closes it first.
 from __future__ import annotations
 
 import os
+from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 PROC = Path("/proc")
 LISTENING = b"00010000"
+DESCRIPTORS_MAX = 4096
+"""A listening socket is among the first of a process, and a proxy may have a million."""
 MANAGER = (b"systemd", b"(")
 """The process names of systemd, and of its children until they execute a service."""
 
@@ -28,11 +32,17 @@ class ActivatedSocket:
         if not sockets:
             return False
         processes = {name for name in os.listdir(PROC) if name.isdigit()}  # noqa: PTH208 (names are wanted, not paths)
-        others = self._others & processes if sockets == self._sockets else set()
-        holders = {process: _name_if_holding(process, sockets) for process in processes - others}
-        self._sockets, self._others = sockets, others | {process for process, name in holders.items() if name is None}
-        names = [name for name in holders.values() if name is not None]
-        return bool(names) and all(name.startswith(MANAGER) for name in names)
+        self._others = self._others & processes if sockets == self._sockets else set()
+        self._sockets, is_held = sockets, False
+        for process in sorted(processes - self._others, key=int):
+            name = _name_if_holding(process, sockets)
+            if name is None:
+                self._others.add(process)
+            elif name.startswith(MANAGER):
+                is_held = True
+            else:
+                return False
+        return is_held
 
     def _listening(self) -> set[str]:
         """The sockets at the path, as the links in /proc/PID/fd name them."""
@@ -48,13 +58,10 @@ class ActivatedSocket:
 
 
 def _name_if_holding(process: str, sockets: set[str]) -> bytes | None:
-    try:
-        for descriptor in (PROC / process / "fd").iterdir():
-            try:
-                if str(descriptor.readlink()) in sockets:
+    """None also if it has ended, or is another user's."""
+    with suppress(OSError), os.scandir(PROC / process / "fd") as descriptors:
+        for descriptor in islice(descriptors, DESCRIPTORS_MAX):
+            with suppress(FileNotFoundError):  # closed meanwhile
+                if os.readlink(descriptor) in sockets:  # noqa: PTH115 (no path)
                     return (PROC / process / "comm").read_bytes()
-            except FileNotFoundError:  # closed meanwhile
-                continue
-    except OSError:  # it has ended, or is another user's
-        pass
     return None

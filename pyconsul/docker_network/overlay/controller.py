@@ -358,6 +358,8 @@ class Controller:
             raise
 
     async def _read(self) -> View:
+        if not self.host:
+            raise RetryError("the agent of pyconsul on this host does not answer yet: try again")
         view = await self._store.read()
         stored = view.hosts[self.host].address
         if stored != self.address:

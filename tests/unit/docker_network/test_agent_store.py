@@ -96,6 +96,17 @@ async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
     assert await store.read_host() == (None, "")
 
 
+async def test_a_blocking_query_ends_with_a_retry_error_when_the_token_is_replaced(store, consul) -> None:
+    other = AgentStore(Settings(consul.address), SystemClock(), lambda: "new")
+    other.host = store.host
+    waiting = asyncio.create_task(other.wait((await other.wait(0))[1]))
+    await until(lambda: sum("docker-network/" in asked.path for asked in consul.asked) >= 3, "the query is sent")
+    await other.reload_token()
+    with pytest.raises(RetryError):
+        await waiting
+    await other.close()
+
+
 async def test_a_replaced_token_file_is_read_again_and_a_missing_or_empty_one_keeps_the_token(tmp_path) -> None:
     tokens, file = [], tmp_path / "token"
 
