@@ -49,8 +49,8 @@ class Driver:
         self._known = known
         self._data_plane = data_plane
         self._directory = directory
-        self._addresses: dict[str, tuple[int, str]] = {}
-        """By endpoint: its VNI and IPv4 address."""
+        self._addresses: dict[str, list[tuple[int, str]]] = {}
+        """By endpoint: its IPv4 address, and any IPv6 address, each with the VNI."""
         self._routes: dict[str, tuple[str, int]] = {}
         """By endpoint: its sandbox, and the prefix length of its route to the name server, unique in that sandbox."""
         self.calls = {
@@ -136,13 +136,19 @@ class Driver:
         interface = body["Interface"]
         network = self._network(body)
         address = interface["Address"].partition("/")[0]
-        self._controller.check_pending(network.vni, address)
         mac = interface.get("MacAddress") or mac_of(address)
         mtu = await self._data_plane.make(network)
         address6 = interface.get("AddressIPv6", "").partition("/")[0]
         addresses = [address, *filter(None, [address6])]
-        await self._data_plane.segments.connect(network.vni, _link(body), mac, addresses, mtu)
-        self._addresses[body["EndpointID"]] = (network.vni, address)
+        attached = self._addresses[body["EndpointID"]] = []
+        try:
+            for one in addresses:
+                self._controller.attach(network.vni, one)
+                attached.append((network.vni, one))
+            await self._data_plane.segments.connect(network.vni, _link(body), mac, addresses, mtu)
+        except BaseException:
+            self._detach(body["EndpointID"])
+            raise
         return {"Interface": {} if interface.get("MacAddress") else {"MacAddress": mac}}
 
     async def _join(self, body: Body) -> Body:
@@ -151,7 +157,7 @@ class Driver:
         used |= await self._data_plane.segments.routes(container)
         bits = next(bits for bits in range(32, 0, -1) if bits not in used)
         self._routes[body["EndpointID"]] = (container, bits)
-        if address := self._addresses.get(body["EndpointID"]):
+        for address in self._addresses.get(body["EndpointID"], ()):
             self._directory.sandboxes[address] = container
         route = {"Destination": str(IPv4Interface(f"{ADDRESS}/{bits}").network), "RouteType": 1, "NextHop": ""}
         return {
@@ -162,10 +168,14 @@ class Driver:
 
     async def _delete_endpoint(self, body: Body) -> Body:
         self._routes.pop(body["EndpointID"], None)
-        if address := self._addresses.pop(body["EndpointID"], None):
-            self._directory.sandboxes.pop(address, None)
+        self._detach(body["EndpointID"])
         await self._data_plane.segments.disconnect(self._network(body).vni, _link(body))
         return {}
+
+    def _detach(self, endpoint: str) -> None:
+        for address in self._addresses.pop(endpoint, ()):
+            self._directory.sandboxes.pop(address, None)
+            self._controller.detach(*address)
 
     def _network(self, body: Body) -> Network:
         found = self._known.networks.get(body["NetworkID"])

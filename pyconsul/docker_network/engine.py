@@ -24,6 +24,7 @@ DRIVER = "pyconsul"
 JOIN = "vni"
 """The IPAM option with which the engine creates a network that other hosts already have."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
+FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
 CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority")
 """The settings of a container's endpoint that its user has chosen."""
@@ -37,14 +38,14 @@ class DockerEngine(EngineApi):
         self._known = known
         self._reconnected: set[str] = set()
         """The networks that no container of a predecessor waits for."""
-        self._containers: dict[tuple[str, str], Container] = {}
+        self._containers: dict[tuple[str, str], dict[str, Container]] = {}
         """A cache, by endpoint ID and name, since a container can be renamed."""
 
     async def networks(self, view: View) -> list[LocalNetwork]:
         listed = await self.request("GET", f"/networks?filters={filters({'driver': [DRIVER]})}")
         details = [await self.request("GET", f"/networks/{network['Id']}", missing=True) for network in listed]
         found = []
-        containers: dict[tuple[str, str], Container] = {}
+        containers: dict[tuple[str, str], dict[str, Container]] = {}
         for inspected in filter(None, details):
             network = await self._identify(inspected, view)
             if network is None:
@@ -52,11 +53,9 @@ class DockerEngine(EngineApi):
             endpoints = {}
             for container, endpoint in (inspected["Containers"] or {}).items():
                 key = (endpoint["EndpointID"], endpoint["Name"])
-                found_container = self._containers.get(key) or await self._inspect_container(container, network.name)
-                if found_container is not None:
-                    containers[key] = found_container
-                for address in filter(None, (endpoint["IPv4Address"], endpoint["IPv6Address"])):
-                    endpoints[address.partition("/")[0]] = found_container or Container("", [])
+                containers[key] = self._containers.get(key) or await self._inspect_container(container, network.name)
+                for family in filter(endpoint.get, FAMILIES):
+                    endpoints[endpoint[family].partition("/")[0]] = containers[key].get(family, Container("", []))
             found.append(LocalNetwork(network, endpoints))
         self._containers = containers
         return found
@@ -79,19 +78,19 @@ class DockerEngine(EngineApi):
             await self.networks(View(()))
         return self._known.named(vni)
 
-    async def _inspect_container(self, container: str, network: str) -> Container | None:
-        """A container with the names that Docker's embedded DNS has for it in this network.
+    async def _inspect_container(self, container: str, network: str) -> dict[str, Container]:
+        """For each address family, a container with the names that Docker's embedded DNS has for it in this network.
 
-        None while it is being connected: the engine lists its endpoint under another ID then.
+        Empty while it is being connected: the engine lists its endpoint under another ID then.
         """
         inspected = await self.request("GET", f"/containers/{container}/json", missing=True)
         if not inspected:
-            return None
+            return {}
         endpoint = inspected["NetworkSettings"]["Networks"].get(network) or {}
         name = inspected["Name"].removeprefix("/").lower()
         aliases = {alias.lower() for field in ("Aliases", "DNSNames") for alias in endpoint.get(field) or ()}
-        is_dynamic = not any((endpoint.get("IPAMConfig") or {}).get(field) for field in ("IPv4Address", "IPv6Address"))
-        return Container(container[:12], [name, *sorted(aliases - {name})], is_dynamic)
+        names, fixed = [name, *sorted(aliases - {name})], endpoint.get("IPAMConfig") or {}
+        return {family: Container(container[:12], names, not fixed.get(family)) for family in FAMILIES}
 
     async def make(self, network: Network) -> None:
         config = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.part}]

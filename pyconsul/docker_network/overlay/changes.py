@@ -55,7 +55,7 @@ class HostConflictError(RetryError):
 
 
 class Container(NamedTuple):
-    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: it has no fixed address there."""
+    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one."""
 
     id: str
     names: list[str]

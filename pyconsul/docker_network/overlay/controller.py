@@ -112,6 +112,7 @@ class Controller:
         self._new_networks: set[int] = set()
         self._new_endpoints: set[tuple[int, str]] = set()
         self._old_endpoints: set[tuple[int, str]] = set()
+        self._attachments: set[tuple[int, str]] = set()
         # The engine does not say whom an address is for, so a restarted container gets the one released last. Fixed
         # addresses are left out: their containers could not start again.
         self._dynamic: set[tuple[int, str]] = set()
@@ -195,6 +196,7 @@ class Controller:
                 raise
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
             endpoint = await self._allocate(self._new_endpoints, decide)
+        self._attachments.discard(endpoint)
         if endpoint in self._released:
             self._released.remove(endpoint)
         if wanted:
@@ -203,10 +205,17 @@ class Controller:
             self._dynamic.add(endpoint)
         return endpoint[1]
 
-    def check_pending(self, vni: int, address: str) -> None:
-        """Call it before an interface gets the address. What an earlier process allocated may have been freed since."""
-        if (vni, address) not in self._new_endpoints:
+    def attach(self, vni: int, address: str) -> None:
+        """Call it just before an interface gets the address. Each allocation of this process serves one interface:
+        what an earlier process allocated may have been freed and allocated again.
+        """
+        if (vni, address) not in self._new_endpoints or (vni, address) in self._attachments:
             raise RetryError("the plugin of pyconsul was being restarted: try again")
+        self._attachments.add((vni, address))
+
+    def detach(self, vni: int, address: str) -> None:
+        """The interface is gone, or could not be made."""
+        self._attachments.discard((vni, address))
 
     async def _free_stale_records(self, vni: int, wanted: str) -> None:
         """Frees the ``wanted`` address, or else all, if it is this host's but has no interface and is not pending.
@@ -214,18 +223,23 @@ class Controller:
         A release is lost while the store is unavailable. ``reconcile`` comes too late for the containers that start
         with the engine, which answers no request until then.
         """
-        attached = await self._attached(vni)
-        if attached is None:
-            return
+        while True:
+            view = await self._read()
+            unused = self._not_pending(view, vni)
+            attached = await self._attached(vni)
+            stale = [one for one in unused if attached is not None and one not in attached and wanted in ("", one)]
+            change = self._update_endpoints(view, vni, dict.fromkeys(stale))
+            if not change or await self._store.commit(change):
+                return
 
-        def decide(view: View) -> tuple[list[RepairWrite], None]:
-            stored = view.endpoints[vni].by_address if vni in view.endpoints else {}
-            stale = [address for address in stored if address not in attached and wanted in ("", address)]
-            return self._update_endpoints(view, vni, dict.fromkeys(stale)), None
-
-        await self._change(decide)
+    def _not_pending(self, view: View, vni: int) -> list[str]:
+        """Call it before asking engine or kernel: an allocation may be used and forgotten after they have answered."""
+        stored = view.endpoints[vni].by_address if vni in view.endpoints else {}
+        return [address for address in stored if (vni, address) not in self._new_endpoints]
 
     async def remove_endpoint(self, vni: int, address: str) -> None:
+        if (vni, address) in self._attachments:
+            return  # the release is late, and another container has the address
         if (vni, address) in self._dynamic and (vni, address) not in self._released:
             self._released.append((vni, address))
         for pending in (self._new_endpoints, self._old_endpoints):
@@ -258,6 +272,7 @@ class Controller:
         before the engine was queried; otherwise the next call does it.
         """
         view = await self._read()
+        unused = {vni: self._not_pending(view, vni) for vni in view.endpoints}
         local = {one.network.vni: one for one in await self._engine.networks(view)}
         self._new_networks -= set(local)
         unshared = local.keys() - {network.vni for network in view.all.networks if network.name}
@@ -268,7 +283,8 @@ class Controller:
         for vni in view.networks.keys() - local.keys() - self._new_networks:
             steps.append(partial(self._create_or_release, vni))
         for vni in view.endpoints:
-            steps.append(partial(self._reconcile_endpoints, view, vni, local[vni].endpoints if vni in local else {}))
+            running = local[vni].endpoints if vni in local else {}
+            steps.append(partial(self._reconcile_endpoints, view, vni, {**dict.fromkeys(unused[vni]), **running}))
         try:
             await _run_all(steps)
         finally:
@@ -324,9 +340,8 @@ class Controller:
         elif network is not None and network.maker == self.host:
             await self.release_network(vni)
 
-    async def _reconcile_endpoints(self, view: View, vni: int, running: dict[str, Container]) -> None:
-        stored = view.endpoints[vni].by_address
-        change = self._update_endpoints(view, vni, {**dict.fromkeys(stored), **running})
+    async def _reconcile_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> None:
+        change = self._update_endpoints(view, vni, containers)
         if change:
             await self._store.commit(change)
 

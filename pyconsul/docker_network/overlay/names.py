@@ -12,7 +12,7 @@ class Directory:
     """Answers for the container that has the address ``client`` in network ``vni``, from all of its networks.
 
     ``answers_pings``: whether the host at an address does. ``view``: the last known state, which may be old.
-    ``sandboxes``: of this host's containers, by VNI and IPv4 address. They tell which endpoints belong to one container
+    ``sandboxes``: of this host's containers, by VNI and address. They tell which endpoints belong to one container
     before it starts; the store does so only afterwards.
     """
 

@@ -25,7 +25,8 @@ async def test_a_container_that_is_being_connected_gets_its_names_later(tmp_path
     network: dict[str, Any] = {"Id": "n1", "Name": "prod", "Internal": False, "Labels": None, "Options": None}
     network["IPAM"] = {"Config": [{"Subnet": PROD.subnet}]}
     network["Containers"] = {"ep-e1": endpoint}
-    container = {"Name": "/web", "NetworkSettings": {"Networks": {"prod": {"Aliases": ["App"]}}}}
+    settings = {"Aliases": ["App"], "IPAMConfig": {"IPv4Address": "10.77.0.2"}}
+    container = {"Name": "/web", "NetworkSettings": {"Networks": {"prod": settings}}}
     answers: dict[str, Any] = {
         "/version": {"Version": "28.5.2", "ApiVersion": "1.51", "MinAPIVersion": "1.24"},
         "/v1.51/networks": [network],
@@ -52,9 +53,10 @@ async def test_a_container_that_is_being_connected_gets_its_names_later(tmp_path
     assert found == (named, dict.fromkeys(("10.77.0.2", "fd00:5::2"), Container("", [])))
     network["Containers"] = {"c1": endpoint}
     (found,) = await engine.networks(View(()))
-    assert found.endpoints == dict.fromkeys(
-        ("10.77.0.2", "fd00:5::2"), Container("c1", ["web", "app"], is_dynamic=True)
-    )
+    assert found.endpoints == {
+        "10.77.0.2": Container("c1", ["web", "app"], is_dynamic=False),
+        "fd00:5::2": Container("c1", ["web", "app"], is_dynamic=True),
+    }
 
     known.remove("n1")  # or the file is lost
     assert await engine.networks(View(())) == []
