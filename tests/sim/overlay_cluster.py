@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network
+from itertools import count
 from typing import Any, TypeVar
 
 import msgspec
@@ -89,21 +90,23 @@ class Runtime:
 class PluginStore:
     """The store as one plugin reaches it. After the plugin's end nothing can be done through it."""
 
-    def __init__(self, runtime: Runtime, host: str) -> None:
+    def __init__(self, runtime: Runtime, host: Host) -> None:
         self.runtime = runtime
         self.host = host
+        self.commits = 0
         self.closed = False
 
     async def read(self) -> View:
         await self._travel()
         view = self.runtime.view()
         await self._travel()
-        if self.host not in view.hosts:
+        if self.host.name not in view.hosts:
             raise RetryError("the host is not registered")
         return view
 
     async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
         await self._travel()
+        self.commits += 1
         done = self.runtime.apply(transaction)
         self.runtime.seen["done" if done else "conflict"] += 1
         await self._travel()  # may fail although it was done
@@ -111,7 +114,7 @@ class PluginStore:
 
     async def _travel(self) -> None:
         await Turn()
-        if self.closed or self.runtime.random.random() < self.runtime.faults:
+        if self.closed or not self.host.reaches_store() or self.runtime.random.random() < self.runtime.faults:
             raise RetryError("the store does not answer")
 
 
@@ -124,6 +127,8 @@ class EngineNetwork:
     users: int = 0
     """Containers that are in it or on the way there: it cannot be removed."""
     deleting: bool = False
+    id: int = field(default_factory=count(1).__next__)
+    """Another one whenever it is created on a host."""
 
     def running(self) -> list[str]:
         """Names of the containers."""
@@ -138,13 +143,16 @@ class Host:
         self.name = name
         self.address = address
         self.is_reconciling = False
+        self.engine_answers = True
         self.networks: list[EngineNetwork] = []
         self.life = 0
         """Grows whenever the engine dies: what it was doing then does not go on."""
         self.start_plugin()
 
     def start_plugin(self) -> None:
-        self.store = PluginStore(self.runtime, self.name)
+        self.attachments: dict[tuple[int, str], list[str]] = {}
+        """The driver's: addresses by VNI and container."""
+        self.store = PluginStore(self.runtime, self)
         self.controller = Controller(POOL, self.store, _EngineApi(self, self.store), self.attached, self.hear)
         self.controller.host, self.controller.address = self.name, self.address
         self.register()
@@ -154,10 +162,36 @@ class Host:
             record = msgspec.json.encode(records.Host(self.address))
             self.runtime.apply([RepairWrite(f"{HOSTS}{self.name}", 0, 0, None, record)])
 
+    def reaches_store(self) -> bool:
+        return True
+
+    def has_stopped_containers(self, network: EngineNetwork) -> bool:
+        return False
+
+    def reconnect(self, network: EngineNetwork) -> None:
+        """Containers leave nothing behind here."""
+
     async def attached(self, vni: int) -> set[str]:
         found = {address for one in self.networks if one.shared.vni == vni for address in one.endpoints}
         await Turn()
         return found
+
+    def attach(self, vni: int, container: str, addresses: list[str]) -> None:
+        """The driver's ``CreateEndpoint``."""
+        self.attachments[vni, container] = []
+        try:
+            for address in addresses:
+                self.controller.attach(vni, address)
+                self.attachments[vni, container].append(address)
+        except RetryError:
+            self.runtime.seen["not attached"] += 1
+            self.detach(vni, container)
+            raise
+
+    def detach(self, vni: int, container: str) -> None:
+        """The driver's ``DeleteEndpoint``."""
+        for address in self.attachments.pop((vni, container), ()):
+            self.controller.detach(vni, address)
 
     def hear(self, text: str) -> None:
         self.runtime.seen[next(said for said in SAID if said in text)] += 1
@@ -246,7 +280,7 @@ class Host:
             await self._alive(Turn())
             if not network.is_known:
                 raise EngineError("the plugin does not know the network")
-            self.controller.check_pending(vni, addresses[0])
+            self.attach(vni, name, addresses)
         except BaseException:
             network.users -= 1
             self.notice()
@@ -259,6 +293,7 @@ class Host:
         addresses = [address for address, container in network.endpoints.items() if container.id == name]
         for address in addresses:
             del network.endpoints[address]
+        self.detach(network.shared.vni, name)
         try:
             await self._alive(Turn())
             for address in addresses:
@@ -322,12 +357,15 @@ class _EngineApi:
 
     async def has_stopped_containers(self, vni: int) -> bool:
         await self._travel()
-        return False
+        return any(self.host.has_stopped_containers(one) for one in self.host.networks if one.shared.vni == vni)
 
     async def reconnect(self, vni: int) -> None:
         await self._travel()
+        for network in self.host.networks:
+            if network.shared.vni == vni:
+                self.host.reconnect(network)
 
     async def _travel(self) -> None:
         await Turn()
-        if self.store.closed:
-            raise EngineError("the plugin has died")
+        if self.store.closed or not self.host.engine_answers:
+            raise EngineError("the plugin has died, or the engine does not answer")

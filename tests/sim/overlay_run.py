@@ -38,7 +38,7 @@ class Run:
                 ipv6 = runtime.random.choice(["", "fd00:5::/64", subnet6("", runtime.random.getrandbits(9))])
                 runtime.start(host.create(name, subnet, ipv6))
             case 3 | 4 | 5 | 6 if network:
-                runtime.start(host.run(network, f"c{runtime.random.randrange(99)}", runtime.random.randrange(60)))
+                runtime.start(host.run(network, f"c{runtime.random.getrandbits(32)}", runtime.random.randrange(60)))
             case 7 | 8 if network:
                 runtime.start(host.remove(network))
             case 9:

@@ -8,14 +8,21 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
+from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.errors import RetryError
+from tests.sim.overlay_churn import Churn
 from tests.sim.overlay_cluster import EngineNetwork, Host, Runtime
+from tests.sim.overlay_maintenance import Maintenance
 from tests.sim.overlay_run import ACTIONS, Run, run_disaster
 from tests.support.seeds import first_seed
 
 SEEDS = 200
+MAINTENANCE_SEEDS = 22
+"""Per block."""
+BLOCKS = [0, *(pytest.param(block, marks=pytest.mark.slow) for block in range(1, 5))]
 
 
-@pytest.mark.parametrize("block", [0, *(pytest.param(block, marks=pytest.mark.slow) for block in range(1, 5))])
+@pytest.mark.parametrize("block", BLOCKS)
 def test_hosts_converge_on_the_same_networks_under_faults(block: int) -> None:
     seen: Counter[str] = Counter()
     for seed in range(block * SEEDS // 5, (block + 1) * SEEDS // 5):
@@ -31,6 +38,21 @@ def test_hosts_converge_on_the_same_networks_under_faults(block: int) -> None:
         seen += run.runtime.seen
     assert {"stays", "removing", "conflict"} <= set(seen), seen
     assert not {"cannot be shared", "same address"} & set(seen), seen
+
+
+@pytest.mark.parametrize("block", BLOCKS)
+def test_everyday_maintenance_has_the_results_of_dockers_own_overlay(block: int) -> None:
+    seen = Maintenance.run_seeds(first_seed() + block * MAINTENANCE_SEEDS, MAINTENANCE_SEEDS)
+    assert {"kept network shared", "reconnected", "stale record reused", "address kept", "duplicate"} <= set(seen), seen
+    assert {"first instruction in two networks", "resolved by pings", "no quorum", "HostConflictError"} <= set(seen), (
+        seen
+    )
+
+
+@pytest.mark.parametrize("block", BLOCKS)
+def test_concurrent_maintenance_under_faults_never_gives_two_containers_one_address(block: int) -> None:
+    seen = Churn.run_seeds(first_seed() + block * MAINTENANCE_SEEDS, MAINTENANCE_SEEDS)
+    assert {"not attached", "stale record reused", "AddressInUseError", "HostConflictError"} <= set(seen), seen
 
 
 DISASTERS = [Run.restore_the_store, Run.forget_a_host, Run.lose_a_host, Run.reboot_a_host, Run.lose_files]
@@ -141,3 +163,47 @@ def test_an_address_that_is_asked_for_again_is_new() -> None:
     runtime.start(restart())
     runtime.run(lambda: None)
     assert not runtime.seen["RetryError"]
+
+
+def host_with_network() -> tuple[Run, Host, int]:
+    run = Run(1)
+    host = run.hosts[0]
+    run.runtime.start(host.create("db", "10.5.0.0/24"))
+    run.settle(run.check_addresses)
+    return run, host, host.networks[0].shared.vni
+
+
+def test_a_late_release_does_not_free_the_address_of_its_next_container() -> None:
+    run, host, vni = host_with_network()
+    for step in (host.start(host.networks[0], "next", "10.5.0.9"), host.controller.remove_endpoint(vni, "10.5.0.9")):
+        run.runtime.start(step)
+        run.runtime.run(run.check_addresses)
+    assert "10.5.0.9" in run.runtime.view().endpoints[vni].by_address
+
+
+def test_a_reconciliation_that_outlasts_the_engine_keeps_the_address_of_a_container_that_started_meanwhile() -> None:
+    for steps in range(8):
+        run, host, vni = host_with_network()
+        run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))
+        run.runtime.run(run.check_addresses)
+        run.runtime.start(host.reconcile())
+        run.runtime.run(run.check_addresses, steps)
+        host.attach(vni, "web", ["10.5.0.9"])
+        host.networks[0].endpoints["10.5.0.9"] = Container("web", ["web"])
+        host.controller.engine_started()  # with live-restore
+        run.runtime.run(run.check_addresses)
+        assert "10.5.0.9" in run.runtime.view().endpoints[vni].by_address
+
+
+@pytest.mark.xfail(strict=True, reason="an allocation can be attached before its commit")
+def test_an_allocation_serves_one_interface_and_only_once_it_is_committed() -> None:
+    run, host, vni = host_with_network()
+    run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))
+    while "10.5.0.9" not in run.runtime.view().endpoints[vni].by_address:
+        with pytest.raises(RetryError):
+            host.controller.attach(vni, "10.5.0.9")
+        run.runtime.run(run.check_addresses, 1)
+    run.runtime.run(run.check_addresses)
+    host.controller.attach(vni, "10.5.0.9")
+    with pytest.raises(RetryError):
+        host.controller.attach(vni, "10.5.0.9")

@@ -1,0 +1,237 @@
+"""A simulated Docker host whose containers outlast a stop, and whose agent, plugin and engine fail separately."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from inspect import CORO_CLOSED, getcoroutinestate
+from typing import Literal
+
+import msgspec
+
+from pyconsul.docker_network.overlay import records
+from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.controller import EngineError
+from pyconsul.docker_network.overlay.names import Directory
+from pyconsul.docker_network.overlay.view import HOSTS
+from pyconsul.errors import PyconsulError, RetryError
+from tests.sim.overlay_cluster import EngineNetwork, Host, Runtime, Turn
+
+Work = Coroutine[None, None, None]
+
+
+@dataclass(eq=False)
+class LocalContainer:
+    """``networks``: local IDs by name, 0 before the first start; none once it is removed. ``fixed``: by network."""
+
+    names: list[str]
+    networks: dict[str, int]
+    fixed: dict[str, str] = field(default_factory=dict)
+    restarts: bool = False
+    state: Literal["stopped", "busy", "running"] = "stopped"
+
+
+class Machine(Host):
+    """``cluster``: the machines whose agents form the store. ``delay_max``: of the engine between two calls."""
+
+    def __init__(self, runtime: Runtime, name: str, address: str, cluster: list[Machine], delay_max: int) -> None:
+        self.cluster, self.delay_max = cluster, delay_max
+        self.has_agent = True
+        self.containers: list[LocalContainer] = []
+        self.to_restart: list[LocalContainer] = []
+        self.first_instruction: Callable[[Machine, LocalContainer], None] = lambda *_: None
+        self.directory = Directory(lambda address: any(one.address == address and one.has_plugin for one in cluster))
+        super().__init__(runtime, name, address)
+
+    @property
+    def has_plugin(self) -> bool:
+        return not self.store.closed
+
+    def reaches_store(self) -> bool:
+        return self.has_agent and sum(one.has_agent for one in self.cluster) > len(self.cluster) / 2
+
+    def running(self) -> list[LocalContainer]:
+        return [one for one in self.containers if one.state == "running"]
+
+    def addresses(self, container: LocalContainer) -> dict[str, EngineNetwork]:
+        return {
+            address: network
+            for network in self.networks
+            for address, one in network.endpoints.items()
+            if one.names == container.names
+        }
+
+    def exchange(self) -> None:
+        """The plugin renews its record and session, and its watch returns."""
+        if self.has_plugin and self.reaches_store():
+            record = records.Host(self.address, kept_subnets=self.controller.kept_subnets)
+            self._change_record(value=msgspec.json.encode(record), session="session")
+            self.directory.view = self.runtime.view()
+
+    def _change_record(self, **fields: object) -> None:
+        key = HOSTS + self.name
+        self.runtime.entries[key] = msgspec.structs.replace(self.runtime.entries[key], **fields)
+
+    def stop_agent(self) -> None:
+        self.has_agent = False
+        self._change_record(session="")
+
+    def kill_plugin(self) -> None:
+        """The next one has only the saved view and the known networks."""
+        self.directory.sandboxes.clear()
+        super().kill_plugin()
+
+    def stop_plugin(self) -> None:
+        self.kill_plugin()
+        self.store.closed = True
+
+    def kill_engine(self, live_restore: bool = False) -> None:
+        """It releases no address."""
+        self.life += 1
+        self.engine_answers = False
+        self.to_restart += [one for one in self.running() if one.restarts]
+        for one in self.containers:
+            if not (live_restore and one.state == "running"):
+                for address, network in self.addresses(one).items():
+                    self._delete_interface(network, address)
+                one.state = "stopped"
+        self.networks = [one for one in self.networks if not one.deleting]
+
+    async def stop_engine(self) -> None:
+        self.engine_answers = False
+        self.to_restart += [one for one in self.running() if one.restarts]
+        await self._together(map(self.stop_container, self.running()))
+        self.kill_engine()
+
+    async def start_engine(self) -> None:
+        """It tries once to start its containers, and answers only afterwards."""
+        self.controller.engine_started()
+        containers, self.to_restart = self.to_restart, []
+        await self._together(map(self.start_container, containers))
+        self.engine_answers = True
+
+    def cut_power(self) -> None:
+        self.kill_engine()
+        self.stop_plugin()
+        self.stop_agent()
+
+    async def remove(self, network: EngineNetwork) -> None:
+        """Stopped containers do not prevent it."""
+        network.users = sum(one.state != "stopped" and network.shared.name in one.networks for one in self.containers)
+        await super().remove(network)
+
+    async def prune(self) -> None:
+        await self._together(map(self.remove, self.networks))
+
+    def has_stopped_containers(self, network: EngineNetwork) -> bool:
+        return any(network.shared.name in one.networks for one in self.containers)
+
+    def reconnect(self, network: EngineNetwork) -> None:
+        for one in self.containers:
+            if one.state == "stopped" and one.networks.get(network.shared.name, 0) not in (0, network.id):
+                one.networks[network.shared.name] = network.id
+                self.runtime.seen["reconnected"] += 1
+
+    async def start_container(self, container: LocalContainer) -> None:
+        if container.state == "stopped" and container.networks:
+            container.state, life = "busy", self.life
+            try:
+                for name in container.networks:
+                    await self._join(container, name)
+            except PyconsulError:
+                if life == self.life:
+                    await self._leave(container)
+                raise
+            container.state = "running"
+            self.first_instruction(self, container)
+
+    async def stop_container(self, container: LocalContainer) -> None:
+        if container.state == "running":
+            await self._leave(container)
+
+    async def restart_container(self, container: LocalContainer) -> None:
+        await self.stop_container(container)
+        await self.start_container(container)
+
+    async def connect(self, container: LocalContainer, name: str) -> None:
+        if container.state == "busy" or not container.networks or name in container.networks:
+            return
+        container.networks[name], life = 0, self.life
+        if container.state == "running":
+            container.state = "busy"
+            try:
+                await self._join(container, name)
+            finally:
+                if life == self.life:
+                    container.state = "running"
+                    container.networks = {name: known for name, known in container.networks.items() if known}
+
+    async def _join(self, container: LocalContainer, name: str) -> None:
+        network, seen = self.named(name), self.runtime.seen
+        if network is None or container.networks[name] not in (0, network.id):
+            raise EngineError("network not found")
+        vni, fixed, before = network.shared.vni, container.fixed.get(name, ""), self.runtime.view()
+        addresses = [await self._alive(self.controller.add_endpoint(vni, fixed))]
+        if vni not in before.networks:
+            seen["kept network shared"] += 1
+        elif fixed in before.endpoints[vni].by_address and not self.engine_answers:
+            seen["stale record reused"] += 1
+        if network.shared.subnet6:
+            addresses.append(await self._alive(self.controller.add_endpoint(vni, is_ipv6=True)))
+        await self._delay()
+        try:
+            self.attach(vni, container.names[0], addresses)
+        except RetryError:
+            await self._release(dict.fromkeys(addresses, network))
+            raise
+        for address in addresses:
+            network.endpoints[address] = Container(f"id-{container.names[0]}", container.names, address != fixed)
+        container.networks[name] = network.id
+        self.directory.sandboxes[vni, addresses[0]] = container.names[0]
+        seen["interface"] += 1
+        self.notice()
+
+    async def _leave(self, container: LocalContainer) -> None:
+        container.state, addresses = "busy", self.addresses(container)
+        for address, network in addresses.items():
+            self._delete_interface(network, address)
+            self.detach(network.shared.vni, container.names[0])
+        await self._release(addresses)
+        container.state = "stopped"
+        self.notice()
+
+    def _delete_interface(self, network: EngineNetwork, address: str) -> None:
+        del network.endpoints[address]
+        self.directory.sandboxes.pop((network.shared.vni, address), None)
+
+    async def _release(self, addresses: dict[str, EngineNetwork]) -> None:
+        """A call does not outlast the plugin's process."""
+        controller = self.controller
+        for address, network in addresses.items():
+            await self._delay()
+            with suppress(RetryError):
+                await self._alive(controller.remove_endpoint(network.shared.vni, address))
+
+    async def _delay(self) -> None:
+        for _ in range(self.runtime.random.randint(1, self.delay_max)):
+            await self._alive(Turn())
+
+    def begin(self, work: Work) -> None:
+        """In the background, unless the engine dies first."""
+        life = self.life
+
+        async def run() -> None:
+            with closing(work):
+                if life == self.life:
+                    await work
+
+        self.runtime.start(run())
+
+    async def _together(self, works: Iterable[Work]) -> None:
+        """Until all have ended, whether they succeed or not."""
+        begun = list(works)
+        for work in begun:
+            self.begin(work)
+        while any(getcoroutinestate(work) != CORO_CLOSED for work in begun):
+            await self._alive(Turn())
