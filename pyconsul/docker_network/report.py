@@ -15,6 +15,8 @@ from pyconsul.system.log import pairs
 
 CALL = "Pyconsul.Report"
 TIMEOUT_SECONDS = 5.0
+STARTING = ("NetworkDriver.CreateEndpoint", "NetworkDriver.Join")
+"""The calls that each start of a container needs."""
 
 logger = logging.getLogger("docker-network")
 
@@ -56,7 +58,7 @@ class Findings:
             self._notes.add(text)
 
     def call_ended(self, call: str, error: PyconsulError | None) -> None:
-        """A fault of this host, unlike a user's mistake or an outage, is a problem until the same call succeeds."""
+        """A fault of this host that keeps containers from starting is a problem until the same call succeeds."""
         title = f"The engine's call {call} fails"
         if error is None:
             self.clear(title)
@@ -64,7 +66,7 @@ class Findings:
         time = datetime.fromtimestamp(self._clock.wall(), UTC)
         self._last_failure = f"The last failed operation was {call} at {time:%Y-%m-%d %H:%M:%S} UTC: {error}"
         logger.warning("Refused", extra=pairs(call=call, error=error))
-        if not isinstance(error, CallerError | RetryError):
+        if call in STARTING and not isinstance(error, CallerError | RetryError):
             self._problems[title] = str(error)
 
     def report(self) -> Report:
