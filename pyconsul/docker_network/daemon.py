@@ -188,7 +188,7 @@ class Daemon:
         if ":" in address:
             raise ConfigError(f"hosts reach each other by IPv4 here, but the agent of {name} has the address {address}")
         if address != self._controller.address or not self._registration.is_owner:
-            self._store.host = self._controller.host = name
+            self._store.host = self._controller.host = self._data_plane.pinger.name = name
             self._controller.address = address
         try:
             await self._data_plane.start(address)

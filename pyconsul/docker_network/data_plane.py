@@ -105,12 +105,13 @@ class DataPlane:
         await self.segments.remove(vni)
 
     async def answers_now(self, address: str) -> bool:
-        """Takes seconds if the host at this address does not."""
+        """Whether a plugin at this address answers, unless with another name than this host's. It may take seconds."""
         for _ in range(ATTEMPTS):
+            self.pinger.ask_name(address)
             self.pinger.ping([address])
             await asyncio.sleep(ATTEMPT_SECONDS)
             if self.pinger.answers(address, ping.FRESH_SECONDS + ATTEMPT_SECONDS):
-                return True
+                return self.pinger.name_at(address) in ("", self.pinger.name)
         return False
 
     async def broken_paths(self, networks: Iterable[Network]) -> set[BrokenPath]:

@@ -11,6 +11,8 @@ from pyconsul.system.clock import Clock
 
 PORT = 4790
 PING, PONG = b"pyconsul?", b"pyconsul!"
+WHO, NAME = b"pyconsul-who?", b"pyconsul-name="
+"""The question for a host's node name, and the start of its answer. Plugins before format 6 ignore them."""
 RETRY_SECONDS = 1.0
 """The interval of the pings to a host that does not answer."""
 FRESH_SECONDS = 4.5
@@ -23,6 +25,8 @@ class Pinger(asyncio.DatagramProtocol):
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._last_pong: dict[str, float] = {}
+        self.name = ""
+        self._names: dict[str, str] = {}
         self._transport: asyncio.DatagramTransport | None = None
 
     async def start(self, listening: socket.socket) -> None:
@@ -42,11 +46,24 @@ class Pinger(asyncio.DatagramProtocol):
             if self._transport is not None and not self.answers(address, FRESH_SECONDS):
                 self._transport.sendto(PING, (address, PORT))
 
+    def ask_name(self, address: str) -> None:
+        self._names[address] = ""
+        if self._transport is not None:
+            self._transport.sendto(WHO, (address, PORT))
+
+    def name_at(self, address: str) -> str:
+        """The answer to the last ``ask_name``; "" if there is none."""
+        return self._names.get(address, "")
+
     def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
         if data == PING and self._transport is not None:
             self._transport.sendto(PONG, address)
         elif data == PONG:
             self._last_pong[address[0]] = self._clock.monotonic()
+        elif data == WHO and self._transport is not None:
+            self._transport.sendto(NAME + self.name.encode(), address)
+        elif data.startswith(NAME) and address[0] in self._names:
+            self._names[address[0]] = data.removeprefix(NAME).decode("utf-8", "replace")
 
     def answers(self, address: str, within_seconds: float = SILENT_SECONDS) -> bool:
         at = self._last_pong.get(address)

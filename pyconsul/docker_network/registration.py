@@ -41,7 +41,9 @@ class HostRegistration:
 
     async def _check_abandoned(self, stored: str, holder: str, address: str) -> None:
         """A clone has a copy of all files, so only the kernel's devices show that a session is this machine's own."""
-        await self._data_plane.set_peers((await self._store.read()).peers(address))
-        self.is_rival_alive = await self._data_plane.answers_now(stored)
+        view = await self._store.read()
+        await self._data_plane.set_peers(view.peers(address))
+        is_reassigned = not view.is_current(self._store.host)  # another host has registered with that address
+        self.is_rival_alive = not is_reassigned and await self._data_plane.answers_now(stored)
         if self.is_rival_alive or (holder and stored not in self._data_plane.own_addresses):
             raise HostConflictError(self._store.host, address, stored)

@@ -195,7 +195,6 @@ def test_a_reconciliation_that_outlasts_the_engine_keeps_the_address_of_a_contai
         assert "10.5.0.9" in run.runtime.view().endpoints[vni].by_address
 
 
-@pytest.mark.xfail(strict=True, reason="an allocation can be attached before its commit")
 def test_an_allocation_serves_one_interface_and_only_once_it_is_committed() -> None:
     run, host, vni = host_with_network()
     run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))

@@ -57,7 +57,7 @@ def _local_report(context: Context, view: View) -> Report:
 
     report = _plugin_report(context)
     if has_token_in_unit(Path("/")):
-        report.notes.append(f"All users can read the token in /{UNIT}: run pyconsul docker-network install again")
+        report.notes.append(f"All users can read the token in /{UNIT}: install again, with -token and the other flags")
     has_dns = is_dns_configured(Path("/"))
     if not has_dns:
         report.problems.append(

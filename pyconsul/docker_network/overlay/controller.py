@@ -113,6 +113,7 @@ class Controller:
         self._new_endpoints: set[tuple[int, str]] = set()
         self._old_endpoints: set[tuple[int, str]] = set()
         self._attachments: set[tuple[int, str]] = set()
+        self._committed: set[tuple[int, str]] = set()  # an allocation is pending before that
         # The engine does not say whom an address is for, so a restarted container gets the one released last. Fixed
         # addresses are left out: their containers could not start again.
         self._dynamic: set[tuple[int, str]] = set()
@@ -182,6 +183,7 @@ class Controller:
             busy = {address for of, address in self._new_endpoints if of == vni}
             preferred = [address for of, address in reversed(self._released) if of == vni]
             change, address = changes.add_endpoint(view, vni, self.host, wanted, busy, is_ipv6, preferred)
+            self._committed.discard((vni, address))
             return change, (vni, address)
 
         try:
@@ -197,6 +199,7 @@ class Controller:
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
             endpoint = await self._allocate(self._new_endpoints, decide)
         self._attachments.discard(endpoint)
+        self._committed = {endpoint, *self._committed} & self._new_endpoints
         if endpoint in self._released:
             self._released.remove(endpoint)
         if wanted:
@@ -209,7 +212,7 @@ class Controller:
         """Call it just before an interface gets the address. Each allocation of this process serves one interface:
         what an earlier process allocated may have been freed and allocated again.
         """
-        if (vni, address) not in self._new_endpoints or (vni, address) in self._attachments:
+        if (vni, address) not in (self._new_endpoints & self._committed) - self._attachments:
             raise RetryError("the plugin of pyconsul was being restarted: try again")
         self._attachments.add((vni, address))
 
@@ -293,7 +296,9 @@ class Controller:
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
         """Learns which addresses are dynamic, also after a restart of the plugin. Returns the conflicts."""
         self._dynamic = {endpoint for endpoint in self._dynamic if endpoint[0] in local}
-        self._released = [endpoint for endpoint in self._released if endpoint[0] in local]
+        self._released = [
+            endpoint for endpoint in self._released if endpoint[0] in local or endpoint[0] in view.networks
+        ]
         conflicts = set()
         for vni, (_, running) in local.items():
             stored = view.endpoints[vni].by_address if vni in view.endpoints else {}

@@ -1,14 +1,17 @@
 """Which plugin owns a host's record, when the name is the same but the address is not."""
 
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from pyconsul.client.http.settings import Settings
+from pyconsul.docker_network import data_plane
 from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.overlay.changes import HostConflictError
 from pyconsul.docker_network.overlay.records import Host
+from pyconsul.docker_network.ping import PORT, Pinger
 from pyconsul.docker_network.registration import HostRegistration
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.memory_server import server
@@ -62,3 +65,20 @@ async def test_a_record_with_another_address_is_taken_only_if_that_is_silent_and
         await registration.renew(Host(PRESENT))
     assert (await store.read_host())[0] == Host(PRESENT if may_take else FORMER)
     assert (registration.is_owner, registration.is_rival_alive) == (may_take, answers)
+
+
+async def test_a_record_is_taken_over_if_another_host_has_registered_with_its_former_address(store):
+    store.consul.client.kv.put("docker-network/hosts/docker1", msgspec.json.encode(Host(FORMER)))
+    store.consul.client.kv.put("docker-network/hosts/docker2", msgspec.json.encode(Host(FORMER)))
+    await HostRegistration(store, DataPlane(answers=True)).renew(Host(PRESENT))
+    assert (await store.read_host())[0] == Host(PRESENT)
+
+
+@pytest.mark.parametrize(("name", "is_rival"), [("docker1", True), ("", True), ("docker2", False)])
+async def test_a_plugin_at_the_former_address_is_no_rival_if_it_has_another_name(name, is_rival):
+    """As after two hosts have swapped their addresses."""
+    own, other = Pinger(SystemClock()), Pinger(SystemClock())
+    own.name, other.name = "docker1", name
+    own.connection_made(SimpleNamespace(sendto=lambda data, _: other.datagram_received(data, (PRESENT, PORT))))
+    other.connection_made(SimpleNamespace(sendto=lambda data, _: own.datagram_received(data, (FORMER, PORT))))
+    assert await data_plane.DataPlane(None, None, own).answers_now(FORMER) == is_rival
