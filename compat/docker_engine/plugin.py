@@ -108,9 +108,10 @@ class PluginHost:
             self.engine.start()
             self.engine.wait_until_serving()
 
-    def lose_power(self) -> None:
+    def lose_power(self, has_agent: bool = True) -> None:
         self.engine.kill_machine()
-        self.host.agent.kill9()
+        if has_agent:
+            self.host.agent.kill9()
         assert self._helper is not None
         self._helper.wait(20)
 

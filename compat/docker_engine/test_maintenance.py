@@ -98,7 +98,7 @@ def lose_a_release(one: PluginHost, third: PluginHost) -> None:
     """The container starts with the engine, which answers no request before: no reconciliation frees its record."""
     third.docker("update", "--restart=always", "fixed")
     third.docker("stop", "fixed")  # while the agent is down
-    third.lose_power()
+    third.lose_power(has_agent=False)
     assert FIXED in one.host.succeed("kv", "get", "-recurse", "docker-network/endpoints/")
     third.boot()
     third.engine.wait_until_serving()
