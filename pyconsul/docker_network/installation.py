@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import stat
 from collections.abc import Callable, Sequence
 from ipaddress import ip_address
 from pathlib import Path
@@ -95,7 +96,9 @@ def _open_privately(path: str, flags: int) -> int:
 
 
 def has_token_in_unit(root: Path) -> bool:
-    """As ``install -token`` wrote it before 0.5.0."""
+    """As ``install -token`` wrote it before 0.5.0, unless an administrator has made the unit private."""
+    if not (root / UNIT).exists() or not (root / UNIT).stat().st_mode & stat.S_IROTH:
+        return False
     return re.search(rb"^ExecStart=.*[ \"]-token=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
 
 

@@ -68,7 +68,10 @@ def test_a_token_goes_into_a_private_file_and_not_into_the_unit_or_the_output(ru
 def test_a_token_in_the_unit_of_an_earlier_version_is_noticed(root: Path) -> None:
     for change in changes_to_install(root, ["pyconsul", "docker-network", "-token=secret"]):
         change.make()
+    (root / UNIT).chmod(0o644)
     assert installation.has_token_in_unit(root)
+    (root / UNIT).chmod(0o600)
+    assert not installation.has_token_in_unit(root)
 
 
 def test_the_service_finds_files_that_were_named_from_here(
