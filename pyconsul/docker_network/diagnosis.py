@@ -33,8 +33,10 @@ async def diagnose_containers(engine_socket: str, view: View) -> Report:
     try:
         networks = await engine.request("GET", f"/networks?filters={filters({'driver': [DRIVER]})}")
         names = [network["Name"] for network in networks]
+        if not names:
+            return Report()
         listed = await engine.request("GET", f"/containers/json?all=1&filters={filters({'network': names})}")
-        paths = [f"/containers/{container['Id']}/json" for container in listed if names]
+        paths = [f"/containers/{container['Id']}/json" for container in listed]
         containers = [found for path in paths if (found := await engine.request("GET", path, missing=True))]
     finally:
         await engine.close()

@@ -12,6 +12,7 @@ from aiohttp import web
 from msgspec import to_builtins
 
 from pyconsul.docker_network.driver import CONSTANT_RESPONSES, Driver
+from pyconsul.docker_network.overlay.changes import PluginRestartedError
 from pyconsul.docker_network.report import CALL, Findings
 from pyconsul.errors import PyconsulError, RetryError, StorageError
 from pyconsul.system.log import pairs
@@ -70,7 +71,7 @@ class Plugin:
         if name not in self.driver.calls:
             raise web.HTTPNotFound
         if not isinstance(body, dict):  # the engine retries without the body after a restart of the plugin
-            raise RetryError("the plugin of pyconsul was being restarted: try again")
+            raise PluginRestartedError
         try:
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 return await self.driver.calls[name](body)

@@ -54,6 +54,13 @@ class HostConflictError(RetryError):
         )
 
 
+class PluginRestartedError(RetryError):
+    """The engine's call continues what an earlier process of the plugin has begun."""
+
+    def __init__(self) -> None:
+        super().__init__("the plugin of pyconsul was being restarted: try again")
+
+
 class Container(NamedTuple):
     """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one."""
 

@@ -22,6 +22,7 @@ from pyconsul.docker_network.overlay.changes import (
     HostConflictError,
     NetworkInUseError,
     NotSharedError,
+    PluginRestartedError,
     Refused,
 )
 from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
@@ -213,7 +214,7 @@ class Controller:
         what an earlier process allocated may have been freed and allocated again.
         """
         if (vni, address) not in (self._new_endpoints & self._committed) - self._attachments:
-            raise RetryError("the plugin of pyconsul was being restarted: try again")
+            raise PluginRestartedError
         self._attachments.add((vni, address))
 
     def detach(self, vni: int, address: str) -> None:
