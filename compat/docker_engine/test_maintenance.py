@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 
 KILL = "--stop-signal=KILL"
 FIXED = "10.9.0.200"
+MAC = "02:11:22:33:44:55"
 FIRST_LOOKUPS = "nslookup -type=a on-docker2 & nslookup -type=a db; wait"
 
 
@@ -48,13 +49,16 @@ def restart_a_container(host: PluginHost) -> None:
 
 
 def prune_beside_a_stopped_container(one: PluginHost, third: PluginHost) -> None:
-    """It starts with its alias and its address."""
-    third.engine.run_container("fixed", "front", KILL, f"--ip={FIXED}", "--network-alias=nickname")
+    """It starts with its alias and its addresses."""
+    third.engine.run_container(
+        "fixed", "front", KILL, f"--ip={FIXED}", f"--mac-address={MAC}", "--network-alias=nickname"
+    )
     third.docker("stop", "fixed", third.container)
     third.docker("network", "prune", "--force")
     wait_for("it starts", lambda: third.engine.try_docker("start", "fixed", third.container).returncode == 0)
     wait_for("its alias is known", partial(one.finds, "nickname"))
     assert FIXED in one.docker("exec", one.container, "nslookup", "nickname")
+    assert MAC in third.docker("exec", "fixed", "busybox", "ip", "link")
 
 
 def remove_a_network_that_a_stopped_container_uses(one: PluginHost, other: PluginHost) -> None:
@@ -95,14 +99,19 @@ def stop_an_agent(one: PluginHost, third: PluginHost) -> None:
 
 
 def lose_a_release(one: PluginHost, third: PluginHost) -> None:
-    """The container starts with the engine, which answers no request before: no reconciliation frees its record."""
-    third.docker("update", "--restart=always", "fixed")
+    """The container starts with the engine, which answers no request before: no reconciliation frees its record.
+
+    The other one keeps its dynamic address.
+    """
+    dynamic = third.address("front")
+    third.docker("update", "--restart=always", "fixed", third.container)
     third.docker("stop", "fixed")  # while the agent is down
     third.lose_power(has_agent=False)
     assert FIXED in one.host.succeed("kv", "get", "-recurse", "docker-network/endpoints/")
     third.boot()
     third.engine.wait_until_serving()
     assert third.docker("inspect", "-f", "{{.State.Running}}", "fixed") == "true"
+    assert third.address("front") == dynamic
 
 
 def drop_large_packets(host: PluginHost) -> None:

@@ -79,7 +79,13 @@ class AgentStore:
 
     async def wait(self, index: int) -> tuple[View, int]:
         """A blocking query: returns after a change since ``index``, or on timeout."""
-        return await self._read([("index", str(index)), ("wait", f"{WAIT_SECONDS}s")], WAIT_SECONDS * 1.1)
+        while True:
+            transport = self._transport
+            try:
+                return await self._read([("index", str(index)), ("wait", f"{WAIT_SECONDS}s")], WAIT_SECONDS * 1.1)
+            except RetryError:
+                if transport is self._transport:  # else a new token has closed the connection
+                    raise
 
     async def _read(self, query: Query, timeout_seconds: float) -> tuple[View, int]:
         response = await self._request("GET", f"/v1/kv/{PREFIX}", b"", [("recurse", ""), *query], timeout_seconds)

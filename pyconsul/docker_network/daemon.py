@@ -32,7 +32,7 @@ from pyconsul.docker_network.overlay.records import BrokenPath, Host
 from pyconsul.docker_network.plugin import Plugin
 from pyconsul.docker_network.registration import HostRegistration
 from pyconsul.docker_network.report import Findings
-from pyconsul.docker_network.saved_view import load_view, save_view
+from pyconsul.docker_network.saved_state import load_addresses, load_view, save_addresses, save_view
 from pyconsul.docker_network.segments import Segments
 from pyconsul.errors import ConfigError, PyconsulError
 from pyconsul.formats import FORMAT
@@ -46,7 +46,7 @@ REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
 CHECK_SECONDS = 5.0
 """The interval of the checks of paths and conflicts. What two in a row find is reported."""
 SAVE_SECONDS = 1.0
-"""The view is saved at most this often, and at the end."""
+"""The state is saved at most this often, and at the end."""
 KEY_SECONDS = 24 * 3600.0
 """The rotation interval of this host's WireGuard key."""
 START_SECONDS = 120.0
@@ -98,7 +98,7 @@ class Daemon:
         self._published: Host | None = None
         pinger, segments = ping.Pinger(clock), Segments("", ADDRESS)
         self._directory = Directory(pinger.answers)
-        self._directory.view = self._saved = load_view(options.data_dir)
+        self._directory.view = self._saved_view = load_view(options.data_dir)
         resolver = HostResolver(random, ADDRESS) if options.resolves else None
         self._names = NameServers(segments, self._directory, resolver, clock, random)
         self._data_plane = DataPlane(segments, self._names, pinger)
@@ -107,6 +107,8 @@ class Daemon:
         self._controller = Controller(
             options.pool, self._store, self._engine, segments.attached, logger.warning, chosen
         )
+        self._saved_addresses = load_addresses(options.data_dir)
+        self._controller.dynamic = dict.fromkeys(self._saved_addresses)
         self._plugin.driver = Driver(self._controller, self._known, self._data_plane, self._directory, random)
 
     async def run(self) -> None:
@@ -132,7 +134,7 @@ class Daemon:
             await self._names.stop()
             await self._engine.close()
             await self._store.close()
-            await self._save_view()
+            await self._save()
         if not stop.is_set():
             work.result()
 
@@ -145,7 +147,7 @@ class Daemon:
                 await self._registered.wait()
                 self._systemd.ready()
                 logger.info("Ready", extra=pairs(host=self._controller.host, address=self._controller.address))
-                for work in (self._watch_store, self._save_views, self._check, self._renew_key, self._follow_engine):
+                for work in (self._watch_store, self._keep_saved, self._check, self._renew_key, self._follow_engine):
                     tasks.create_task(work())
                 tasks.create_task(self._reconcile())
                 tasks.create_task(self._free_unused())
@@ -190,6 +192,8 @@ class Daemon:
         if address != self._controller.address or not self._registration.is_owner:
             self._store.host = self._controller.host = self._data_plane.pinger.name = name
             self._controller.address = address
+            if own := self._directory.view.hosts.get(name):  # until a reconciliation has found them again
+                self._controller.kept_subnets = own.kept_subnets
         try:
             await self._data_plane.start(address)
             await self._names.serve(None)
@@ -244,15 +248,18 @@ class Daemon:
                 logger.warning("Cannot follow the changes of others", extra=pairs(error=error))
                 await asyncio.sleep(RETRY.delay())
 
-    async def _save_views(self) -> None:
+    async def _keep_saved(self) -> None:
         while True:
             await asyncio.sleep(SAVE_SECONDS)
-            await self._save_view()
+            await self._save()
 
-    async def _save_view(self) -> None:
-        if self._saved is not self._directory.view:
-            self._saved = self._directory.view
-            await run_in_file_queue(partial(save_view, self._options.data_dir, self._saved))
+    async def _save(self) -> None:
+        if self._saved_view is not self._directory.view:
+            self._saved_view = self._directory.view
+            await run_in_file_queue(partial(save_view, self._options.data_dir, self._saved_view))
+        if self._saved_addresses != (addresses := list(self._controller.dynamic)):
+            self._saved_addresses = addresses
+            await run_in_file_queue(partial(save_addresses, self._options.data_dir, addresses))
 
     async def _follow_engine(self) -> None:
         while True:

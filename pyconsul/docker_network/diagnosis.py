@@ -8,13 +8,14 @@ import shlex
 from pathlib import Path
 from typing import Any
 
-from pyconsul.docker_network.engine import DRIVER, filters
+from pyconsul.docker_network.engine import DRIVER
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.report import Report
 
 NETWORK_ERROR = re.compile(rf"{DRIVER}|IpamDriver|NetworkDriver|remote: |network \w+ not found")
+NETWORK_ID = re.compile(r"[0-9a-f]{12,64}")
 NDOTS = re.compile(r"^options\b.*\bndots:0*[1-9]", re.MULTILINE)
 LIMITS = {
     "dns": f"With --dns, containers of other hosts are not found, unless {ADDRESS} is the first server",
@@ -31,20 +32,21 @@ async def diagnose_containers(engine_socket: str, view: View) -> Report:
     """Raises EngineError."""
     engine = EngineApi(engine_socket, may_activate=False)
     try:
-        networks = await engine.request("GET", f"/networks?filters={filters({'driver': [DRIVER]})}")
-        names = [network["Name"] for network in networks]
-        if not names:
-            return Report()
-        listed = await engine.request("GET", f"/containers/json?all=1&filters={filters({'network': names})}")
-        paths = [f"/containers/{container['Id']}/json" for container in listed]
+        networks = await engine.request("GET", "/networks")
+        ids = {network["Name"]: network["Id"] for network in networks}
+        foreign = {network["Name"] for network in networks if network["Driver"] != DRIVER}
+        listed = await engine.request("GET", "/containers/json?all=1")
+        paths = [f"/containers/{one['Id']}/json" for one in listed if _endpoints(one).keys() - foreign]
         containers = [found for path in paths if (found := await engine.request("GET", path, missing=True))]
     finally:
         await engine.close()
-    return await asyncio.to_thread(diagnose, containers, view)
+    return await asyncio.to_thread(diagnose, containers, view, ids)
 
 
-def diagnose(containers: list[Inspected], view: View) -> Report:
-    """A failed start is a problem if Docker should keep the container running. Otherwise its user has seen it."""
+def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Report:
+    """``ids``: of the engine's networks, by name. A failed start in a shared network is a problem if Docker should keep
+    the container running. Otherwise its user has seen it.
+    """
     report = Report()
     own = {container["Id"][:12] for container in containers}
     remote = {
@@ -61,12 +63,31 @@ def diagnose(containers: list[Inspected], view: View) -> Report:
                 affected[limit].append(name)
         elif NETWORK_ERROR.search(state.get("Error") or ""):
             restarts = container["HostConfig"]["RestartPolicy"]["Name"] not in ("", "no")
-            text = f"The container {name} could not start ({state['Error'].strip()}): docker start {shlex.quote(name)}"
-            (report.problems if restarts else report.notes).append(text)
+            text = f"The container {name} could not start ({state['Error'].strip()}): {_remedy(container, ids)}"
+            is_shared = not _endpoints(container).keys().isdisjoint(remote)
+            (report.problems if restarts and is_shared else report.notes).append(text)
     report.notes += [
         f"{LIMITS[limit]}. This concerns: {', '.join(names)}" for limit, names in affected.items() if names
     ]
     return report
+
+
+def _endpoints(container: Inspected) -> dict[str, Inspected]:
+    """By the name of the network, or by its ID before the container's first start."""
+    return dict((container.get("NetworkSettings") or {}).get("Networks") or {})
+
+
+def _remedy(container: Inspected, ids: dict[str, str]) -> str:
+    name, mode = shlex.quote(container["Name"].removeprefix("/")), container["HostConfig"]["NetworkMode"]
+    if mode not in ids and f"{mode} not found" in container["State"]["Error"] and NETWORK_ID.fullmatch(mode):
+        return "it names a removed network by its ID, so create it again; with Compose, use up --force-recreate"
+    for network, endpoint in _endpoints(container).items():
+        if network not in ids and not NETWORK_ID.fullmatch(network):
+            return f"create the network {network} again, then docker start {name}"
+        if network in ids and endpoint.get("NetworkID") not in ("", None, ids[network]):
+            connect = f"docker network connect {shlex.quote(network)} {name}"
+            return f"the new network {network} does not fit its settings, such as --ip. To drop them: {connect}"
+    return f"docker start {name}"
 
 
 def _limits(container: Inspected, remote: dict[str, set[str]]) -> set[str]:
@@ -77,7 +98,7 @@ def _limits(container: Inspected, remote: dict[str, set[str]]) -> set[str]:
         limits.add("dns")
     if NDOTS.search(_resolv_conf(container)):
         limits.add("ndots")
-    for network, endpoint in container["NetworkSettings"]["Networks"].items():
+    for network, endpoint in _endpoints(container).items():
         others = remote.get(network, set())
         links = [link.lower().removeprefix("/").partition(":") for link in endpoint.get("Links") or ()]
         if any(target in others and alias not in ("", target) for target, _, alias in links):

@@ -7,11 +7,11 @@ naming the network. No call includes a network's name.
 from __future__ import annotations
 
 import asyncio
-from ipaddress import IPv4Interface, ip_network
+from ipaddress import IPv4Interface, IPv4Network, ip_network
 from typing import Any
 
 from pyconsul.docker_network.data_plane import DataPlane
-from pyconsul.docker_network.engine import JOIN
+from pyconsul.docker_network.engine import JOIN, MAC_ADDRESS
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.overlay.changes import Refused, subnet6
@@ -20,6 +20,7 @@ from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.pools import RANDOM_BITS
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.segments import mac_of
+from pyconsul.errors import StorageError
 from pyconsul.system.clock import Random
 
 SPACE = "pyconsul"
@@ -86,15 +87,20 @@ class Driver:
     async def _request_address(self, body: Body) -> Body:
         is_ipv6, pool, address = _is_ipv6(body), body["PoolID"], body.get("Address", "")
         is_gateway = (body.get("Options") or {}).get("RequestAddressType") == "com.docker.network.gateway"
-        if not is_gateway:
-            vni = await self._controller.find_network(pool) if is_ipv6 else int(pool)
-            address = await self._controller.add_endpoint(vni, address, is_ipv6)
-        subnet = ip_network(pool) if is_ipv6 else (await self._controller.network(int(pool))).addresses()
+        subnet = ip_network(pool) if is_ipv6 else await self._subnet(int(pool))
         if is_gateway:
             address = address or str(subnet[1])
             if not is_ipv6:
                 await self._controller.set_gateway(int(pool), address)
+        else:
+            vni = await self._controller.find_network(pool) if is_ipv6 else int(pool)
+            address = await self._controller.add_endpoint(vni, address, is_ipv6)
         return {"Address": f"{address}/{subnet.prefixlen}", "Data": {}}
+
+    async def _subnet(self, vni: int) -> IPv4Network:
+        """The store lacks a network that this host keeps for its stopped containers."""
+        known = next((network for network in self._known.networks.values() if network.vni == vni), None)
+        return (known or await self._controller.network(vni)).addresses()
 
     async def _release_address(self, body: Body) -> Body:
         pool = body["PoolID"]
@@ -121,7 +127,12 @@ class Driver:
             await self._controller.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
         network = await self._controller.new_network(vni, options)
         await self._data_plane.make(network)
-        await asyncio.to_thread(self._known.add, body["NetworkID"], network)
+        try:
+            await asyncio.to_thread(self._known.add, body["NetworkID"], network)
+        except StorageError:  # the engine does not delete what it could not create
+            if not self._known.ids(vni):
+                await self._data_plane.remove(vni)
+            raise
         return {}
 
     async def _delete_network(self, body: Body) -> Body:
@@ -136,7 +147,7 @@ class Driver:
         interface = body["Interface"]
         network = self._network(body)
         address = interface["Address"].partition("/")[0]
-        mac = interface.get("MacAddress") or mac_of(address)
+        mac = interface.get("MacAddress") or (body.get("Options") or {}).get(MAC_ADDRESS) or mac_of(address)
         mtu = await self._data_plane.make(network)
         address6 = interface.get("AddressIPv6", "").partition("/")[0]
         addresses = [address, *filter(None, [address6])]

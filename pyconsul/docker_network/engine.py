@@ -23,6 +23,8 @@ from pyconsul.system.log import pairs
 DRIVER = "pyconsul"
 JOIN = "vni"
 """The IPAM option with which the engine creates a network that other hosts already have."""
+MAC_ADDRESS = "pyconsul.mac-address"
+"""The option of an endpoint that carries its ``--mac-address`` over a reconnect, at which Engine 26 forgets it."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
 FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
@@ -128,7 +130,7 @@ class DockerEngine(EngineApi):
                 continue
             if listed["State"] in STOPPED:
                 await self._reconnect(listed["Id"], network.name)
-            else:  # it is between two restarts
+            else:  # between two restarts, it would get an endpoint that outlives a `docker stop`
                 is_done = False
         if is_done:
             self._reconnected = {*ids, *(self._reconnected & self._known.networks.keys())}
@@ -143,6 +145,8 @@ class DockerEngine(EngineApi):
         config = {field: endpoint.get(field) for field in CONFIGURED}
         if not endpoint.get("IPAddress"):  # else both are left from its last run, and may be another container's now
             config["MacAddress"] = endpoint.get("MacAddress")
+        if inspected["HostConfig"]["NetworkMode"] == network and (mac := inspected["Config"].get("MacAddress")):
+            config["DriverOpts"] = {**(config["DriverOpts"] or {}), MAC_ADDRESS: mac}
         wanted = {"Container": container, "EndpointConfig": config}
         try:
             await self.request("POST", f"/networks/{quote(network, safe='')}/connect", wanted)

@@ -102,6 +102,11 @@ def has_token_in_unit(root: Path) -> bool:
     return re.search(rb"^ExecStart=.*[ \"]-token=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
 
 
+def has_token(root: Path) -> bool:
+    """Whether the installed plugin has a token, or a file with one."""
+    return re.search(rb"^ExecStart=.*[ \"]-token(-file)?=[^ \"\n]", _read(root / UNIT) or b"", re.MULTILINE) is not None
+
+
 def is_dns_configured(root: Path) -> bool:
     """Whether daemon.json lists the plugin's name server."""
     return ADDRESS in _servers(_parse(root / DAEMON, _read(root / DAEMON)))

@@ -30,7 +30,7 @@ def install(context: Context) -> int:
     with needing_extra():  # fail now if the plugin's dependencies are missing
         import pyconsul.docker_network.daemon  # noqa: F401
     from pyconsul.docker_network.host_resolver import resolver_for_containers
-    from pyconsul.docker_network.installation import SERVICE, changes_to_install
+    from pyconsul.docker_network.installation import SERVICE, changes_to_install, has_token
 
     context.no_arguments()
     given = sorted(context.flags.given - {flag.name for flag in _COMMON} - {"token"})
@@ -47,6 +47,8 @@ def install(context: Context) -> int:
         raise CommandError(str(error)) from error
     for change in changes:
         _check_with_docker(change)
+    if not token and not context.flags.string("token-file") and has_token(Path(root)):
+        context.err("Warning: the plugin loses its ACL token. To keep it, repeat -token or -token-file")
     commands = [["enable", SERVICE]]
     undo: _Undo = [], []
     if is_here:  # a restart applies new flags, and loses no packets

@@ -103,6 +103,10 @@ class Controller:
         """Of the removed networks that stay on this host for its stopped containers."""
         self.conflicts: set[str] = set()
         """Messages about running containers that contradict the store. The other host may be about to correct it."""
+        self.dynamic: dict[tuple[int, str], None] = {}
+        """The dynamic addresses that this host has or had, in the order of their release. The engine does not say whom
+        an address is for, so a container gets the last one that is free: after a restart, its own.
+        """
         self._options = options
         self._pool = pool
         self._store = store
@@ -115,10 +119,6 @@ class Controller:
         self._old_endpoints: set[tuple[int, str]] = set()
         self._attachments: set[tuple[int, str]] = set()
         self._committed: set[tuple[int, str]] = set()  # an allocation is pending before that
-        # The engine does not say whom an address is for, so a restarted container gets the one released last. Fixed
-        # addresses are left out: their containers could not start again.
-        self._dynamic: set[tuple[int, str]] = set()
-        self._released: list[tuple[int, str]] = []
 
     def engine_started(self) -> None:
         """Forgets the pending allocations of the previous engine."""
@@ -182,7 +182,7 @@ class Controller:
 
         def decide(view: View) -> tuple[list[RepairWrite], tuple[int, str]]:
             busy = {address for of, address in self._new_endpoints if of == vni}
-            preferred = [address for of, address in reversed(self._released) if of == vni]
+            preferred = [address for of, address in reversed(self.dynamic) if of == vni]
             change, address = changes.add_endpoint(view, vni, self.host, wanted, busy, is_ipv6, preferred)
             self._committed.discard((vni, address))
             return change, (vni, address)
@@ -201,12 +201,10 @@ class Controller:
             endpoint = await self._allocate(self._new_endpoints, decide)
         self._attachments.discard(endpoint)
         self._committed = {endpoint, *self._committed} & self._new_endpoints
-        if endpoint in self._released:
-            self._released.remove(endpoint)
-        if wanted:
-            self._dynamic.discard(endpoint)
+        if wanted:  # its container could not start again if another one got it
+            self.dynamic.pop(endpoint, None)
         else:
-            self._dynamic.add(endpoint)
+            self.dynamic.setdefault(endpoint)
         return endpoint[1]
 
     def attach(self, vni: int, address: str) -> None:
@@ -238,14 +236,13 @@ class Controller:
 
     def _not_pending(self, view: View, vni: int) -> list[str]:
         """Call it before asking engine or kernel: an allocation may be used and forgotten after they have answered."""
-        stored = view.endpoints[vni].by_address if vni in view.endpoints else {}
-        return [address for address in stored if (vni, address) not in self._new_endpoints]
+        return [address for address in view.addresses(vni) if (vni, address) not in self._new_endpoints]
 
     async def remove_endpoint(self, vni: int, address: str) -> None:
         if (vni, address) in self._attachments:
             return  # the release is late, and another container has the address
-        if (vni, address) in self._dynamic and (vni, address) not in self._released:
-            self._released.append((vni, address))
+        if (vni, address) in self.dynamic:
+            self.dynamic[vni, address] = self.dynamic.pop((vni, address))
         for pending in (self._new_endpoints, self._old_endpoints):
             pending.discard((vni, address))
         await self._change(lambda view: (self._update_endpoints(view, vni, {address: None}), None))
@@ -295,21 +292,23 @@ class Controller:
             self.kept_subnets, self.conflicts = sorted(kept), conflicts
 
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
-        """Learns which addresses are dynamic, also after a restart of the plugin. Returns the conflicts."""
-        self._dynamic = {endpoint for endpoint in self._dynamic if endpoint[0] in local}
-        self._released = [
-            endpoint for endpoint in self._released if endpoint[0] in local or endpoint[0] in view.networks
-        ]
+        """Updates ``dynamic``, and returns the conflicts."""
+        for vni, address in self.dynamic.keys() - self._new_endpoints:
+            owner = view.addresses(vni).get(address)
+            if (vni not in local and vni not in view.networks) or (owner is not None and owner.host != self.host):
+                del self.dynamic[vni, address]
         conflicts = set()
         for vni, (_, running) in local.items():
-            stored = view.endpoints[vni].by_address if vni in view.endpoints else {}
             for address, container in running.items():
                 if (vni, address) in self._new_endpoints:
                     continue  # what the allocation knows is newer
                 if container.is_dynamic:
-                    self._dynamic.add((vni, address))
-                if address in stored and (host := stored[address].host) != self.host:
-                    conflicts.add(f"containers here and on {host} have the same address {address}: restart one of them")
+                    self.dynamic.setdefault((vni, address))
+                owner = view.addresses(vni).get(address)
+                if owner is not None and owner.host != self.host and not view.is_former_name(owner.host, self.host):
+                    conflicts.add(
+                        f"containers here and on {owner.host} have the same address {address}: restart one of them"
+                    )
         return conflicts
 
     async def _share_or_remove(self, view: View, local: LocalNetwork, kept: list[str], conflicts: set[str]) -> None:

@@ -13,7 +13,12 @@ def find_problems(view: View) -> list[str]:
     """Messages with remedies. For a host without a session, nothing else is reported."""
     problems: list[str] = []
     for name in view.hosts:
-        if view.sessions[name]:
+        if successors := [other for other in view.hosts if view.is_former_name(name, other)]:
+            problems.append(
+                f"{successors[0]} has the address of {name} now, whose containers are not found by name. If {name} was "
+                f"renamed or replaced, wait a minute and run: pyconsul docker-network forget {shlex.quote(name)}"
+            )
+        elif view.sessions[name]:
             problems += _of_paths(view, name)
         elif view.is_alive(name):
             problems.append(
@@ -33,7 +38,7 @@ def find_problems(view: View) -> list[str]:
 
 def _of_paths(view: View, name: str) -> Iterator[str]:
     host = view.hosts[name]
-    others = [other for other in view.hosts if other != name and view.sessions[other]]
+    others = [other for other in view.hosts if other != name and view.sessions[other] and view.is_current(other)]
     if cut_off := [other for other in others if other not in host.reaches]:
         yield (
             f"No packets of networks get from {name} to {', '.join(cut_off)} and back: UDP port 4789 must be open "

@@ -16,7 +16,7 @@ from typing import TypeVar
 import msgspec
 
 from pyconsul.docker.damage import RepairWrite
-from pyconsul.docker_network.overlay.records import Endpoints, Host, Network, Networks
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
 from pyconsul.errors import DecodeError
 from pyconsul.model.kv import KVEntry
 
@@ -59,12 +59,19 @@ class View:
         """
         return name in self.hosts and self._current[self.hosts[name].address] == name
 
+    def is_former_name(self, name: str, of: str) -> bool:
+        """Whether the host ``of`` has taken the place of ``name``, at its address."""
+        return name != of and name in self.hosts and self._current[self.hosts[name].address] == of
+
     def is_alive(self, name: str) -> bool:
         """Whether a host has a session, or answers the pings of one that has."""
         return bool(self.sessions[name]) or (
             self.is_current(name)
             and any(name in host.reaches for peer, host in self.hosts.items() if self.sessions[peer])
         )
+
+    def addresses(self, vni: int) -> dict[str, ContainerEndpoint]:
+        return self.endpoints[vni].by_address if vni in self.endpoints else {}
 
     def named(self, name: str) -> Network | None:
         return next((network for network in self.all.networks if network.name == name), None)

@@ -61,6 +61,7 @@ def test_a_token_goes_into_a_private_file_and_not_into_the_unit_or_the_output(ru
     assert not installation.has_token_in_unit(root)
     run("docker-network", "install", f"-root={root}", "-yes", f"-token-file=/{installation.TOKEN}")
     assert token_file.exists()
+    assert "loses its ACL token" in run("docker-network", "install", f"-root={root}")[2]
     run("docker-network", "uninstall", f"-root={root}", "-yes")
     assert not token_file.exists()
 

@@ -96,14 +96,16 @@ async def test_a_missing_read_permission_is_not_taken_for_an_empty_store(
     assert await store.read_host() == (None, "")
 
 
-async def test_a_blocking_query_ends_with_a_retry_error_when_the_token_is_replaced(store, consul) -> None:
+async def test_a_blocking_query_is_sent_again_when_the_token_is_replaced(store, consul) -> None:
     other = AgentStore(Settings(consul.address), SystemClock(), lambda: "new")
     other.host = store.host
     waiting = asyncio.create_task(other.wait((await other.wait(0))[1]))
     await until(lambda: sum("docker-network/" in asked.path for asked in consul.asked) >= 3, "the query is sent")
     await other.reload_token()
-    with pytest.raises(RetryError):
-        await waiting
+    await until(lambda: sum("docker-network/" in asked.path for asked in consul.asked) >= 4, "it is sent again")
+    assert not waiting.done()
+    waiting.cancel()
+    await asyncio.gather(waiting, return_exceptions=True)
     await other.close()
 
 

@@ -1,6 +1,7 @@
 """The containers that ``docker-network status`` names."""
 
 import msgspec
+import pytest
 
 from pyconsul.docker_network.diagnosis import diagnose
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Networks
@@ -17,6 +18,7 @@ VALUES = {
         }
     ),
 }
+IDS = {"prod": "new"}
 VIEW = View(KVEntry(key.encode(), msgspec.json.encode(value), 0, 1, 1) for key, value in VALUES.items())
 
 
@@ -26,7 +28,7 @@ def container(name, endpoint=None, error=None, restart="no", **host_config):
         "Name": f"/{name}",
         "State": {"Running": error is None, "Error": error or ""},
         "ResolvConfPath": "",
-        "HostConfig": {"RestartPolicy": {"Name": restart}, **host_config},
+        "HostConfig": {"RestartPolicy": {"Name": restart}, "NetworkMode": "prod", **host_config},
         "NetworkSettings": {"Networks": {"prod": endpoint or {}}},
     }
 
@@ -40,7 +42,7 @@ def test_containers_that_resolve_all_names_are_not_named():
         container("stopped", error="", Dns=["192.0.2.1"]),
         container("broken", error="exec: no such file", restart="always"),
     ]
-    assert diagnose(containers, VIEW) == Report()
+    assert diagnose(containers, VIEW, IDS) == Report()
 
 
 def test_each_limit_of_lookups_is_a_note_that_names_its_containers(tmp_path):
@@ -51,13 +53,33 @@ def test_each_limit_of_lookups_is_a_note_that_names_its_containers(tmp_path):
         container("linked", {"Links": ["db:other"]}),
         container("replica", {"Aliases": ["Web"]}),
     ]
-    report = diagnose(containers, VIEW)
+    report = diagnose(containers, VIEW, IDS)
     assert [note.rpartition(": ")[2] for note in report.notes] == ["own-dns", "dots", "linked", "replica"]
     assert not report.problems
 
 
 def test_a_refused_container_is_a_problem_if_it_has_a_restart_policy_and_else_a_note():
     refusal = "IpamDriver.RequestAddress: no leader"
-    report = diagnose([container("db", error=refusal, restart="always"), container("once", error=refusal)], VIEW)
+    report = diagnose([container("db", error=refusal, restart="always"), container("once", error=refusal)], VIEW, IDS)
     assert report.problems == [f"The container db could not start ({refusal}): docker start db"]
     assert report.notes == [f"The container once could not start ({refusal}): docker start once"]
+
+
+@pytest.mark.parametrize(
+    ("ids", "network_id", "mode", "remedy"),
+    [
+        (IDS, "new", "prod", "): docker start db"),
+        ({}, "0123456789ab", "prod", "create the network prod again"),
+        (IDS, "0123456789ab", "prod", "docker network connect prod db"),
+        (IDS, "new", "0123456789ab", "--force-recreate"),
+    ],
+)
+def test_the_remedy_for_a_removed_network_depends_on_what_has_replaced_it(ids, network_id, mode, remedy):
+    stopped = container("db", {"NetworkID": network_id}, "network 0123456789ab not found", NetworkMode=mode)
+    (note,) = diagnose([stopped], VIEW, ids).notes
+    assert remedy in note
+
+
+def test_a_container_without_a_shared_network_is_never_a_problem():
+    stopped = container("db", error="network 0123456789ab not found", restart="always")
+    assert not diagnose([stopped], View(()), {}).problems

@@ -49,6 +49,12 @@ def test_a_host_without_a_session_that_others_reach_is_not_called_dead() -> None
     assert problem.startswith("The plugin on b has no contact with the servers")
 
 
+def test_the_former_name_of_a_renamed_host_is_not_blamed_on_the_firewall() -> None:
+    renamed = KVEntry(f"{HOSTS}c".encode(), msgspec.json.encode(Host("address of b", reaches=["a"])), 0, 2, 2, 0, "s")
+    (problem,) = find_problems(View([*view(a=["c"], b=["a"]).entries(), renamed]))
+    assert problem.startswith("c has the address of b now") and problem.endswith("forget b")
+
+
 def test_paths_that_lose_large_or_encrypted_packets_are_reported_with_their_remedies() -> None:
     broken = BrokenPath("address of b", False, 1500), BrokenPath("address of b", True, 0), BrokenPath("gone", True, 900)
     large, encrypted = find_problems(view(*broken, a=["b"], b=["a"]))

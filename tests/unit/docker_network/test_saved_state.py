@@ -1,9 +1,10 @@
-"""The file from which names resolve while the store is unavailable."""
+"""The files that the plugin saves for its next start."""
 
 import pytest
 
+from pyconsul.docker_network import saved_state
 from pyconsul.docker_network.overlay.view import HOSTS, View
-from pyconsul.docker_network.saved_view import NAME, load_view, save_view
+from pyconsul.docker_network.saved_state import load_addresses, load_view, save_addresses, save_view
 from pyconsul.model.kv import KVEntry
 
 VIEW = View([KVEntry(f"{HOSTS}docker1".encode(), b'{"address": "192.0.2.1"}', 0, 1, 2, 1, "session")])
@@ -17,12 +18,21 @@ def test_a_saved_view_is_loaded_with_its_sessions(tmp_path):
 
 @pytest.mark.parametrize("data", [b"", b"\0" * 100, b"{}", b'[["ZG9ja2VyLW5ldHdvcmsvbmV0d29ya3M=", "", 0, 1, 1]]'])
 def test_a_damaged_saved_view_is_ignored_with_a_warning(tmp_path, caplog, data):
-    (tmp_path / NAME).write_bytes(data)
+    (tmp_path / saved_state.VIEW).write_bytes(data)
     assert load_view(tmp_path).entries() == []
     assert "Ignoring a damaged file" in caplog.text
 
 
 def test_a_view_that_cannot_be_saved_causes_only_a_warning(tmp_path, caplog):
-    (tmp_path / NAME).mkdir()
+    (tmp_path / saved_state.VIEW).mkdir()
     save_view(tmp_path, VIEW)
-    assert "Cannot save the names" in caplog.text
+    assert "Cannot save a file" in caplog.text
+
+
+def test_saved_addresses_keep_their_order_and_a_damaged_list_is_ignored(tmp_path, caplog):
+    assert load_addresses(tmp_path) == []
+    save_addresses(tmp_path, addresses := [(7, "10.77.0.9"), (7, "fd00:5::2"), (3, "10.77.1.2")])
+    assert load_addresses(tmp_path) == addresses
+    save_addresses(tmp_path, [(7, "10.77.0")])
+    assert load_addresses(tmp_path) == []
+    assert "Ignoring a damaged file" in caplog.text
