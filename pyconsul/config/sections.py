@@ -350,6 +350,15 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
         "take longer to replicate. If it is 0, or otherwise below `limits.kv_max_value_size`, that limit applies "
         "instead. A client agent without this setting uses its servers' limit if that is larger.",
     )
+    quota_bytes: int = setting(
+        "limits.quota_bytes",
+        0,
+        "Size of the replicated state, in bytes, from which the leader refuses new keys, larger values, new service "
+        "instances and new ACL tokens; all other writes pass. Lower values stop a leak sooner, before it exhausts the "
+        "servers' memory. 0 or a negative value means no quota. The leader's setting applies, so set it on all "
+        "servers.",
+        live=True,
+    )
     request_mode: str = setting(
         "limits.request_limits.mode",
         DISABLED,

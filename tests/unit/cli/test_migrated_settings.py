@@ -31,7 +31,7 @@ OF_CONSUL = Path(__file__).parents[1] / "agent" / "data" / "debug_config.json"
 ONLY_NAMED = {
     *(f"acl.tokens.{name}" for name in ("agent_recovery", "config_file_service_registration", "replication")),
     *("config_entries.bootstrap", "connect.ca_config", "connect.ca_provider", "http_config.allow_pages_from"),
-    *("performance.raft_multiplier", "raft_verification.interval", "raft_verification.repair"),
+    *("limits.quota_bytes", "performance.raft_multiplier", "raft_verification.interval", "raft_verification.repair"),
     *("telemetry.prefix_filter", "tls.https.tls_cipher_suites", "tls.internal_rpc.tls_cipher_suites"),
 }
 PROTECTED = {"exclude_prefixes": ["vault/a", "hidden/"], "require_write": True}

@@ -185,6 +185,7 @@ limits {
   rpc_handshake_timeout = "119s"
   kv_max_value_size = 1120
   txn_max_req_len = 1121
+  quota_bytes = 1132
   rpc_client_timeout = "122s"
   request_limits {
     mode = "permissive"
