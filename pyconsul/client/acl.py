@@ -38,16 +38,17 @@ class AsyncAcl:
         return _token((await self._requests.put_json("/v1/acl/bootstrap")).json_object())
 
     async def put_policy(self, name: str, rules: str, *, description: str = "") -> None:
-        """Creates the ACL policy with this name, or replaces it entirely.
+        """Creates the ACL policy with this name, or replaces its rules and description.
 
-        A replaced policy that was restricted to some datacenters applies in all of them afterwards.
+        A policy that is restricted to some datacenters stays so.
 
         ``rules`` is the policy's text, such as ``key_prefix "app/" { policy = "write" }``. Raises StatusError if the
         rules are invalid.
         """
         known = await self._requests.read(f"/v1/acl/policy/name/{name}")
-        which = "" if known.status == MISSING else f"/{known.json_object()['ID']}"
-        body = {"Name": name, "Rules": rules, "Description": description}
+        former = {} if known.status == MISSING else known.json_object()
+        which = f"/{former['ID']}" if former else ""
+        body = {"Name": name, "Rules": rules, "Description": description, "Datacenters": former.get("Datacenters")}
         await self._requests.put_json(f"/v1/acl/policy{which}", body)
 
     async def create_token(self, *policies: str, description: str = "", ttl_s: float | None = None) -> Token:

@@ -116,7 +116,7 @@ COMMANDS = {
                 "snapshot",
                 BOOL,
                 "Replace the target's whole state by the source's, with sessions and locks, and time that. Prompts "
-                "only if the target has KV keys.",
+                "if the target has keys, services, or tokens besides the initial ones and your own.",
             ),
             Flag(
                 "agents",

@@ -30,9 +30,8 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
         return verdict.end_check(context)
     old, new = ClusterClient(source, ""), ClusterClient(target, "")
     try:
-        found = await new.read()
-        if found.keys and not context.flags.boolean("overwrite"):
-            context.out(f"The whole state of {new.url} is replaced, with its {len(found.keys):,} keys.")
+        if not context.flags.boolean("overwrite") and (data := await _data_of(new)):
+            context.out(f"The whole state of {new.url} is replaced, with its {', '.join(data)}.")
             if not context.confirm():
                 raise CommandError("Nothing was changed. -overwrite replaces the state without a question.")
         begun = time.monotonic()
@@ -55,6 +54,16 @@ async def move(context: Context, source: Settings, target: Settings) -> int:
         return 1
     context.out("Both sides have the same keys.")
     return 0
+
+
+async def _data_of(target: ClusterClient) -> list[str]:
+    """The amounts of what somebody has stored there."""
+    counts = {
+        "keys": len((await target.read()).keys),
+        "services": await target.count_services(),
+        "tokens": await target.count_other_tokens(),
+    }
+    return [f"{count:,} {what}" for what, count in counts.items() if count]
 
 
 def _check(source: Settings, target: Settings) -> Verdict:

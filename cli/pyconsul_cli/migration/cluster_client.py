@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from pyconsul.acl.resolver import ANONYMOUS_ID
 from pyconsul.client.aio import LoopTransport
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.http.settings import Settings
@@ -22,6 +23,9 @@ TIMEOUT_SECONDS = 300.0
 WAIT_SECONDS = 60.0
 ELECTION_SECONDS = 60.0
 """How long writes are retried while a cluster has no leader."""
+FILTERED = "x-consul-results-filtered-by-acls"
+FIRST_TOKENS = ("Initial Management Token", "Master Token")
+"""The descriptions that servers give to the token of ``acl.tokens.initial_management``."""
 REPLACEMENT_CHARACTER = "\ufffd"
 """Replaces invalid UTF-8 in JSON."""
 
@@ -97,7 +101,7 @@ class ClusterClient:
         """A consistent read of all keys; with ``after``, a blocking query on that index."""
         query = [("recurse", "")] if after else [("recurse", ""), ("consistent", "")]
         response = await self._requests.changed(f"/v1/kv/{self._prefix}", query, after, WAIT_SECONDS)
-        if response.headers.get("x-consul-results-filtered-by-acls") == "true":
+        if response.headers.get(FILTERED) == "true":
             raise ClientError(f"the token for {self.url} may not read all keys: it needs key:read on {self._prefix!r}")
         try:
             pairs = [] if response.status == 404 else msgspec.json.decode(response.body, type=list[Pair])
@@ -124,6 +128,20 @@ class ClusterClient:
 
     async def sessions(self) -> Sequence[dict[str, Any]]:
         return objects(await self._requests.read("/v1/session/list"))
+
+    async def count_services(self) -> int:
+        """Without that of the servers. Those that ACLs hide count as one."""
+        response = await self._requests.read("/v1/catalog/services")
+        return len(response.json_object().keys() - {"consul"}) + (response.headers.get(FILTERED) == "true")
+
+    async def count_other_tokens(self) -> int:
+        """Without those of every new cluster, and the one in use."""
+        response = await self._requests.send("GET", "/v1/acl/tokens", refused=ACL_DISABLED)
+        if response.status == ACL_DISABLED:
+            return 0
+        own = (await self._requests.send("GET", "/v1/acl/token/self")).json_object()["AccessorID"]
+        tokens = [token for token in response.json_objects() if token["AccessorID"] not in (own, ANONYMOUS_ID)]
+        return sum(token["Description"] not in FIRST_TOKENS for token in tokens)
 
     async def write(self, changes: Changes, source: str) -> None:
         """Writes one of ``batches``. ``source``: the source's URL, for the marker."""

@@ -208,6 +208,26 @@ def test_keys_that_end_with_their_session_are_not_copied(two: tuple[TestServer, 
         assert entry is not None and entry.session == ends.id
 
 
+def test_a_snapshot_replaces_no_services_or_tokens_without_a_question(run: Run) -> None:
+    settings = agent_config(acl={"enabled": True, "default_policy": "deny"})
+    with (
+        running_local_server(settings, lambda: LocalBackend(management_secret="m")) as old,
+        running_local_server(settings, lambda: LocalBackend(management_secret="m")) as new,
+        Client(new, "m") as manager,
+    ):
+        own = manager.acl.create_token("global-management").secret
+        words = ("migrate", f"-http-addr={new}", f"-from=http://{old}", "-snapshot", "-remote-token=m")
+        code, out, _ = run(*words, "-token=m", stdin=b"n\n")
+        assert code == 1 and "is replaced, with its 1 tokens." in out
+        manager.request(
+            "PUT", "/v1/catalog/register", body=b'{"Node": "n", "Address": "a", "Service": {"Service": "db"}}'
+        )
+        code, out, _ = run(*words, f"-token={own}", stdin=b"n\n")
+        assert code == 1 and "is replaced, with its 1 services." in out
+        manager.request("PUT", "/v1/catalog/deregister", body=b'{"Node": "n"}')
+        assert run(*words, f"-token={own}", stdin=b"n\n")[0] == 0
+
+
 def examples() -> Iterator[tuple[str, str]]:
     """The commands on the page for operators, each with the output that it shows."""
     page = (ROOT / "docs/tutorial/replace-consul.md").read_text()

@@ -277,6 +277,20 @@ def test_nodes_are_listed_and_events_are_received(client: pyconsul.Client) -> No
 
 
 @pytest.mark.access_control
+def test_put_policy_keeps_a_restriction_to_datacenters() -> None:
+    with (
+        running_local_server(
+            agent_config(acl={"enabled": True, "default_policy": "deny"}), lambda: LocalBackend(management_secret="m")
+        ) as address,
+        pyconsul.Client(address, "m") as manager,
+    ):
+        manager.request("PUT", "/v1/acl/policy", body=b'{"Name": "app", "Datacenters": ["staging"]}')
+        manager.acl.put_policy("app", rules := 'key_prefix "" { policy = "write" }')
+        policy = manager.request("GET", "/v1/acl/policy/name/app").json_object()
+        assert (policy["Rules"], policy["Datacenters"]) == (rules, ["staging"])
+
+
+@pytest.mark.access_control
 def test_tokens_are_created_listed_and_enforced() -> None:
     with (
         running_local_server(
