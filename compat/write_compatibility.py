@@ -196,8 +196,8 @@ The [command reference](reference/cli.md) describes them.
 - Query parameters: `page-size` and `after` for lists of keys; `if-node` for maintenance and service deregistration.
 - Flags: `kv get -at` and `kv delete -forget`; `-format=json` for `catalog`, `keyring`, `kv get`, `members`,
   `operator raft list-peers` and `operator usage instances`; `-datacenter` and `-stale` for `event`.
-- [Settings](reference/configuration.md): `http_config.allow_pages_from`, `key_history`, `limits.quota_bytes`,
-  `primary_datacenter_confirmed`, `raft_skip_entries`, `raft_verification`.
+- [Settings](reference/configuration.md): `format_upgrade_delay`, `http_config.allow_pages_from`, `key_history`,
+  `limits.quota_bytes`, `primary_datacenter_confirmed`, `raft_skip_entries`, `raft_verification`.
 
 On a terminal, commands [give hints](reference/cli.md#syntax-environment-and-output), and use colours unless `NO_COLOR`
 is set.

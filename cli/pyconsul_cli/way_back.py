@@ -7,14 +7,15 @@ from typing import Any
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
-from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_LEADER, OLDER_SERVERS
+from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_LEADER, OLDER_SERVERS, PINNED
 from pyconsul_cli.hint_tools import lookup_client
 
 PATH = "/v1/operator/autopilot/state"
 _TEXTS = {
     NEWEST: "closed to versions before {OldestVersion}",
     DELAY: "open to {OldestVersion} for another {TimeLeft}, until format {NextFormat} begins",
-    OLDER_SERVERS: "open to {OldestVersion} until all servers are upgraded and key_history.upgrade_delay has passed",
+    OLDER_SERVERS: "open to {OldestVersion} until all servers are upgraded and key_history.upgrade_delay has passed, "
+    "or format_upgrade_delay if it is set",
     HISTORY_DISABLED: "open to {OldestVersion} as long as key_history.enabled is false",
     OLDER_LEADER: "open to {OldestVersion}, but the leader's version does not report for how long",
 }
@@ -33,4 +34,7 @@ def way_back_notes(client: Client) -> list[str]:
         stored = None if response.status == 404 else response.expect_ok().json_object().get("StoredData")
     except ClientError as error:
         return [f"The format of the data could not be read: {error}"]
-    return [f"The data has format {stored['Format']}. The way back is {way_back(stored)}."] if stored else []
+    if not stored:
+        return []
+    notes = [f"The data has format {stored['Format']}. The way back is {way_back(stored)}."]
+    return [*notes, f"{PINNED}."] if stored["State"] == HISTORY_DISABLED else notes

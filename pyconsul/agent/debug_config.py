@@ -269,6 +269,7 @@ def _servers(config: RuntimeConfig) -> dict[str, Any]:
         "ConnectCAConfig": without_secrets(normalize_names(connect.ca_config)),
         "ConnectCAProvider": connect.ca_provider,
         "ConnectEnabled": connect.enabled,
+        "FormatUpgradeDelay": format_seconds(config.format_upgrade_delay_seconds),  # Consul has none
         "KeyHistory": {  # Consul has none
             **_same(config.key_history, "Enabled ExcludePrefixes MaxAge RequireWrite UpgradeDelay"),
             "MaxSize": config.key_history.max_bytes,

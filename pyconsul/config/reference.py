@@ -27,7 +27,7 @@ _TOPICS = {
     ),
     "Joining and leaving": "bootstrap* retry_* *leave* *reconnect_timeout*",
     "Gossip": "gossip_* encrypt* serf_*_cidrs protocol disable_coordinates disable_keyring_file",
-    "Raft": "raft_* performance.raft_multiplier read_replica",
+    "Raft": "raft_* format_upgrade_delay performance.raft_multiplier read_replica",
     "Autopilot": "autopilot.*",
     "Federation": "primary_datacenter* translate_wan_addrs",
     "ACLs": "acl.*",

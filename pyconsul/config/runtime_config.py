@@ -246,6 +246,14 @@ class RuntimeConfig(msgspec.Struct, frozen=True, kw_only=True):
         "Shortest TTL with which this server lets a session be created; set it on all servers. Lower values allow "
         "locks that are released sooner after a crash, at the cost of more renewals. 0 means 10 s.",
     )
+    format_upgrade_delay_seconds: float = setting(
+        "format_upgrade_delay",
+        "-1s",
+        "How long a leader waits, after all servers have been upgraded, before it switches the cluster to the new "
+        "data format, which rules out a downgrade. Higher values leave more time to roll back, and each new leader "
+        "starts the wait again. With 0, the leader does not wait. With a negative value, `key_history.upgrade_delay` "
+        "and `key_history.enabled` decide. Set it on all servers.",
+    )
     limits: Limits
     key_history: KeyHistory
     http: HttpConfig

@@ -396,7 +396,8 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
         "key_history.enabled",
         True,
         "Record the former values of KV keys and who changed them, for `kv history` and `kv undo`. With false, the "
-        "leader deletes the recorded history, and does not switch an upgraded cluster to a new data format by itself.",
+        "leader deletes the recorded history. Unless `format_upgrade_delay` is set, false also keeps even a new "
+        "cluster in its old data format.",
     )
     max_bytes: int = setting(
         "key_history.max_size",
@@ -414,9 +415,8 @@ class KeyHistory(msgspec.Struct, frozen=True, kw_only=True):
     upgrade_delay_seconds: float = setting(
         "key_history.upgrade_delay",
         "24h",
-        "How long a leader waits, after all servers have been upgraded, before it switches the cluster to the new "
-        "data format, which rules out a downgrade. Higher values leave more time to roll back, and each new leader "
-        "starts the wait again. With 0, the leader does not wait.",
+        "How long a leader waits before it switches an upgraded cluster to the new data format, unless "
+        "`format_upgrade_delay` is set. Higher values leave more time to roll back. With 0, the leader does not wait.",
     )
     exclude_prefixes: tuple[str, ...] = setting(
         "key_history.exclude_prefixes",

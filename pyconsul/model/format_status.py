@@ -10,12 +10,19 @@ from pyconsul.formats import RELEASES
 NEWEST = "newest"
 """The leader knows no newer format."""
 DELAY = "delay"
-"""``key_history.upgrade_delay`` is running."""
+"""The delay of the format's upgrade is running."""
 OLDER_SERVERS = "older-servers"
 """A server reads no newer format, or gossip does not know it."""
 HISTORY_DISABLED = "history-disabled"
 OLDER_LEADER = "older-leader"
 """The leader may take a newer format, but its version does not report when."""
+
+PINNED = (
+    "key_history.enabled = false also pins an old data format. So streams and views cannot tell a rebuilt or restored "
+    "cluster from the former one, checks have no status history, and a log entry that stops a server is dropped at "
+    'its restart. Unless you need the way back, also set format_upgrade_delay = "24h" on all servers'
+)
+"""What a cluster in the state ``HISTORY_DISABLED`` lacks."""
 
 
 class FormatStatus(msgspec.Struct, array_like=True, frozen=True):

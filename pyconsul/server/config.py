@@ -43,6 +43,8 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     raft_verification: RaftVerification = default(RaftVerification)
     limits: Limits = default(Limits)
     key_history: KeyHistory = default(KeyHistory)
+    format_upgrade_delay_seconds: float = -1.0
+    """Negative: ``key_history`` decides."""
     bootstrap: bool = False
     join: tuple[str, ...] = ()
     """Join addresses. If a cluster exists there, ``bootstrap`` does not start another."""

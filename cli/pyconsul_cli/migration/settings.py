@@ -26,7 +26,9 @@ AUTO_CONFIG = "auto_config.authorization."
 KEY_HISTORY = "key_history."
 REQUEST_LIMITS = "limits.request_limits."
 
-ONLY_IN_PYCONSUL = (KEY_HISTORY, "raft_verification.", "limits.quota_bytes", "http_config.allow_pages_from")
+ONLY_IN_PYCONSUL = (
+    KEY_HISTORY, "raft_verification.", "limits.quota_bytes", "format_upgrade_delay", "http_config.allow_pages_from",
+)  # fmt: skip
 """The beginnings of the settings with which Consul does not start."""
 
 _NOT_TAKEN_OVER = re.compile(

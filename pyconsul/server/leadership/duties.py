@@ -22,7 +22,7 @@ from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.acl_duties import AclDuties
 from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.leadership.format_policy import FormatPolicy
+from pyconsul.server.leadership.format_policy import FormatPolicy, upgrade_delay
 from pyconsul.server.leadership.history_retention import HistoryRetention
 from pyconsul.server.leadership.leader_loop import LeaderLoop
 from pyconsul.server.leadership.reconcile import MemberView
@@ -132,8 +132,9 @@ class LeaderDuties:
         secondary = self._started_as = self.secondary
         keeps = keeps_own_data(config, consensus.store)
         if since is None:
+            delay_seconds = upgrade_delay(config.format_upgrade_delay_seconds, config.key_history)
             self._formats = FormatPolicy(
-                consensus, self._clock, logger, config.key_history, consensus.format_gate.oldest_if_known,
+                consensus, self._clock, logger, delay_seconds, consensus.format_gate.oldest_if_known,
                 self._mark_own_data, is_founding(consensus.raft.core),
             )  # fmt: skip
         # First, so that a new cluster has its format even if this leader fails: the next would take it for an old one.

@@ -6,16 +6,24 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from pyconsul.config.sections import KeyHistory
-from pyconsul.formats import LOG_FORMAT
-from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_SERVERS, FormatStatus
+from pyconsul.formats import FORMAT_5, LOG_FORMAT
+from pyconsul.model.format_status import DELAY, HISTORY_DISABLED, NEWEST, OLDER_SERVERS, PINNED, FormatStatus
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
 
+def upgrade_delay(configured_seconds: float, history: KeyHistory) -> float | None:
+    """``configured_seconds``: the setting ``format_upgrade_delay``. None: the format is pinned."""
+    if configured_seconds >= 0:
+        return configured_seconds
+    return history.upgrade_delay_seconds if history.enabled else None
+
+
 class FormatPolicy:
     """For one leadership. A duty asks ``may_use`` before it writes a command of a newer format than the state has.
 
+    - ``delay_seconds``: the result of ``upgrade_delay``.
     - ``oldest_reader``: the format that all servers read; None while gossip does not know one of them.
     - ``prepare``: writes what must precede any newer format.
     - ``is_founding``: this is the cluster's first leader, so no older version has written anything.
@@ -26,7 +34,7 @@ class FormatPolicy:
         consensus: ConsensusApi,
         clock: Clock,
         logger: logging.Logger,
-        settings: KeyHistory,
+        delay_seconds: float | None,
         oldest_reader: Callable[[], int | None],
         prepare: Callable[[], Awaitable[None]],
         is_founding: bool,
@@ -34,7 +42,8 @@ class FormatPolicy:
         self._consensus = consensus
         self._clock = clock
         self._logger = logger
-        self._settings = settings
+        self._delay_seconds = delay_seconds
+        self._has_warned = False
         self._oldest_reader = oldest_reader
         self._prepare = prepare
         self._founders_read: int | None = None if is_founding else 0
@@ -60,36 +69,40 @@ class FormatPolicy:
         current, oldest = self._consensus.store.format, self._oldest_reader()
         if current >= LOG_FORMAT:
             return FormatStatus(current, NEWEST)
-        if not self._settings.enabled:
+        if self._delay_seconds is None:
             return FormatStatus(current, HISTORY_DISABLED)
         if oldest is None or oldest <= current:
             return FormatStatus(current, OLDER_SERVERS)
         now = self._clock.monotonic()
         since = min((at for number, at in self._upgraded_at.items() if current < number <= oldest), default=now)
         is_new = self._founders_read is None or self.was_founded_with(current + 1)
-        left = 0 if is_new else self._settings.upgrade_delay_seconds - (now - since)
+        left = 0 if is_new else self._delay_seconds - (now - since)
         return FormatStatus(current, DELAY, min(oldest, LOG_FORMAT), max(0, int(left)))
 
     def _is_due(self, number: int) -> bool:
         """Whether the leader may begin to use this format.
 
-        It may not while the key history is disabled, or while a server is too old or unknown to gossip. The founder of
-        a cluster may at once. Any other leader waits until all servers have read the format for ``upgrade_delay`` of
-        its leadership, also with an empty store, and after a restore or a recovery.
+        It may not while the format is pinned, or while a server is too old or unknown to gossip. The founder of a
+        cluster may at once. Any other leader waits until all servers have read the format for the delay, during its
+        leadership, also with an empty store, and after a restore or a recovery.
         """
         oldest = self._oldest_reader()
         if self._founders_read is None:
             self._founders_read = oldest
-        if not self._settings.enabled or oldest is None or oldest < number:
+        if self._delay_seconds is None and number == FORMAT_5 and not self._has_warned:
+            self._has_warned = True
+            self._logger.warning(PINNED, extra=pairs(format=self._consensus.store.format))
+        if self._delay_seconds is None or oldest is None or oldest < number:
             self._upgraded_at.pop(number, None)
             return False
         if self.was_founded_with(number):
             return True
-        now, delay_seconds = self._clock.monotonic(), self._settings.upgrade_delay_seconds
+        now, delay_seconds = self._clock.monotonic(), self._delay_seconds
         current = self._consensus.store.format
         if delay_seconds > 0 and not any(each > current for each in self._upgraded_at):
             self._logger.info(
-                "the new data format waits for key_history.upgrade_delay: so long an older version can be put back",
+                "the new data format waits for key_history.upgrade_delay: so long an older version can be put back. "
+                "format_upgrade_delay overrides that key",
                 extra=pairs(seconds=round(delay_seconds), format=min(oldest, LOG_FORMAT), current_format=current),
             )
         return now - self._upgraded_at.setdefault(number, now) >= delay_seconds

@@ -52,11 +52,20 @@ async def test_the_delay_counts_from_the_upgrade_of_the_last_server(is_founding:
 
 
 @pytest.mark.parametrize("is_founding", [False, True])
-async def test_without_a_history_the_format_stays(is_founding: bool) -> None:
+async def test_without_a_history_the_format_stays_with_one_warning(is_founding: bool, caplog) -> None:
     leader = FakeLeader()
     formats, leader.format_gate = leader.formats(is_founding, enabled=False, upgrade_delay_seconds=0.0), FORMAT_5
     assert [await format_after(DAY, leader, formats) for _ in range(2)] == [FORMAT_2, FORMAT_2]
     assert formats.status() == FormatStatus(FORMAT_2, HISTORY_DISABLED)
+    assert caplog.text.count("also pins an old data format") == 1
+
+
+@pytest.mark.parametrize("history", [{"enabled": False}, {"upgrade_delay_seconds": 0.0}])
+async def test_format_upgrade_delay_overrides_the_settings_of_the_key_history(history, caplog) -> None:
+    leader = FakeLeader()
+    formats, leader.format_gate = leader.formats(delay_seconds=60, **history), FORMAT_5
+    assert [await format_after(seconds, leader, formats) for seconds in (0, 59, 1)] == [FORMAT_2, FORMAT_2, FORMAT_5]
+    assert "pins" not in caplog.text
 
 
 async def test_the_status_counts_down_to_the_change_of_format_and_begins_again_after_a_downgrade() -> None:

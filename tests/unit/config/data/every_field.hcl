@@ -125,6 +125,7 @@ autopilot {
   disable_upgrade_migration = true
 }
 session_ttl_min = "73s"
+format_upgrade_delay = "1133s"
 rpc {
   enable_streaming = false
 }
