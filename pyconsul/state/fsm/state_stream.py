@@ -29,6 +29,7 @@ FRAME_BYTES_MAX = 256 * 1024 * 1024  # a frame holds at least one row, and a row
 _FRAME_BYTES_TARGET = 48 * 1024
 _ROWS_MAX = 512
 _COMPRESSION_LEVEL = 1
+_SAMPLE_BYTES = 2048
 _FRAME_HEAD = struct.Struct(">IB")
 
 _HEAD, _END = 0, 1
@@ -136,7 +137,14 @@ def _format_of(head: _Head) -> int:
 
 def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:
     """Rows of one kind in chunks, for ``decode_rows``. Compressed, because they go to the disks of all servers."""
-    return (zlib.compress(payload, _COMPRESSION_LEVEL) for payload in row_batches(rows))
+    return map(_compressed, row_batches(rows))
+
+
+def _compressed(payload: bytes) -> bytes:
+    """Encrypted or compressed values are only wrapped: deflate takes the longest for data that it cannot shrink."""
+    sample = payload[:_SAMPLE_BYTES]
+    is_futile = len(payload) > len(sample) and len(zlib.compress(sample, _COMPRESSION_LEVEL)) > 0.85 * len(sample)
+    return zlib.compress(payload, 0 if is_futile else _COMPRESSION_LEVEL)
 
 
 def decode_rows(payload: bytes, part: Part) -> list[Any]:
