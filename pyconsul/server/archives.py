@@ -1,31 +1,32 @@
 """Snapshot save and restore, in Consul's archive format.
 
-A restore goes through the Raft log in pieces. They build a new state beside the current one, and one last entry swaps
-the two. So every server has either the old state or the new one, whatever fails in between. Only a few pieces are in
-memory at a time.
+A restore first decodes and validates the whole archive. Then it goes through the Raft log in pieces. They build a new
+state beside the current one, and one last entry swaps the two. So every server has either the old state or the new one,
+whatever fails in between. Only a few megabytes of pieces are in memory at a time.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import tempfile
 import weakref
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from typing import IO, Any
+from typing import IO
 
 from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.server.backend import ConsensusApi, ReadMode, SavedSnapshot
 from pyconsul.server.ca import new_ca
+from pyconsul.server.restore_spool import ROWS_MAX, RestoreSpool
 from pyconsul.state.acl import BOOTSTRAP
 from pyconsul.state.archive.container import PIECE_BYTES, ArchiveReader, ArchiveWriter, Meta
 from pyconsul.state.archive.state_reader import Row, StateReader
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.fsm.commands import RestoreEnd, RestorePiece
-from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
 from pyconsul.state.own_data import is_unconfirmed, keeps_own_data
 from pyconsul.state.store import CA, INDEX_TABLE
 from pyconsul.storage.files import Files
@@ -34,12 +35,15 @@ from pyconsul.system.clock import Clock, random_uuid
 from pyconsul.system.time_slices import TimeSlices, in_steps
 from pyconsul.system.work_thread import WorkThread
 
-READ_BYTES = 16_384
+READ_BYTES = 65_536
 """Compressed bytes per read: they may expand a thousandfold."""
 STEP_BYTES = 16_384
 """Uncompressed bytes per time slice: several hundred records."""
-ROWS_MAX = 256
-"""Rows per log entry, so that applying one does not block the event loop."""
+ROUND_BYTES_MAX = 4 << 20
+ROUND_PIECES_MAX = 128
+"""How much of a restore is proposed together, and so shares a sync and a round trip."""
+ROUND_SECONDS = 0.1
+"""Rounds shrink when one takes this much longer than twice the fastest: other writes wait behind them."""
 RESTORE_ABORTED = "another snapshot is being restored, or the leader gave this one up: try again"
 
 _threads = WorkThread("snapshot_archives", 4)
@@ -111,19 +115,24 @@ class Archives:
         LeadershipLostError, which leaves the outcome unknown.
         """
         async with _closing(await _threads.run(_scratch_file)) as file:
-            write = SyncingWriter(file).write
-            async for data in archive:
-                await _threads.run(write, data)
-            async for _ in self._rows(file, _Summary()):
-                pass  # a dry run validates the whole archive
-            restore, summary = _Restore(self._consensus), _Summary()
+            spool, summary = RestoreSpool(file, self._consensus.store.parts, _threads, self._time_slices), _Summary()
             try:
-                async for row in self._rows(file, summary):
-                    summary.note(row)
-                    await restore.add(row)
-                if config is not None and self._needs_root(config, summary):
-                    made = await new_ca(normalize_names(config.connect.ca_config), self._clock.wall())
-                    await restore.add((CA, made))
+                async for rows in self._rows(archive, summary):
+                    summary.note(rows)
+                    await spool.add(rows)
+            except DecodeError:
+                async for _ in archive:
+                    pass  # a client that is still uploading could miss the error
+                raise
+            finally:
+                await spool.written()
+            if config is not None and self._needs_root(config, summary):
+                await spool.add([(CA, await new_ca(normalize_names(config.connect.ca_config), self._clock.wall()))])
+            restore = _Restore(self._consensus, self._clock)
+            try:
+                async for kind, piece in spool.pieces():
+                    await restore.add(kind, piece)
+                    await self._time_slices.next()
                 await restore.finish(summary)
             except BaseException:
                 await asyncio.shield(restore.abort())
@@ -137,19 +146,28 @@ class Archives:
             return False
         return keeps_own_data(config, store) or summary.bootstrap_index not in (0, store.acl.bootstrap_index)
 
-    async def _rows(self, file: IO[bytes], summary: _Summary) -> AsyncIterator[Row]:
-        """The rows of an archive; ``summary`` is complete at the end. Raises DecodeError."""
+    async def _rows(self, archive: AsyncIterator[bytes], summary: _Summary) -> AsyncIterator[list[Row]]:
+        """The rows of an archive, in batches; ``summary`` is complete at the end. Raises DecodeError."""
         outer, inner = ArchiveReader(), StateReader()
-        await _threads.run(file.seek, 0)
-        while data := await _threads.run(file.read, READ_BYTES):
-            for state in outer.feed(data):
-                for begin in range(0, len(state), STEP_BYTES):
-                    for row in inner.feed(state[begin : begin + STEP_BYTES]):
-                        yield row
-                    await self._time_slices.next()
+        rows: list[Row] = []
+        size = 0
+        async for data in archive:
+            for at in range(0, len(data), READ_BYTES):
+                for state in outer.feed(data[at : at + READ_BYTES]):
+                    for begin in range(0, len(state), STEP_BYTES):
+                        rows += inner.feed(state[begin : begin + STEP_BYTES])
+                        await self._time_slices.next()
+                    size += len(state)
+                    if size >= PIECE_BYTES:
+                        yield rows
+                        rows, size = [], 0
         index = outer.end().index
         async for row in in_steps(inner.end()):
-            yield row
+            rows.append(row)
+            if len(rows) >= ROWS_MAX:
+                yield rows
+                rows = []
+        yield rows
         summary.index, summary.key_index, summary.warnings = max(index, inner.index), inner.key_index, inner.warnings
 
 
@@ -177,46 +195,55 @@ class _Summary:
     has_ca: bool = False
     bootstrap_index: int = 0
 
-    def note(self, row: Row) -> None:
-        kind, value = row
-        if kind == CA:
-            self.has_ca = True
-        elif kind == INDEX_TABLE and value[0] == BOOTSTRAP:
-            self.bootstrap_index = value[1]
+    def note(self, rows: list[Row]) -> None:
+        for kind, value in rows:
+            if kind == CA:
+                self.has_ca = True
+            elif kind == INDEX_TABLE and value[0] == BOOTSTRAP:
+                self.bootstrap_index = value[1]
 
 
 class _Restore:
-    """Writes the pieces of one restore to the log."""
+    """Writes the pieces of one restore to the log, in rounds that are as large as the disks and links allow."""
 
-    def __init__(self, consensus: ConsensusApi) -> None:
+    def __init__(self, consensus: ConsensusApi, clock: Clock) -> None:
         self._consensus = consensus
+        self._clock = clock
         self._id = random_uuid()
         self._pieces = 0
-        self._rows: dict[int, list[Any]] = {}
-        """Batched by kind: the archive interleaves nodes, services and checks, and each piece costs a Raft round
-        trip.
-        """
+        self._round: list[tuple[RestorePiece, asyncio.Future[bool | PyconsulError]]] = []
+        self._round_bytes = self._allowed_bytes = 0
+        self._fastest_seconds = math.inf
 
-    async def add(self, row: Row) -> None:
-        kind, value = row
-        rows = self._rows.setdefault(kind, [])
-        rows.append(value)
-        if len(rows) == ROWS_MAX:
-            await self._send(kind)
+    async def add(self, kind: int, rows: bytes) -> None:
+        piece = RestorePiece(self._id, self._pieces, kind, rows)
+        self._pieces += 1
+        outcome: asyncio.Future[bool | PyconsulError] = asyncio.get_running_loop().create_future()
+        self._consensus.submit(piece, outcome.set_result)
+        self._round.append((piece, outcome))
+        self._round_bytes += len(rows)
+        if self._round_bytes >= self._allowed_bytes or len(self._round) >= ROUND_PIECES_MAX:
+            await self._end_round()
 
-    async def _send(self, kind: int) -> None:
-        for payload in encode_rows(self._rows.pop(kind)):
-            decode_rows(payload, self._consensus.store.parts[kind])  # validate: the log keeps it for good
-            piece = RestorePiece(self._id, self._pieces, kind, payload)
-            self._pieces += 1
-            if not await self._consensus.write(piece):
+    async def _end_round(self) -> None:
+        began = self._clock.monotonic()
+        for piece, outcome in self._round:
+            result = await asyncio.shield(outcome)
+            if isinstance(result, PyconsulError):
+                raise result
+            # A piece has no effect if it overtakes another one, as it can on the way to the leader.
+            if not result and not await self._consensus.write(piece):
                 raise CallerError(RESTORE_ABORTED, 500)
+        seconds = self._clock.monotonic() - began
+        self._fastest_seconds = min(self._fastest_seconds, seconds)
+        is_slow = seconds > 2 * self._fastest_seconds + ROUND_SECONDS
+        self._allowed_bytes = self._round_bytes // 2 if is_slow else min(2 * self._round_bytes, ROUND_BYTES_MAX)
+        self._round, self._round_bytes = [], 0
 
     async def finish(self, summary: _Summary) -> None:
-        for kind in list(self._rows):
-            await self._send(kind)
         if not self._pieces:
             raise DecodeError("the snapshot holds nothing, not even its own server")
+        await self._end_round()
         if not await self._consensus.write(RestoreEnd(self._id, self._pieces, summary.index, summary.key_index)):
             raise CallerError(RESTORE_ABORTED, 500)
 
