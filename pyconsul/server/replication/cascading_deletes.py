@@ -5,11 +5,10 @@ One entry must not block the event loop for long, and applying it cannot be inte
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
-from pyconsul.model.catalog import CRITICAL, Check
-from pyconsul.model.session import Session
+from pyconsul.model.catalog import CRITICAL
 from pyconsul.model.txn import CheckOp, ServiceOp, TxnOp
 from pyconsul.state.acl import AUTH_METHODS, TOKENS
 from pyconsul.state.fsm.commands import AclDelete, Command, Deregister, Register, SessionDestroy, Txn
@@ -28,32 +27,33 @@ TOKENS_AT_ONCE = 2000
 def split_cascade(command: Command[Any], store: Store) -> Iterator[Command[Any]]:
     """The commands to replicate before this one; usually none."""
     if isinstance(command, Register):
-        failing = [check for check in command.checks if check.status in ("", CRITICAL)]
+        failing = [check.check_id for check in command.checks if check.status in ("", CRITICAL)]
         yield from _sessions(store, _of_checks(store, command.node.node, failing))
     elif isinstance(command, Deregister) and command.service_id:
         checks = store.catalog.check_table.find("instance", (command.node.lower(), command.service_id.lower()))
-        yield from _sessions(store, _of_checks(store, command.node, checks))
+        yield from _sessions(store, _of_checks(store, command.node, [check.check_id for check in checks]))
     elif isinstance(command, Deregister) and command.check_id:
-        yield from _sessions(store, store.sessions.of_check(command.node, command.check_id))
+        yield from _sessions(store, _of_checks(store, command.node, [command.check_id]))
     elif isinstance(command, AclDelete) and command.table == AUTH_METHODS:
         secrets = [token.secret for name in command.keys for token in store.acl.tokens.find("authmethod", name)]
         for at in range(0, len(secrets) - TOKENS_AT_ONCE, TOKENS_AT_ONCE):
             yield AclDelete(TOKENS, secrets[at : at + TOKENS_AT_ONCE])
     elif isinstance(command, Deregister):
-        yield from _sessions(store, store.sessions.of_node(command.node))
+        yield from _sessions(store, store.sessions.table.keys_with("node", command.node.lower()))
         checks = store.catalog.checks_of_node(command.node)
         yield from _deletes([ServiceOp("delete", each) for each in store.catalog.services_of_node(command.node)])
         yield from _deletes([CheckOp("delete", each) for each in checks if not each.service_id])
 
 
-def _of_checks(store: Store, node: str, checks: Iterable[Check]) -> list[Session]:
-    found = [session for check in checks for session in store.sessions.of_check(node, check.check_id)]
-    return list({session.id: session for session in found}.values())
+def _of_checks(store: Store, node: str, check_ids: Iterable[str]) -> Collection[str]:
+    """The IDs of their sessions, in no order: to sort very many, or to look them up, would block the event loop."""
+    found = [store.sessions.table.keys_with("check", (node.lower(), each.lower())) for each in check_ids]
+    return found[0] if len(found) == 1 else set[str]().union(*found)
 
 
-def _sessions(store: Store, found: Sequence[Session]) -> Iterator[Command[Any]]:
-    if sum(1 + store.kv.count_held(session.id) for session in found) > KEYS_AT_ONCE:
-        yield from (SessionDestroy(session.id) for session in found)
+def _sessions(store: Store, ids: Collection[str]) -> Iterator[Command[Any]]:
+    if len(ids) > KEYS_AT_ONCE or len(ids) + sum(map(store.kv.count_held, ids)) > KEYS_AT_ONCE:
+        yield from map(SessionDestroy, ids)
 
 
 def _deletes(operations: Sequence[TxnOp]) -> Iterator[Command[Any]]:

@@ -109,4 +109,4 @@ def test_sessions_of_other_checks_stay() -> None:
     store = filled(1, 3, KEYS_AT_ONCE // 2).store
     assert list(split_cascade(Deregister("big", check_id="c0"), store)) == []
     first = list(split_cascade(Deregister("big", check_id="alive"), store))
-    assert first == [SessionDestroy(session.id) for session in store.sessions.list()]
+    assert len(first) == 3 and set(first) == {SessionDestroy(session.id) for session in store.sessions.list()}

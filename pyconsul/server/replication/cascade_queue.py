@@ -1,0 +1,85 @@
+"""Paces the entries of split cascading deletes (cascading_deletes.py), so that other writes get their turn. No IO."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from itertools import chain, islice
+from typing import Any
+
+from pyconsul.errors import ApplyError, NotLeaderError, PyconsulError
+from pyconsul.server.callbacks import call_back
+from pyconsul.server.replication.cascading_deletes import split_cascade
+from pyconsul.state.fsm.commands import Command, Deregister, Register
+from pyconsul.state.store import Store
+
+PARTS_MAX = 2048
+"""Their entries that may be pending at once: an eighth of all pending writes."""
+
+Write = tuple[Command[Any], bytes, Callable[[Any], None]]
+"""A command, its encoded form, and the callback for its result."""
+
+
+class CascadeQueue:
+    """The commands that wait for their dependent records to be deleted. One is worked on at a time."""
+
+    def __init__(self) -> None:
+        self.waiting: deque[Write] = deque()
+        self._nodes = Counter[str | None]()
+        """Of the waiting commands. Later writes to these nodes wait, too: they must not be undone by earlier ones."""
+        self._parts: Iterator[Command[Any]] = iter(())
+        self._split_in: Store | None = None
+        """The state in which the first command was split into ``_parts``. None: it has not begun."""
+        self._pending_parts = 0
+
+    def takes(self, write: Write, store: Store) -> bool:
+        """Queues the write if it has to wait."""
+        node = _node_of(write[0])
+        if (node is None or node not in self._nodes) and next(split_cascade(write[0], store), None) is None:
+            return False
+        self.waiting.append(write)
+        self._nodes[node] += 1
+        return True
+
+    def next_writes(self, store: Store, encode: Callable[[Command[Any]], bytes]) -> list[Write]:
+        """What to propose now, in this order."""
+        writes: list[Write] = []
+        while self.waiting and (room := PARTS_MAX - self._pending_parts):
+            command = self.waiting[0][0]
+            if is_new := self._split_in is not store:  # also after a restore
+                self._split_in, self._parts = store, split_cascade(command, store)
+            parts = [(part, encode(part), self._part_ended) for part in islice(self._parts, room)]
+            self._pending_parts += len(parts)
+            writes += parts
+            if len(parts) < room:
+                writes.append(self._pop())
+            elif is_new:  # a second pass, for what clients add during the first
+                self._parts = chain(self._parts, split_cascade(command, store))
+        return writes
+
+    def fail(self, error: PyconsulError) -> None:
+        """Fails all commands. Those that have not begun may be sent to the next leader."""
+        first = NotLeaderError() if self._split_in is None else error
+        for number, (_, _, done) in enumerate([self._pop() for _ in range(len(self.waiting))]):
+            call_back(done, NotLeaderError() if number else first)
+
+    def _part_ended(self, result: object) -> None:
+        """What a refused part leaves is deleted by the command itself."""
+        self._pending_parts -= 1
+        if isinstance(result, PyconsulError) and not isinstance(result, ApplyError):
+            self.fail(result)
+
+    def _pop(self) -> Write:
+        write = self.waiting.popleft()
+        node = _node_of(write[0])
+        self._nodes[node] -= 1
+        if not self._nodes[node]:
+            del self._nodes[node]
+        self._split_in, self._parts = None, iter(())
+        return write
+
+
+def _node_of(command: Command[Any]) -> str | None:
+    if isinstance(command, Register):
+        return command.node.node.lower()
+    return command.node.lower() if isinstance(command, Deregister) else None
