@@ -41,8 +41,9 @@ from pyconsul.raft.messages import (
 from pyconsul.raft.role import LEADER
 from pyconsul.server.callbacks import call_back
 from pyconsul.server.read_rounds import ReadDone, ReadRounds
-from pyconsul.server.replication import cascading_deletes
 from pyconsul.server.replication.apply import EntryApplier
+from pyconsul.server.replication.cascade_queue import CascadeQueue
+from pyconsul.server.replication.cascading_deletes import CASCADING
 from pyconsul.server.replication.disk_writer import DiskWriter, PendingSave
 from pyconsul.server.replication.peers import Peers
 from pyconsul.server.replication.raft_metrics import RaftMetrics
@@ -79,10 +80,6 @@ FIRST_STATE_INDEX = 2
 FAILED = "this server is stopping after an error"
 RESERVE_BYTES = 4 << 20
 """Address space that is never touched, and is freed so that a server without memory can still report why it stops."""
-
-
-def _discard_result(result: object) -> None:
-    """Discards the result of a command that is proposed in addition to a caller's."""
 
 
 _decode = msgspec.msgpack.Decoder(AnyMessage).decode
@@ -171,6 +168,7 @@ class RaftLoop:
         self.proposals_max = PROPOSALS_MAX
         self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
         self._proposals: list[_Proposal[Any]] = []
+        self._cascades = CascadeQueue()
         self._pending: dict[int, _Proposal[Any]] = {}
         self._finished: list[_Proposal[Any]] = []  # taken from ``_pending`` by ``_apply``, and not answered yet
         self._committed: deque[Entry] = deque()
@@ -247,7 +245,7 @@ class RaftLoop:
     @property
     def is_writing(self) -> bool:
         """Whether a write is pending."""
-        return bool(self._pending or self._proposals)
+        return bool(self._pending or self._proposals or self._cascades.waiting)
 
     @property
     def leads_and_caught_up(self) -> bool:
@@ -290,15 +288,13 @@ class RaftLoop:
         if self.disk_full:
             self._loop.call_soon(done, NotLeaderError() if self.core.transferring else OverloadedError(FULL_DISK))
             return
-        if len(self._proposals) + len(self._pending) >= self.proposals_max:
+        if len(self._proposals) + len(self._pending) + len(self._cascades.waiting) >= self.proposals_max:
             if self.proposals_max:  # else this server steps down
                 limit_reached("pending_writes", self.proposals_max, "further writes are refused")
             self._loop.call_soon(done, OverloadedError(f"more than {self.proposals_max} writes are waiting"))
             return
-        if type(command) in cascading_deletes.CASCADING:
-            for part in cascading_deletes.split_cascade(command, self.machine.store):
-                self._proposals.append(_Proposal(part, self.encode(part), _discard_result))
-        self._proposals.append(_Proposal(command, data, done))
+        if not (type(command) in CASCADING and self._cascades.takes((command, data, done), self.machine.store)):
+            self._proposals.append(_Proposal(command, data, done))
         if not self._pump_scheduled:
             self._loop.call_soon(self._run, self._pump)
             self._pump_scheduled = True
@@ -420,6 +416,9 @@ class RaftLoop:
     def _pump(self) -> None:
         self._pump_scheduled = False
         core = self.core
+        if self._cascades.waiting:
+            writes = self._cascades.next_writes(self.machine.store, self.encode)
+            self._proposals += (_Proposal(*write) for write in writes)
         if self._proposals:
             self._propose_all()
         self.reads.begin()
@@ -530,6 +529,7 @@ class RaftLoop:
         finished, self._finished = self._finished, []
         for proposal in (*finished, *pending.values()):
             call_back(proposal.done, error)
+        self._cascades.fail(error)
         proposals, self._proposals = self._proposals, []
         for proposal in proposals:
             call_back(proposal.done, NotLeaderError())
