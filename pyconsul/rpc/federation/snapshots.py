@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import suppress
 from typing import Any
 
@@ -21,15 +21,17 @@ from pyconsul.rpc.consul.methods.mappings import mode_fields
 from pyconsul.rpc.consul.snapshots import RESTORE, SAVE
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.rpc.wire.calls import ValueReader, pack
-from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.rpc.wire.router import GONE, WanRouter
 from pyconsul.server.backend import ReadMode
 
 SNAPSHOT_PROTOCOL = b"\x05"
 REPLY_BYTES_MAX = 65_536
 """The limit for the reply that precedes an archive."""
 CHUNK_BYTES = 64 * 1024
-REPLY_SECONDS = 60.0
-"""The timeout for that reply, which takes a while with a large state."""
+ALIVE_CHECK_SECONDS = 60.0
+"""That reply takes as long as the state is large, so it has no timeout. Instead, the server must stay alive in gossip,
+which is checked this often. A server itself ends a restore that stalls.
+"""
 
 
 class _Connection(OutboundProtocol):
@@ -172,7 +174,7 @@ async def _begin(
             async for chunk in archive:
                 await connection.write(chunk)
             await connection.write(b"", is_last=True)
-        reply, rest = await _read_reply(connection)
+        reply, rest = await _read_reply(connection, lambda: router.is_alive(server))
     except (OSError, TimeoutError) as error:
         connection.close()
         router.move_on(server)
@@ -189,14 +191,21 @@ async def _begin(
     return connection, reply, rest
 
 
-async def _read_reply(connection: _Connection) -> tuple[dict[str, Any], bytes]:
+async def _read_reply(connection: _Connection, is_alive: Callable[[], bool]) -> tuple[dict[str, Any], bytes]:
     reader = ValueReader(REPLY_BYTES_MAX)
-    async with asyncio.timeout(REPLY_SECONDS):
-        while not reader.is_complete():
-            chunk = await connection.reader.read(CHUNK_BYTES)
-            if not chunk:
-                raise ConnectionResetError("the server closed the connection")
-            reader.feed(chunk)
+    while not reader.is_complete():
+        try:
+            async with asyncio.timeout(ALIVE_CHECK_SECONDS) as wait:
+                chunk = await connection.reader.read(CHUNK_BYTES)
+        except TimeoutError:
+            if not wait.expired():  # that of TCP
+                raise
+            if not is_alive():
+                raise TimeoutError(GONE) from None
+            continue
+        if not chunk:
+            raise ConnectionResetError("the server closed the connection")
+        reader.feed(chunk)
     (reply,) = reader.take()
     return reply if isinstance(reply, dict) else {}, reader.rest()
 

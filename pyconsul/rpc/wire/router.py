@@ -138,6 +138,10 @@ class WanRouter:
             raise CallerError(f"{NONE_REACHABLE}: {datacenter}", 500)
         return servers
 
+    def is_alive(self, server: ServerInfo) -> bool:
+        """According to gossip."""
+        return any(each.rpc_address == server.rpc_address for each in self._servers.get(server.datacenter, ()))
+
     def caller(self, server: ServerInfo) -> ConsulRpcClient:
         address = server.rpc_address
         caller = self._callers.get(address)
