@@ -56,9 +56,9 @@ class Meta(msgspec.Struct, rename="pascal"):
 class ArchiveWriter:
     """``write`` the state in pieces after ``begin``, then ``end``. Each returns bytes to send."""
 
-    def __init__(self, mtime: int) -> None:
+    def __init__(self, mtime: int, level: int = _LEVEL) -> None:
         self._mtime = mtime
-        self._gzip = zlib.compressobj(_LEVEL, zlib.DEFLATED, _GZIP)
+        self._gzip = zlib.compressobj(level, zlib.DEFLATED, _GZIP)
         self._hashes = {META: hashlib.sha256(), STATE: hashlib.sha256()}
         self._size = 0
 
@@ -153,7 +153,7 @@ class ArchiveReader:
             raise DecodeError(f"{self._behind} unread uncompressed bytes remain")
         if not self._gzip.eof:
             raise DecodeError("unexpected EOF")
-        meta = self._read_meta()
+        meta = self.read_meta()
         if meta.version not in (0, 1):
             raise DecodeError(f"Raft error when restoring snapshot: unsupported snapshot version {meta.version}")
         if meta.size != self._state_size:
@@ -248,7 +248,8 @@ class ArchiveReader:
         for name in missing:
             raise DecodeError(f'{_READ}{_HASH}file missing for "{name}"')
 
-    def _read_meta(self) -> Meta:
+    def read_meta(self) -> Meta:
+        """It comes before the state. Only ``end`` verifies it."""
         try:
             return msgspec.json.decode(bytes(self._small[META]), type=Meta)
         except msgspec.MsgspecError as error:
