@@ -6,7 +6,7 @@ from pyconsul.client.http.client import Client
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from pyconsul.client.http.client import Answer, Query
+    from pyconsul.client.http.client import Answer, Query, Sink
     from pyconsul.client.http.http1 import Body
 
 
@@ -15,6 +15,8 @@ class AgentClient(Client):
 
     latest: Answer | None = None
 
-    def request(self, method: str, path: str, query: Query = (), body: Body | None = None) -> Answer:
-        self.latest = super().request(method, path, query, body)
+    def request(
+        self, method: str, path: str, query: Query = (), body: Body | None = None, *, sink: Sink | None = None
+    ) -> Answer:
+        self.latest = super().request(method, path, query, body, sink=sink)
         return self.latest

@@ -9,8 +9,8 @@ from pyconsul.client.http.urls import clean_path
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul.errors import ConfigError
-from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
-from pyconsul_cli.commands.kv_get import one_key_argument, read_keys
+from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing, to_bytes
+from pyconsul_cli.commands.kv_get import one_key_argument
 from pyconsul_cli.inputs import path_to_write, read_text
 from pyconsul_cli.progress import ProgressLine
 
@@ -39,14 +39,26 @@ EXPECTED = '\tan export is a list of objects, with values in base64: [{"key": "a
 
 
 def export(context: Context) -> int:
+    """Only the output is held in memory. It is printed when it is complete, so an error leaves no partial export."""
+    from pyconsul.client.http.json_lists import json_objects_in
     from pyconsul_cli.output import to_json
+
+    output: list[bytes] = []
+
+    def render(chunks: Iterator[bytes]) -> None:
+        for entries in filter(None, json_objects_in(chunks)):
+            items = to_json([_exported(entry) for entry in entries], indent="\t").removeprefix("[").removesuffix("\n]")
+            output.append(to_bytes(("," if output else "[") + items))
 
     prefix = one_key_argument(context)
     client = context.client()
-    response = read_keys(client, prefix, [("recurse", "")])
     with failing("Error querying Consul agent"):
-        entries = response.json_objects() if response is not None else []
-    context.out(to_json([_exported(entry) for entry in entries], indent="\t"))
+        response = client.request("GET", f"/v1/kv/{prefix}", [("recurse", "")], sink=render)
+        if response.status != 404:
+            response.expect_ok()
+    for part in output:
+        context.write(part)
+    context.out("\n]" if output else "[]")
     return 0
 
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pyconsul.client.http.errors import AnswerError, Failure, StatusError
-from pyconsul.client.http.http1 import Connection, request_error
+from pyconsul.client.http.http1 import ChunkedBody, Connection, request_error
 from pyconsul.client.http.redirects import REDIRECTS, SAFE_METHODS, require_clean, require_followable
 from pyconsul.client.http.urls import encode_query, escape_host, escape_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from types import TracebackType
     from typing import Any
 
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pyconsul.client.http.settings import Settings
 
     Query = Sequence[tuple[str, str]]
+    Sink = Callable[[Iterator[bytes]], None]
 
 
 REDIRECTS_MAX = 10
@@ -131,12 +132,14 @@ class Client:
         """The URL for error messages."""
         return f"{self.settings.scheme}://{escape_host(self.settings.authority)}{self._target(path, query)}"
 
-    def request(self, method: str, path: str, query: Query = (), body: Body | None = None) -> Answer:
+    def request(
+        self, method: str, path: str, query: Query = (), body: Body | None = None, *, sink: Sink | None = None
+    ) -> Answer:
         """Returns the response, whatever its status. ``path`` begins with a slash and is not escaped. Raises
         RequestError, and ClientError for a write that is or would be redirected.
 
         A read follows a redirect to another path of the same agent, as in Consul's client: agents redirect paths with
-        doubled slashes.
+        doubled slashes. ``sink`` reads the body of a response with status 200 as it arrives, and none is returned.
         """
         if method not in SAFE_METHODS:
             require_clean(path)
@@ -145,7 +148,10 @@ class Client:
         for _ in range(REDIRECTS_MAX):
             try:
                 connection, status, headers = self._start(method, target, body)
-                content = b"".join(connection.body(method, status, headers))
+                chunks = connection.body(method, status, headers)
+                if sink is not None and status == 200:
+                    sink(chunks)
+                content = b"".join(chunks)
             except Failure as failure:
                 self.close()
                 raise request_error(method, self.url(path, query), failure) from failure
@@ -247,7 +253,9 @@ class Client:
             lines.append(f"X-Consul-Token: {settings.token}")
         if settings.auth:
             lines.append(f"Authorization: {settings.authorization}")
-        if body is not None or method in ("PUT", "POST"):
+        if isinstance(body, ChunkedBody):
+            lines.append("Transfer-Encoding: chunked")
+        elif body is not None or method in ("PUT", "POST"):
             lines.append(f"Content-Length: {len(body or b'')}")
         head = "\r\n".join(lines)
         if head.count("\n") != len(lines) - 1:

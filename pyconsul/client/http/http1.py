@@ -7,6 +7,7 @@ Written by hand because ``http.client`` takes longer to import than a whole comm
 from __future__ import annotations
 
 import socket
+from itertools import chain
 from os import SEEK_END, getpid
 
 from pyconsul.client.http.dial import connect_tcp
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.settings import Settings
 
-    Body: TypeAlias = "bytes | FileBody"
+    Body: TypeAlias = "bytes | FileBody | ChunkedBody"
 
 HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536
@@ -61,6 +62,26 @@ class FileBody:
             yield piece
             sent += len(piece)
             self._on_progress(sent)
+
+
+class ChunkedBody:
+    """A request body of unknown length, which can be sent once. ``told``: as for FileBody.
+
+    The first chunk is read at once: it may wait for a passphrase, which an agent would not. If ``chunks`` raises an
+    exception, the body is left incomplete.
+    """
+
+    def __init__(self, chunks: Iterator[bytes], told: Callable[[int], None]) -> None:
+        self._chunks = chain([next(chunks, b"")], chunks)
+        self._on_progress = told
+
+    def __iter__(self) -> Iterator[bytes]:
+        sent = 0
+        for chunk in filter(None, self._chunks):  # an empty one would end the body
+            yield b"%x\r\n%b\r\n" % (len(chunk), chunk)
+            sent += len(chunk)
+            self._on_progress(sent)
+        yield b"0\r\n\r\n"
 
 
 def _pieces(head: bytes, body: Body) -> Iterator[bytes]:

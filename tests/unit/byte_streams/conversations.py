@@ -27,7 +27,7 @@ import pyconsul
 from pyconsul.agent import remote_exec
 from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.client import sse
-from pyconsul.client.http import http1
+from pyconsul.client.http import http1, json_lists
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec import protobuf
 from pyconsul.config.tls_context import incoming_context, outgoing_context
@@ -337,6 +337,16 @@ async def log_lines_of_monitor(link: Link, text: bytes) -> None:
     blocking_server(link, OK + chunked(lines))
     main(["monitor", f"-http-addr={ADDRESS}"], Io(io.BytesIO(), output, output), {})
     assert output.getvalue().startswith(lines + b"\nRemote side ended")
+
+
+@conversation
+async def keys_of_an_export(link: Link, text: bytes) -> None:
+    link.patch(json_lists, "BATCH_CHARACTERS", 1)
+    keys, output = [text.decode(), '"},{'], io.BytesIO()
+    body = json.dumps([{"Key": key} for key in keys], ensure_ascii=False).encode()
+    blocking_server(link, OK + chunked(body))
+    assert main(["kv", "export", f"-http-addr={ADDRESS}"], Io(io.BytesIO(), output, output), {}) == 0
+    assert [entry["key"] for entry in json.loads(output.getvalue())] == keys
 
 
 @conversation

@@ -1,0 +1,41 @@
+"""Parses a long JSON list while it arrives, so that it is never in memory as a whole."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from pyconsul.client.http.client import Answer
+
+BATCH_CHARACTERS = 1 << 18
+
+_FIRST, _NEXT = (re.compile(rf"[ \t\r\n]*{separator}[ \t\r\n]*(?={{)") for separator in (r"\[", ","))
+_parse_at = json.JSONDecoder().raw_decode
+
+
+def json_objects_in(chunks: Iterable[bytes]) -> Iterator[list[dict[str, Any]]]:
+    """As ``Answer.json_objects``, in batches, which may be empty. Raises AnswerError."""
+    text, wanted, before_item = "", BATCH_CHARACTERS, _FIRST
+    for more in codecs.iterdecode(chunks, "utf-8", "surrogateescape"):
+        text += more
+        if len(text) < wanted:
+            continue
+        objects, end = [], 0
+        while separator := before_item.match(text, end):
+            try:
+                item, end = _parse_at(text, separator.end())
+            except ValueError:
+                break  # it is incomplete; if it is malformed, the last step says so
+            objects.append(item)
+            before_item = _NEXT
+        yield objects
+        text = text[end:]
+        wanted = max(BATCH_CHARACTERS, 2 * len(text))  # or a long item would be parsed again for each chunk
+    rest = text.encode("utf-8", "surrogateescape")
+    if before_item is _FIRST:
+        yield Answer(200, {}, rest).json_objects()
+    else:
+        yield Answer(200, {}, b"[{}" + rest).json_objects()[1:]

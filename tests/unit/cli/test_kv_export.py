@@ -1,0 +1,61 @@
+"""``pyconsul kv export`` of more data than one batch."""
+
+from __future__ import annotations
+
+import io
+import json
+import tracemalloc
+from collections.abc import Iterator
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from pyconsul.client.http import client, json_lists
+from pyconsul_cli.command import Io
+from pyconsul_cli.main import main
+from pyconsul_cli.output import to_json
+
+
+def export(monkeypatch: pytest.MonkeyPatch, body: bytes, stdout: Any, status: int = 200) -> tuple[int, bytes]:
+    def chunks(*_: object) -> Iterator[bytes]:
+        return (body[at : at + 4099] for at in range(0, len(body), 4099))
+
+    connection = Mock(head=Mock(return_value=(status, {})), body=chunks)
+    monkeypatch.setattr(client, "Connection", lambda *_: connection)
+    monkeypatch.setattr(json_lists, "BATCH_CHARACTERS", 20_000)
+    stderr = io.BytesIO()
+    code = main(["kv", "export"], Io(io.BytesIO(), stdout, stderr), {})
+    assert connection.send.call_count == 1  # one read is consistent
+    return code, stderr.getvalue()
+
+
+def keys(count: int, characters: int) -> list[dict[str, Any]]:
+    return [{"Key": f'é<"}},{{{number}', "Flags": 2**64 - 1, "Value": "A" * characters} for number in range(count)]
+
+
+@pytest.mark.parametrize(("count", "characters"), [(0, 0), (1, 0), (900, 0), (3, 100_000)])
+@pytest.mark.parametrize("indent", [None, 4])
+def test_the_output_is_one_list(monkeypatch: pytest.MonkeyPatch, count: int, characters: int, indent: Any) -> None:
+    entries, stdout = keys(count, characters), io.BytesIO()
+    body = json.dumps(entries, indent=indent, ensure_ascii=False).encode()
+    assert export(monkeypatch, body, stdout, 200 if count else 404) == (0, b"")
+    expected = [{name.lower(): value for name, value in entry.items()} for entry in entries]
+    assert stdout.getvalue().decode() == to_json(expected, indent="\t") + "\n"
+
+
+@pytest.mark.parametrize("end", [b"", b",", b",1]", b"]]", b',{"Key"]'])
+def test_a_malformed_response_prints_nothing(monkeypatch: pytest.MonkeyPatch, end: bytes) -> None:
+    code, error = export(monkeypatch, json.dumps(keys(100, 1000)).encode()[:-1] + end, stdout := io.BytesIO())
+    assert (code, stdout.getvalue()) == (1, b"") and error.startswith(b"Error querying Consul agent: the answer is not")
+
+
+def test_it_needs_less_than_twice_the_data_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    body, stdout = json.dumps(keys(1000, 4000)).encode(), Mock(isatty=bool, write=len)
+    export(monkeypatch, b"[]", stdout)  # for the imports
+    tracemalloc.start()
+    try:
+        assert export(monkeypatch, body, stdout) == (0, b"")
+        assert tracemalloc.get_traced_memory()[1] < 2 * 1000 * 3000
+    finally:
+        tracemalloc.stop()
