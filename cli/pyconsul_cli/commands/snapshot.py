@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.codec.go_flags import BOOL, INT, STRING, Flag
+from pyconsul.codec.go_flags import BOOL, INT, STRING, UINT, Flag
 from pyconsul.system.oserrors import go_error
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.progress import ProgressLine
@@ -15,6 +15,10 @@ if TYPE_CHECKING:
 
 PATH = "/v1/snapshot"
 KVDEPTH = 2
+BUMP_HINT = (
+    "If this cluster replaces a lost one, it repeats indexes that the lost one has used. If applications use them as "
+    "fencing tokens, restore again with -bump-index=1000000000 before you start these."
+)
 
 
 def _one_file(context: Context) -> str:
@@ -45,18 +49,31 @@ def download(client: Client, file: BinaryIO, progress: ProgressLine) -> None:
         progress(f"{format_size(size)} saved")
 
 
-def upload(client: Client, file: BinaryIO, progress: ProgressLine) -> Answer:
-    """Returns when all servers have the new state. Raises ClientError."""
-    from pyconsul.client.http.http1 import FileBody
+def upload(client: Client, file: BinaryIO, progress: ProgressLine, bump: int = 0) -> Answer:
+    """Returns when all servers have the new state. ``bump``: what to add to the snapshot's index.
+
+    Raises ClientError, and with ``bump`` other PyconsulErrors.
+    """
+    from pyconsul.client.http.http1 import READ_SIZE, ChunkedBody, FileBody
     from pyconsul_cli.progress import format_size
 
     def on_sent(sent: int) -> None:
-        if sent < len(body):
+        if isinstance(body, ChunkedBody):
+            progress(f"{format_size(sent)} sent")
+        elif sent < len(body):
             progress(f"{format_size(sent)} of {format_size(len(body))} sent")
         else:
             progress(f"{format_size(sent)} sent; the servers read it and replace their state", at_once=True)
 
-    body = FileBody(file, on_sent)
+    body: ChunkedBody | FileBody
+    if bump:
+        from pyconsul.state.archive.bump import with_index_bumped
+
+        body = ChunkedBody(with_index_bumped(file, bump), on_sent)
+    elif file.seekable():
+        body = FileBody(file, on_sent)
+    else:
+        body = ChunkedBody(iter(lambda: file.read(READ_SIZE), b""), on_sent)
     return client.put(PATH, body=body)
 
 
@@ -81,14 +98,17 @@ def save(context: Context) -> int:
 
 
 def restore(context: Context) -> int:
+    bump = context.flags.integer("bump-index")
     with (
         _opened(_one_file(context)) as file,
         failing("Error restoring snapshot"),
         ProgressLine(context.io.stderr) as progress,
     ):
-        response = upload(context.client(), file, progress)
+        response = upload(context.client(), file, progress, bump)
     context.warn(response)
     context.out("Restored snapshot")
+    if not bump:
+        context.hint(BUMP_HINT)
     return 0
 
 
@@ -124,10 +144,20 @@ COMMANDS = {
         restore,
         usage="FILE",
         sets="CS",
+        flags=(
+            Flag(
+                "bump-index",
+                UINT,
+                "Add this number to the snapshot's index; later writes get higher indexes. Use it when a new cluster "
+                "replaces a lost one and applications use indexes as fencing tokens, which would otherwise fall. It "
+                "must exceed the number of writes since the snapshot was saved.",
+                value_name="count",
+            ),
+        ),
         about="Replaces the state of all servers in the datacenter by the snapshot in FILE, without asking for "
         "confirmation. Everything that was written after the snapshot was saved is lost, and so is the whole key "
-        "history.",
-        examples=("snapshot restore backup.snap",),
+        "history. FILE may be a pipe, such as /dev/stdin.",
+        examples=("snapshot restore backup.snap", "snapshot restore -bump-index=1000000000 backup.snap"),
     ),
     "snapshot inspect": CliCommand(
         inspect,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import os
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -92,6 +93,39 @@ def test_a_state_is_saved_and_restored(tmp_path: Path, capfdbinary: pytest.Captu
             "Error restoring snapshot: Unexpected response code: 500 "
             "(failed to decompress snapshot: gzip: invalid header)\n"
         )
+
+
+def test_a_snapshot_is_restored_from_a_pipe(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+    reading, writing = os.pipe()
+    with os.fdopen(reading, "rb"), running_in_thread() as site:
+        with os.fdopen(writing, "wb") as pipe:
+            pipe.write(FULL.read_bytes())  # it fits into the pipe's buffer
+        assert run("restore", f"-http-addr={site.address}", f"/dev/fd/{reading}") == 0
+        assert main(["kv", "get", f"-http-addr={site.address}", "config/a"]) == 0
+    assert capfdbinary.readouterr().out == b"Restored snapshot\n1\n"
+
+
+def index_of_a_write(address: str) -> int:
+    assert main(["kv", "put", f"-http-addr={address}", "new", os.urandom(8).hex()]) == 0
+    with urllib.request.urlopen(f"http://{address}/v1/kv/new") as response:
+        return int(json.load(response)[0]["ModifyIndex"])
+
+
+def test_bump_index_raises_the_indexes_of_later_writes() -> None:
+    with running_in_thread() as site:
+        assert run("restore", f"-http-addr={site.address}", "-bump-index=1000000", str(FULL)) == 0
+        assert 1_000_030 < index_of_a_write(site.address) < 1_000_100
+
+
+def test_bump_index_restores_nothing_after_an_error(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+    """The command computes new checksums, which must not hide damage."""
+    damaged = tmp_path / "damaged.snap"
+    damaged.write_bytes(gzip.compress(gzip.decompress(FULL.read_bytes()).replace(b"config/a", b"config/b")))
+    with running_in_thread() as site:
+        for bump, file, why in ((1000, damaged, b"hash check failed"), (2**52, FULL, b"raise it by less")):
+            assert run("restore", f"-http-addr={site.address}", f"-bump-index={bump}", str(file)) == 1
+            assert why in capfdbinary.readouterr().err
+        assert index_of_a_write(site.address) < 30
 
 
 def test_links_are_followed_and_pipes_left_alone(tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]) -> None:
