@@ -37,12 +37,14 @@ EXEMPT = {
         server/secondary/config_entry_replication:_unpacked
         state/archive/config_entry_records:config_entry_from_record""",
     "leaves the framing to a buffered reader of the standard library": """
-        agent/auto_join/exec:output_of agent/auto_join/lookup:_results_of_process""",
+        agent/auto_join/exec:output_of agent/auto_join/lookup:_results_of_process
+        server/restore_spool:RestoreSpool._read_batch""",
     "only calls a reader that is in a conversation": """
         gossip/pool/exchanges:Exchanges._exchange gossip/pool/exchanges:Exchanges.serve snapshot_file:_records
         state/archive/preview:problems_in_consul state/archive/preview:restore_warnings""",
     "copies, joins or discards chunks without looking into them": """
         client/http/http1:FileBody.__iter__ commands/debug:_capture_log commands/snapshot:download
+        commands/snapshot:upload
         hint_tools:start_of rpc/consul/grpc_stream:_send rpc/consul/remote_subscription:remote_events
         rpc/forwarding/client_side:ClientRpc.request rpc/forwarding/client_side:HttpExchange._upload
         rpc/forwarding/http_service:HttpService._fetch rpc/wire/router:WanRouter.stream
