@@ -97,6 +97,10 @@ class HistorySegment:
     def may_have(self, key: bytes) -> bool:
         return self.first <= key <= self.last
 
+    def snapshot_size(self) -> int:
+        """About its bytes in a snapshot. What is not compressed yet counts in full."""
+        return self.size or PAGE_BYTES
+
     def batches(self) -> Iterator[list[Change]]:
         """The changes, a page at a time. Those of one key are in the same batch, the oldest first."""
         raise NotImplementedError
@@ -189,6 +193,14 @@ class DeletedTree(Unpacked):
         self._blocks = blocks
         self._skip = skip
         self._by = by
+
+    def snapshot_size(self) -> int:
+        """By one entry of each block."""
+        counts = [len(self._blocks[0]) - self._skip, *map(len, self._blocks[1:])]
+        samples = zip(counts, (next(iter(block.rows.values())) for block in self._blocks), strict=True)
+        return sum(
+            count * (len(entry.key) + len(entry.value) * (len(entry.value) <= VALUE_MAX)) for count, entry in samples
+        )
 
     def batches(self) -> Iterator[list[Change]]:
         changes, size = [], 0

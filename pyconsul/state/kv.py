@@ -27,17 +27,26 @@ KeySet = set[bytes]
 _modify_index = attrgetter("modify_index")
 _NO_INDEX = 2**64
 
+ENTRY_BYTES = 32
+"""About what an entry takes in a snapshot besides its key and value."""
+
+
+def entry_size(entry: KVEntry | None) -> int:
+    return 0 if entry is None else ENTRY_BYTES + len(entry.key) + len(entry.value)
+
 
 class KVTable:
     """The keys, their tombstones, and the keys held by each session.
 
     ``_held`` maps session IDs, in lower case, to their keys: invalidating a session releases keys locked with any
     spelling of its ID. It may also list keys that a recursive delete has removed, until ``tidy`` reaches them.
+    Until then, they also count in ``size``, the sum of ``entry_size``.
     """
 
     row_type = KVEntry
 
     def __init__(self, journal: Journal, watches: Watches, effects: list[Effect], history: History) -> None:
+        self.size = 0
         self._journal = journal
         self._history = history
         self._watches = watches
@@ -155,6 +164,7 @@ class KVTable:
         if self._journal.record:
             self._journal.add(self._undo, key, old)
         self._rows.remove(key)
+        self.size -= entry_size(old)
         if self._history.on:
             self._history.notes.append((old, None))
         if old.session:
@@ -206,6 +216,7 @@ class KVTable:
             return 0
         rows = self._removed[0].blocks.pop().rows
         for entry in rows.values():
+            self.size -= entry_size(entry)
             session = entry.session.lower()
             if session and not self.is_held(entry.key, session):
                 self._unhold(entry)
@@ -231,6 +242,7 @@ class KVTable:
         if self._journal.record:
             self._journal.add(self._undo, key, None)
         self._rows.put(key, entry)
+        self.size += ENTRY_BYTES + len(key) + len(entry.value)
         if self._history.on:
             self._history.notes.append((None, entry))
         if entry.session:
@@ -245,6 +257,7 @@ class KVTable:
             self._journal.add(self._undo, key, old)
         self._index = new.modify_index
         self._rows.replace(key, new)
+        self.size += len(new.value) - len(old.value)
         history = self._history
         if history.on and (old.value != new.value or old.flags != new.flags):
             history.notes.append((old, new))
@@ -284,6 +297,7 @@ class KVTable:
                 del self._held[session]
 
     def _undo(self, key: bytes, old: KVEntry | None) -> None:
+        self.size += entry_size(old) - entry_size(self._rows.get(key))
         if old is None:
             self._rows.remove(key)
         else:
@@ -316,8 +330,9 @@ class KVTable:
         self._rows = SortedMap(_modify_index, ((entry.key, entry) for entry in rows))
         self._held = {}
         self._removed.clear()
-        oldest = _NO_INDEX
+        oldest, self.size = _NO_INDEX, 0
         for entry in self._rows.under(b""):
+            self.size += entry_size(entry)
             oldest = entry.create_index if entry.create_index < oldest else oldest
             if entry.session:
                 self._hold(entry)
@@ -326,6 +341,7 @@ class KVTable:
     def extend(self, rows: Iterable[KVEntry]) -> None:
         for entry in rows:
             self._rows.add(entry.key, entry)
+            self.size += entry_size(entry)
             if entry.session:
                 self._hold(entry)
 

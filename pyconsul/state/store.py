@@ -31,7 +31,7 @@ from pyconsul.state.prepared_queries import PreparedQueries
 from pyconsul.state.registration import Registration
 from pyconsul.state.sessions import SessionTable
 from pyconsul.state.status_history import StatusHistory
-from pyconsul.state.table import IndexTable, Part
+from pyconsul.state.table import IndexTable, Part, Table
 from pyconsul.state.timeline import RECOVERED, Timeline
 from pyconsul.state.watch import Watches
 
@@ -43,6 +43,10 @@ CA, CONFIG_ENTRIES, POLICIES, ROLES, TOKENS, AUTH_METHODS, BINDING_RULES, FOREIG
 )  # fmt: skip
 HISTORY, TIMELINE, CHECK_CHANGES, SERVICE_LOSSES = 32, 33, 34, 35
 """The parts of the state, by their row kinds in snapshots. Never reuse a number; 0 and 1 are reserved."""
+
+SMALL_ROW_BYTES = 64
+"""About what a row of the index table or of the status history takes in a snapshot."""
+TOMBSTONE_BYTES = 8
 
 SHIFT = "shift of the log"
 """The key of ``Store.shift`` in the index table."""
@@ -130,6 +134,19 @@ class Store:
             SERVICE_LOSSES: self.status_history.losses,
         }
         """What snapshots hold, in their order."""
+        self._tables = [part for part in self.parts.values() if isinstance(part, Table)]
+
+    @property
+    def size(self) -> int:
+        """The bytes of all keys and tables. Tombstones and histories, which a delete adds to, do not count."""
+        return self.kv.size + sum(table.size for table in self._tables)
+
+    def snapshot_size(self) -> int:
+        """About how large a snapshot would be. Its cost grows with the pages of the key history."""
+        tombstones, statuses, history = self.kv.tombstones, self.status_history, self.history
+        small_rows = len(self.index_table) + len(statuses.checks.rows) + len(statuses.losses.rows)
+        left = tombstones.name_bytes + TOMBSTONE_BYTES * len(tombstones) + SMALL_ROW_BYTES * small_rows
+        return self.size + left + history.unpaged_size + sum(page.snapshot_size() for page in history.pages)
 
     @property
     def state_index(self) -> int:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Any, Generic, Protocol, TypeVar
 from weakref import ref
 
+from msgspec.msgpack import encode
 from sortedcontainers import SortedDict
 
 from pyconsul.state.journal import Journal
@@ -59,7 +60,7 @@ class FrozenTable(Generic[K, V]):
 
 
 class Table(Generic[K, V]):
-    """Rows sorted by primary key.
+    """Rows sorted by primary key. ``size``: their bytes in a snapshot.
 
     ``indexes``: functions that return the values under which a row can be found. An index holds sets of primary keys,
     which are sorted when read, so the result does not depend on hashing.
@@ -73,6 +74,7 @@ class Table(Generic[K, V]):
         **indexes: Callable[[V], Iterable[Hashable]],
     ) -> None:
         self.row_type = row_type
+        self.size = 0
         self._journal = journal
         self._key_of = key_of
         self._index_functions = indexes
@@ -161,6 +163,7 @@ class Table(Generic[K, V]):
     def load(self, rows: Iterable[V]) -> None:
         invariant(not self._journal.record, "a table is loaded inside a transaction")
         self._rows, self._frozen = SortedDict(), set()  # frozen tables keep the old rows
+        self.size = 0
         for index in self._indexes.values():
             index.clear()
         self.extend(rows)
@@ -190,9 +193,12 @@ class Table(Generic[K, V]):
             if new is not None:
                 for value in function(new):
                     index.setdefault(value, set()).add(key)
+        if old is not None:
+            self.size -= len(encode(old))
         if new is None:
             del self._rows[key]
         else:
+            self.size += len(encode(new))
             self._rows[key] = new
 
 
@@ -204,6 +210,9 @@ class IndexTable:
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
         self._index_table: dict[str, int] = {}
+
+    def __len__(self) -> int:
+        return len(self._index_table)
 
     def get(self, name: str) -> int:
         """Returns 0 if it was never set."""

@@ -39,12 +39,13 @@ class TombstoneView:
 class Tombstones:
     """``_by_age`` lists (index, name), oldest first. ``_replaced`` counts, by name, its items that a later delete has
     replaced. Snapshots omit those, so they must have no effect, even if a restored snapshot has put the indexes out of
-    order.
+    order. ``name_bytes``: the length of all names.
     """
 
     row_type = tuple[bytes, int]
 
     def __init__(self, journal: Journal) -> None:
+        self.name_bytes = 0
         self._journal = journal
         self._index_of: SortedMap[int] = SortedMap(int)
         self._by_age: deque[tuple[int, bytes]] = deque()
@@ -70,6 +71,8 @@ class Tombstones:
             self._journal.add(self._undo, name, old)
         if old is not None:
             self._replaced[name] = self._replaced.get(name, 0) + 1
+        else:
+            self.name_bytes += len(name)
         self._index_of.put(name, index)
         self._by_age.append((index, name))
 
@@ -98,6 +101,7 @@ class Tombstones:
                 self._forget_replaced(name)
             elif at <= index:
                 self._index_of.remove(name, oldest=True)
+                self.name_bytes -= len(name)
                 dropped += 1
             else:
                 break
@@ -120,6 +124,7 @@ class Tombstones:
         self._index_of = SortedMap(int, rows)
         self._by_age = deque((index, name) for name, index in reversed(rows))
         self._replaced = {}
+        self.name_bytes = sum(len(name) for name, _ in rows)
 
     def extend(self, rows: Iterable[tuple[bytes, int]]) -> None:
         for name, index in rows:
@@ -129,6 +134,7 @@ class Tombstones:
         self._by_age.pop()
         if old is None:
             self._index_of.remove(name)
+            self.name_bytes -= len(name)
         else:
             self._index_of.put_back(name, old)
             self._forget_replaced(name)
