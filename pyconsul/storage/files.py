@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from pyconsul.errors import DiskFullError, StorageError
 from pyconsul.system.descriptors import from_reserve
@@ -25,6 +26,13 @@ DAMAGED = ".damaged"
 """Ends the name of a file that was moved aside."""
 
 Progress = Callable[[int, int], None]  # (bytes done, bytes total)
+
+
+class Space(NamedTuple):
+    """The bytes of a file system. ``free`` leaves out what is reserved for root."""
+
+    free: int
+    total: int
 
 
 class Files:
@@ -133,6 +141,16 @@ class Files:
                 raise
         finally:
             os.close(handle)
+
+    def space(self, path: Path) -> Space | None:
+        """None if the file system does not tell."""
+        try:
+            found = os.statvfs(path)
+        except OSError as error:
+            if error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):
+                return None
+            raise
+        return Space(found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize) if found.f_blocks else None
 
     def unique_id(self) -> bytes:
         """16 random bytes that identify a file; not guessable, because they also salt checksums."""

@@ -16,10 +16,10 @@ import msgspec
 from pyconsul.errors import CorruptionError, LockedError, StorageError
 from pyconsul.raft.messages import Entry, HardState, SnapshotMeta
 from pyconsul.storage import log_end
-from pyconsul.storage.files import PID_BYTES, Files, Guard, Progress, read_part
+from pyconsul.storage.files import PID_BYTES, Files, Guard, Progress, Space, read_part
 from pyconsul.storage.history_files import HistoryFiles
 from pyconsul.storage.recovery import TEMPORARY, Replay, remedy, replay, segment_names
-from pyconsul.storage.segment import FRAME_BYTES
+from pyconsul.storage.segment import FRAME_BYTES, MAX_SEGMENT_BYTES
 from pyconsul.storage.snapshot_file import NAME, SnapshotDamage, SnapshotInfo, UnknownSnapshotVersion, verify
 from pyconsul.storage.snapshots import SnapshotStore
 from pyconsul.storage.terms import UNKNOWN
@@ -30,6 +30,7 @@ LOCK = "lock"
 SNAPSHOTS = "snapshots"
 HISTORY = "history"
 SEGMENT_BYTES = 16 << 20
+SMALL_SEGMENT_BYTES = 1 << 20
 MAX_SAVE_BYTES = 64 << 20
 
 
@@ -39,7 +40,7 @@ class Recovered(msgspec.Struct):
     ``entries`` follow the snapshot (or begin at index 1). ``trailing`` are the entries before them that are still
     stored, the last of them at the snapshot's index; they help slow followers and are empty otherwise. ``torn_bytes``:
     length of a torn write that was truncated. ``damaged``: a corrupt snapshot file that was skipped.
-    ``accepted_loss``: the operator has allowed this start with a truncated log.
+    ``accepted_loss``: the operator has allowed this start with a truncated log. ``space``: that of the disk.
     """
 
     hard_state: HardState
@@ -49,6 +50,7 @@ class Recovered(msgspec.Struct):
     trailing: list[Entry] = msgspec.field(default_factory=list)
     damaged: Path | None = None
     accepted_loss: bool = False
+    space: Space | None = None
 
 
 class RaftStorage:
@@ -131,6 +133,15 @@ class RaftStorage:
         self.recovered = Recovered(self.recovered.hard_state, [], self.recovered.snapshot, self.recovered.torn_bytes)
         yield from self._wal.compact_in_steps(index)
 
+    def space(self) -> Space | None:
+        """The space of the disk; None if the file system does not tell. Raises StorageError."""
+        with self._guard.reading(self.path):
+            return self._files.space(self.path)
+
+    def use_small_segments(self, small: bool) -> None:
+        """For a disk that is short of space: compaction cannot delete the segment in use."""
+        self._wal.rotation_bytes = min(self._wal.segment_bytes, SMALL_SEGMENT_BYTES if small else MAX_SEGMENT_BYTES)
+
     def discard_log(self, term: int = 0) -> None:
         """Discards the whole log in favour of the newest snapshot, so that no old entry is replicated any more.
 
@@ -162,6 +173,11 @@ class RaftStorage:
     def failed(self) -> str | None:
         """The message of the fatal error that stopped all writes; None if there was none."""
         return self._guard.failed
+
+    @property
+    def written_bytes(self) -> int:
+        """How much was appended to the log since it was opened. Any thread may read it."""
+        return self._wal.written_bytes
 
     @property
     def first_index(self) -> int:
@@ -204,6 +220,7 @@ class RaftStorage:
         if meta is not None:
             self._snapshot_installed(meta)
         self.history = HistoryFiles(self.path / HISTORY, self._files)
+        recovered.space = self.space()
         self.recovered = recovered
         report(total, 0)
 

@@ -1,7 +1,7 @@
 """The snapshots of a server: written locally or received in chunks, and verified before they replace an older one.
 
-The newest two are retained, and those pinned by ``hold``. A writer may run in another thread than the log: it uses only
-its own file, and a lock protects the list of snapshots.
+The newest two are retained, and those pinned by ``hold``, until ``drop_older``. A writer may run in another thread than
+the log: it uses only its own file, and a lock protects the list of snapshots.
 """
 
 from __future__ import annotations
@@ -197,6 +197,15 @@ class SnapshotStore:
                 self._retained = [one for one in self._retained if one[0] != path]
             raise CorruptionError(f"{path} is damaged at byte {damage.offset}: {damage.reason}") from damage
 
+    def drop_older(self, index: int) -> None:
+        """Removes all snapshots before this one, pinned or not. Call ``verify`` first. Raises StorageError."""
+        with self._directory_lock:
+            with self._lock:
+                self._retained = [one for one in self._retained if one[1].meta.index >= index]
+                names = {one[0].name for one in self._retained}
+            invariant(bool(names), "a snapshot is left", index=index)
+            self._prune(names)
+
     def state(self, index: int) -> Iterator[bytes]:
         """The state in the snapshot at ``index``, in chunks that are split at arbitrary offsets.
 
@@ -249,6 +258,10 @@ class SnapshotStore:
             self._remove(incoming.path)
             raise DecodeError(f"the snapshot received for index {meta.index} is damaged: {damage.reason}") from damage
         self._installed(meta)
+
+    @property
+    def is_receiving(self) -> bool:
+        return self._incoming is not None
 
     def forget(self) -> None:
         """Discards a partly received snapshot. Raises StorageError."""

@@ -51,7 +51,8 @@ class Wal:
         """
         invariant(HEADER_BYTES < segment_bytes <= MAX_SEGMENT_BYTES, "segments are at most 512 MiB", size=segment_bytes)
         self.root = root
-        self.segment_bytes = segment_bytes
+        self.segment_bytes = self.rotation_bytes = segment_bytes
+        self.written_bytes = 0
         self.hard_state = found.hard_state
         self.segments = found.segments
         self.terms = Terms(found.base_index, found.base_term)
@@ -122,7 +123,7 @@ class Wal:
             last = entries[-1].index if entries else self.terms.last_index
             invariant(hard_state.term >= self.hard_state.term, "the term does not go back", term=hard_state.term)
             invariant(hard_state.commit <= last, "what is committed is stored", commit=hard_state.commit, last=last)
-        if self._end >= self.segment_bytes:
+        if self._end >= self.rotation_bytes:
             self._new_segment()
         self._write(hard_state, entries, 0)
         if hard_state is not None:
@@ -220,6 +221,7 @@ class Wal:
         with self._guard.final("sync", segment.path):
             self._files.sync(self._handle)
         self._end += len(batch)
+        self.written_bytes += len(batch)
         self._sequence += 1
         if len(batch) > COMMIT_FRAME_BYTES:
             self._filled = self._sequence
@@ -232,6 +234,8 @@ class Wal:
         If that fails (the disk is nearly full), batches are simply appended to this segment.
         """
         size = batch_bytes + min(RESERVED_BYTES, self.segment_bytes)
+        if self.rotation_bytes < self.segment_bytes:  # what lies beyond the rotation would stay unused
+            size = max(batch_bytes, min(size, self.rotation_bytes - self._end))
         given = self._files.reserve(self._handle, self._end, size)
         self._reserved = self._end + size if given else MAX_FILE_BYTES
 

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Self
 
-from pyconsul.storage.files import Files
+from pyconsul.storage.files import Files, Space
 
 SECTOR_BYTES = 512
 
@@ -42,9 +42,11 @@ class MemoryFiles(Files):
     """See above. Two ``RaftStorage`` over one object see the same files and the same locks.
 
     ``reserves``: whether room can be reserved; in memory nothing is gained by it, but a crash may leave the zeros.
+    ``capacity``: the size of the disk; None for one that never fills and does not tell its size.
     """
 
     reserves = False
+    capacity: int | None = None
 
     def __init__(self) -> None:
         self._names: dict[Path, _File] = {}
@@ -135,6 +137,8 @@ class MemoryFiles(Files):
 
     def write(self, handle: int, data: bytes | memoryview, offset: int) -> int:
         file = self._handles[handle]
+        if not self._fits(file, offset + len(data)):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         _write(file.now, offset, data)
         file.unsynced.append((offset, bytes(data)))
         return len(data)
@@ -145,9 +149,9 @@ class MemoryFiles(Files):
         file.unsynced.append((size, None))
 
     def reserve(self, handle: int, offset: int, size: int) -> bool:
-        if not self.reserves:
-            return False
         file = self._handles[handle]
+        if not self.reserves or not self._fits(file, offset + size):
+            return False
         if offset + size > len(file.now):
             _resize(file.now, offset + size)
             file.unsynced.append((offset + size, None))
@@ -181,6 +185,15 @@ class MemoryFiles(Files):
             else:
                 kept.append(change)
         self._unsynced_names = kept
+
+    def space(self, path: Path) -> Space | None:
+        if self.capacity is None:
+            return None
+        return Space(max(0, self.capacity - sum(len(file.now) for file in self._names.values())), self.capacity)
+
+    def _fits(self, file: _File, size: int) -> bool:
+        space = None if self.capacity is None else self.space(Path())
+        return space is None or size - len(file.now) <= space.free
 
     def unique_id(self) -> bytes:
         self._last_id += 1

@@ -13,9 +13,12 @@ from contextlib import suppress
 from functools import partial
 
 from pyconsul.errors import DecodeError, DiskFullError, StorageError
+from pyconsul.raft.log import data_bytes
 from pyconsul.raft.messages import Entry, HardState
 from pyconsul.storage.files import TOO_MANY_OPEN
 from pyconsul.storage.raft_storage import RaftStorage
+
+PAUSE_SECONDS = 0.01
 
 
 class PendingSave:
@@ -64,6 +67,8 @@ class DiskWriter:
     That is then in ``failure``, and nothing more is reported as done. ``on_full(full)`` is called when the disk becomes
     full, and when it has space again. Meanwhile, the current batch is retried and later ones wait. ``on_large`` gets
     the large entries of a save, whose data are on disk only.
+
+    ``pause_at``: the storage's ``written_bytes`` from which batches wait, as on a slow disk; None for no limit.
     """
 
     def __init__(
@@ -77,6 +82,7 @@ class DiskWriter:
     ) -> None:
         self._storage = storage
         self._loop = loop
+        self.pause_at: int | None = None
         self.failure: Exception | None = None
         self.full_error = ""
         self.lacks_descriptors = False
@@ -137,21 +143,25 @@ class DiskWriter:
     def work(self, queued: list[Item]) -> float | None:
         """Processes and empties the queue in order. Batches between two jobs are saved together.
 
-        Returns None when all is done, or the seconds until the next attempt if the disk is full. Raises StorageError,
+        Returns None when all is done, or the seconds until the next attempt if a batch must wait. Raises StorageError,
         or whatever a job raises; after that, the state of the disk is unknown.
         """
         while queued and not self._ended:
             batches: list[PendingSave] = []
+            pause_at = None if self._stopping.is_set() else self.pause_at
+            room = 1 if pause_at is None else pause_at - self._storage.written_bytes
             for item in queued:
-                if not isinstance(item, PendingSave):
+                if not isinstance(item, PendingSave) or room <= 0:
                     break
                 batches.append(item)
-            if batches:
-                if not self._save(batches):
+                if pause_at is not None:
+                    room -= data_bytes(item.entries)
+            if isinstance(queued[0], PendingSave):
+                if not batches or not self._save(batches):
                     for item in [each for each in queued if isinstance(each, CleanupJob)]:
                         queued.remove(item)
                         item()
-                    return self._full_retry_seconds
+                    return self._full_retry_seconds if batches else PAUSE_SECONDS
                 del queued[: len(batches)]
                 continue
             job = queued.pop(0)
@@ -169,7 +179,7 @@ class DiskWriter:
                 self._take_all(queued)
                 pause = self.work(queued)
                 while pause is not None:
-                    if self._stopping.wait(pause):
+                    if self._stopping.wait(pause) and self._full:
                         raise StorageError("stopped while the disk was full")
                     self._take_all(queued)
                     pause = self.work(queued)

@@ -42,8 +42,8 @@ class HistoryPager:
         if files.startup_error is not None:
             logger.error(NOT_REMOVED, extra=pairs(error=files.startup_error))
 
-    def tick(self) -> None:
-        """Call it periodically."""
+    def tick(self, has_room: bool = True) -> None:
+        """Call it periodically. Without ``has_room``, pages stay in memory."""
         history = self._history()
         if damaged := history.discard_damaged():
             self._logger.error(
@@ -51,7 +51,7 @@ class HistoryPager:
                 extra=pairs(pages=len(damaged), up_to=max(page.index for page in damaged), error=damaged[0].damage),
             )
         waiting = [page for page in history.pages if isinstance(page, Page) and page.data is not None]
-        if waiting and not self._is_storing:
+        if waiting and has_room and not self._is_storing:
             self._is_storing = True
             self._writer.run(partial(self._store, waiting[: max(PAGES_BATCH, len(waiting) // SHARE)]))
         if self._unused:  # to which other threads append

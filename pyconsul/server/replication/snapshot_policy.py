@@ -11,6 +11,15 @@ an entry takes some 300 bytes of memory until then, and the log should not add m
 LOG_BYTES = 32 << 20
 """This many bytes in the log trigger a snapshot at any time, however few entries they are."""
 
+SHRUNK_BYTES = 8 << 20
+"""A state has shrunk much when it has lost half of its size, and at least this."""
+
+GARBAGE_BYTES, GARBAGE_SHARE = 256 << 10, 16
+"""On a short disk, a snapshot must free at least these bytes, and one in this many of those that it writes."""
+
+RETRY_SECONDS, HOPELESS_RETRY_SECONDS = 5.0, 60.0
+"""The pause after a failed snapshot. The second: while it does not seem to fit. A compressing disk may take it."""
+
 
 def is_due_by_entries(
     before: int, now: int, last: int, keys: int, threshold: int, rested: bool, stagger: float
@@ -40,3 +49,20 @@ def is_due_by_entries(
 def is_due_by_bytes(log_bytes: int, state_bytes: int, stagger: float) -> bool:
     """The same for the bytes added to the log since the last snapshot, whose size was ``state_bytes``."""
     return log_bytes >= max(LOG_BYTES, state_bytes) * (1 + stagger / 2)
+
+
+def has_shrunk(peak_bytes: int, state_bytes: int) -> bool:
+    """Whether a start would need far more memory than the state does. ``peak_bytes``: since the last snapshot."""
+    return peak_bytes - state_bytes >= max(SHRUNK_BYTES, state_bytes)
+
+
+def is_due_by_space(stored_bytes: int, state_bytes: int, spare_bytes: int) -> bool:
+    """Whether a snapshot would free more of a short disk than is to spare.
+
+    ``stored_bytes``: the last snapshot and the log after it.
+    """
+    return stored_bytes - state_bytes >= max(spare_bytes, least_garbage(state_bytes))
+
+
+def least_garbage(state_bytes: int) -> int:
+    return max(GARBAGE_BYTES, state_bytes // GARBAGE_SHARE)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -16,8 +17,9 @@ from functools import partial
 from pyconsul.config.sections import RaftTiming
 from pyconsul.errors import DecodeError, DiskFullError, RetryError, StorageError
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
+from pyconsul.server.replication import snapshot_policy as policy
+from pyconsul.server.replication.disk_space import DiskSpace
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.replication.snapshot_policy import is_due_by_bytes, is_due_by_entries
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage
@@ -43,10 +45,13 @@ class Snapshotter:
     """Belongs to the RaftLoop passed to ``attach``. Every unexpected exception stops that.
 
     ``installing``: the state is being replaced, so no entries are applied.
+    ``error``: why the last snapshot failed; empty if it did not.
     """
 
     def __init__(self, storage: RaftStorage, logger: logging.Logger, timing: RaftTiming, clock: Clock) -> None:
         self.installing = False
+        self.error = ""
+        self.space: DiskSpace
         self.timing = timing
         self._storage = storage
         self._logger = logger
@@ -63,12 +68,17 @@ class Snapshotter:
         self._receiving_since = 0.0
         self._checked_index = 0  # the applied index at the last tick
         self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
+        self._has_shrunk = False  # at the snapshot that is being taken
+        self._reclaim_wanted = False  # however much is free
+        self._reclaimed_index = 0
+        self._failed_at = self._unreadable_at = -math.inf
         newest = storage.recovered.snapshot
         self.last_index = newest.index if newest is not None else 0
         self.last_term = newest.term if newest is not None else 0
 
     def attach(self, raft: RaftLoop) -> None:
         self._raft = raft
+        self.space = DiskSpace(self._storage, raft)
 
     @property
     def raft(self) -> RaftLoop:
@@ -83,10 +93,21 @@ class Snapshotter:
         before, self._checked_index = self._checked_index, self.raft.core.applied_index
         if self.raft.applier.dropped_to > self._dropped_to:
             self._wanted = self._dropped_to = self.raft.applier.dropped_to
-        if self._taking is None and not self.installing and self._is_due(now, before):
+        self.space.estimate()
+        if self._taking is None and not self.installing:
+            self._start_work(now, before)
+        self.space.tick(now, is_freeing=self._taking is not None)
+
+    def _start_work(self, now: float, before: int) -> None:
+        if self._storage.snapshots.is_receiving and self.raft.core.incoming is None and self.space.is_short:
+            self.raft.writer.free(self._storage.snapshots.forget)  # the transfer was abandoned
+        if self._should_reclaim(now):
+            self._taking = self._tasks.start(self._reclaim())
+        elif self._is_due(now, before):
             self._wanted = 0
             self._last_taken = now
             self._log_bytes_then = self.raft.core.log.bytes_added
+            self._has_shrunk |= self.space.count_anew()
             self._taking = self._tasks.start(self._take())
 
     def _is_due(self, now: float, before: int) -> bool:
@@ -95,19 +116,24 @@ class Snapshotter:
             return False  # the new state is in the log only
         if self.last_index < self._wanted <= core.applied_index:
             return True
+        fits = self.space.snapshot_fits
+        if self.error:
+            return now - self._failed_at >= (policy.RETRY_SECONDS if fits else policy.HOPELESS_RETRY_SECONDS)
+        if fits and core.applied_index > self.last_index and self.space.snapshot_frees_much:
+            return True
         ids = [server.id for server in core.configuration.servers]
         stagger = ids.index(core.id) / len(ids) if core.id in ids else 0.0
         newest = self._storage.snapshots.newest()
         if (newest[0].index if newest is not None else 0) < self.last_index:
             return True  # the last one turned out to be damaged
-        if is_due_by_bytes(
+        if policy.is_due_by_bytes(
             core.log.bytes_added - self._log_bytes_then, newest[1] if newest is not None else 0, stagger
         ):
             return True
         keys = len(self.raft.machine.store.kv)
         rested = now - self._last_taken >= self.timing.snapshot_interval_seconds
         threshold = self.timing.snapshot_threshold
-        return is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, stagger)
+        return policy.is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, stagger)
 
     async def _take(self) -> None:
         try:
@@ -115,6 +141,8 @@ class Snapshotter:
                 await self._write_snapshot()
         except DiskFullError as error:
             self._logger.error("failed to take snapshot, disk is full", extra=pairs(error=error))
+            self.error, self._failed_at = str(error), self._clock.monotonic()
+            self._lacked_space()
         finally:
             self._taking = None
 
@@ -138,18 +166,19 @@ class Snapshotter:
             await loop.run_in_executor(self._executor, writer.abort)
             raise
         self._saved(meta)
+        self._reclaim_wanted, self._has_shrunk = self._has_shrunk, False
         raft.times.snapshot_writes.add((self._clock.monotonic() - started) * 1000)
         self._logger.info("snapshot complete up to", extra=pairs(index=meta.index))
 
     async def _throttle(self, begun: float) -> float:
         """Throttles after work that began at this time. Returns the start time of the next step."""
-        worked = self._clock.monotonic() - begun
+        worked = 0.0 if self.space.is_critical else self._clock.monotonic() - begun
         await asyncio.sleep(min(REST_SHARE * worked, REST_SECONDS_MAX))
         return self._clock.monotonic()
 
     def _saved(self, meta: SnapshotMeta) -> None:
         raft = self.raft
-        self.last_index, self.last_term = meta.index, meta.term
+        self.last_index, self.last_term, self.error = meta.index, meta.term, ""
         up_to = raft.core.snapshot_saved(meta)
         retained = self._retain()
         if retained is not None:
@@ -162,14 +191,52 @@ class Snapshotter:
             self._compact(self._storage.compact_in_steps(up_to))
         raft.wake()
 
-    def _compact(self, steps: Iterator[int]) -> None:
+    def _compact(self, steps: Iterator[int], done: asyncio.Event | None = None) -> None:
         """Compacts the log. Each step queues behind the writes that came meanwhile: deleting a large file is slow."""
 
         def step() -> None:
             if next(steps, None) is not None:
-                self._compact(steps)  # if ``step`` named itself, it would be a reference cycle
+                self._compact(steps, done)  # if ``step`` named itself, it would be a reference cycle
+            elif done is not None:
+                self.raft.writer.report(done.set)
 
         self.raft.writer.free(step)
+
+    # Reclaiming space
+
+    def _lacked_space(self) -> None:
+        """A write has failed. With a quota of the file system, that happens although much seems to be free."""
+        self._reclaim_wanted |= self.space.free_bytes is not None and not self.raft.writer.lacks_descriptors
+
+    def _should_reclaim(self, now: float) -> bool:
+        """A follower that receives an older snapshot may finish, unless the next snapshot needs the space."""
+        if self.raft.disk_full:
+            self._lacked_space()
+        space = self.space
+        if self.last_index <= self._reclaimed_index or not (self._reclaim_wanted or space.is_short):
+            return False
+        if now - self._unreadable_at < policy.RETRY_SECONDS or self._storage.snapshots.info(self.last_index) is None:
+            return False
+        oldest = self._retain()
+        return oldest is None or oldest >= self.last_index or self.raft.disk_full or space.is_critical
+
+    async def _reclaim(self) -> None:
+        """Deletes the older snapshots and the log that the newest one covers. They are its only substitute."""
+        snapshots, index, loop = self._storage.snapshots, self.last_index, asyncio.get_running_loop()
+        try:
+            await loop.run_in_executor(self._executor, snapshots.verify, index)
+        except (StorageError, RetryError) as error:
+            self._logger.error("failed to read snapshot", extra=pairs(index=index, error=error))
+            self._unreadable_at = self._clock.monotonic()
+        else:
+            await loop.run_in_executor(self._executor, snapshots.drop_older, index)
+            self._reclaimed_index, self._reclaim_wanted = index, False
+            self.raft.core.compact(index)
+            done = asyncio.Event()
+            self._compact(self._storage.compact_in_steps(index), done)
+            await done.wait()
+        finally:
+            self._taking = None
 
     # Sending
 
@@ -245,6 +312,7 @@ class Snapshotter:
 
     def _disk_full(self, meta: SnapshotMeta) -> None:
         self._logger.error("no space left on device: cannot store the leader's snapshot")
+        self._lacked_space()
         self._failed(meta)
 
     def _failed(self, meta: SnapshotMeta) -> None:
@@ -277,7 +345,7 @@ class Snapshotter:
             self._failed(meta)
             return
         self.installing = False
-        self.last_index, self.last_term = meta.index, meta.term
+        self.last_index, self.last_term, self.error = meta.index, meta.term, ""
         raft.core.snapshot_installed(meta)
         self._replace(machine)
         raft.times.snapshot_installs.add((self._clock.monotonic() - self._receiving_since) * 1000)
@@ -353,6 +421,7 @@ class Snapshotter:
         old = raft.machine.store
         self._log_bytes_then = raft.core.log.bytes_added
         raft.snapshot_restored(machine)
+        self._reclaim_wanted |= self.space.count_anew()
         old.watches.fire_all()
         self._tasks.start(self.dismantle(old))
 

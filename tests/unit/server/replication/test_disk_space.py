@@ -1,0 +1,249 @@
+"""A server on a small disk: deleting data gives room back, and reclaiming space loses nothing."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+import pytest
+
+from pyconsul.raft.messages import ChunkRequest, SnapshotChunk
+from pyconsul.server.replication import disk_space, snapshot_policy, snapshotter
+from pyconsul.server.replication.snapshot_policy import HOPELESS_RETRY_SECONDS, RETRY_SECONDS
+from pyconsul.state.fsm.commands import KVDeleteTree
+from pyconsul.storage import raft_storage
+from tests.unit.server.replication.kit import Replica, ReplicaSet, logged
+
+VALUE_BYTES, KEYS = 2000, 25
+STATE_BYTES = VALUE_BYTES * KEYS
+LARGE_DISK_BYTES = 1 << 40
+
+
+@pytest.fixture(autouse=True)
+def small_sizes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """KiB in place of MiB."""
+    for module, name in (
+        (disk_space, "SPARE_BYTES"), (disk_space, "MEASURE_BYTES"), (disk_space, "FLOOR_BYTES"),
+        (snapshot_policy, "LOG_BYTES"),
+        (snapshot_policy, "SHRUNK_BYTES"), (snapshot_policy, "GARBAGE_BYTES"), (raft_storage, "SMALL_SEGMENT_BYTES"),
+    ):  # fmt: skip
+        monkeypatch.setattr(module, name, getattr(module, name) >> 10)
+
+
+def restart_on(server: Replica, capacity: int | None) -> None:
+    server.files.capacity = capacity
+    server.restart()
+    server.cluster.tick(3)
+
+
+def alone_on(cluster: ReplicaSet, capacity: int | None) -> Replica:
+    [server] = cluster.start("a", trailing_logs=1000)
+    restart_on(server, capacity)
+    return server
+
+
+def used_bytes(server: Replica) -> int:
+    return sum(len(file.now) for file in server.files._names.values())
+
+
+def write_all_keys(server: Replica, byte: int = 0) -> list[Any]:
+    outcomes = []
+    for number in range(KEYS):
+        outcome = server.write(b"data/%d" % number, value=bytes([byte]) * VALUE_BYTES)
+        server.cluster.tick()
+        server.cluster.until(outcome.__len__)
+        outcomes += outcome
+    return outcomes
+
+
+def with_two_snapshots(cluster: ReplicaSet) -> Replica:
+    server = alone_on(cluster, LARGE_DISK_BYTES)
+    for byte in range(3):
+        write_all_keys(server, byte)
+    server.take_snapshot()
+    assert len(server.snapshot_files()) == 2, "a disk with room keeps both"
+    return server
+
+
+def test_a_failed_snapshot_is_reported_and_retried_without_any_write(cluster: ReplicaSet) -> None:
+    server = alone_on(cluster, None)
+    server.fail_disk(operation="create")
+    index = server.take_snapshot()
+    server.mend_disk()
+    cluster.wait(RETRY_SECONDS - 0.5)
+    assert "No space left on device" in server.snapshots.error and server.snapshot_files() == []
+    cluster.wait(1)
+    assert (server.snapshots.last_index, server.snapshots.error) == (index, "")
+
+
+def test_a_snapshot_that_cannot_fit_is_retried_rarely_and_soon_after_a_delete(
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
+) -> None:
+    server = with_two_snapshots(cluster)
+    server.files.capacity = used_bytes(server)
+    cluster.wait(3)
+    server.files.capacity = used_bytes(server) + STATE_BYTES // 2
+    cluster.wait(3)
+    server.write(b"k")
+    server.take_snapshot()
+    cluster.wait(HOPELESS_RETRY_SECONDS + 1)
+    assert len(logged(caplog, "failed to take snapshot")) == 2
+    assert server.propose(KVDeleteTree(b"data/")) == [True]
+    cluster.wait(RETRY_SECONDS)
+    assert server.snapshots.error == "" and used_bytes(server) < STATE_BYTES / 4
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_state_that_has_shrunk_leaves_the_disk_at_once(cluster: ReplicaSet, is_restarted: bool) -> None:
+    server = with_two_snapshots(cluster)
+    server.write(b"kept")
+    server.propose(KVDeleteTree(b"data/"))
+    if is_restarted:
+        server.restart()
+    cluster.tick(6)
+    assert len(server.snapshot_files()) == 1 and used_bytes(server) < STATE_BYTES / 2
+    server.restart()
+    assert server.value(b"kept") == b"v"
+
+
+def test_a_small_delete_causes_no_snapshot(cluster: ReplicaSet) -> None:
+    server = with_two_snapshots(cluster)
+    before = server.snapshot_files()
+    server.propose(KVDeleteTree(b"data/1"))
+    cluster.wait(3)
+    assert server.snapshot_files() == before
+
+
+@pytest.mark.parametrize("times", [2.5, 4])
+def test_overwrites_never_fill_a_disk_that_has_room_for_two_snapshots(cluster: ReplicaSet, times: float) -> None:
+    server = alone_on(cluster, int(times * STATE_BYTES))
+    assert all(write_all_keys(server, byte) == [True] * KEYS for byte in range(6))
+
+
+def test_a_tiny_state_outlasts_any_number_of_writes_on_a_nearly_full_disk(cluster: ReplicaSet) -> None:
+    server = alone_on(cluster, 20_000)
+    for number in range(300):
+        assert server.write(b"k", value=b"%100d" % number) == [True]
+        cluster.tick()
+
+
+def test_an_idle_server_on_a_short_disk_takes_no_snapshots(cluster: ReplicaSet) -> None:
+    server = alone_on(cluster, int(2.5 * STATE_BYTES))
+    write_all_keys(server)
+    cluster.wait(3)
+    operations = server.files.operations
+    cluster.wait(10)
+    assert server.files.operations == operations
+
+
+def test_a_server_that_starts_on_a_disk_full_of_its_own_files_becomes_writable(cluster: ReplicaSet) -> None:
+    server = with_two_snapshots(cluster)
+    restart_on(server, used_bytes(server))
+    cluster.wait(2)
+    assert write_all_keys(server, 9) == [True] * KEYS
+
+
+def test_writes_that_outpace_the_snapshots_wait_and_do_not_take_their_room(cluster: ReplicaSet) -> None:
+    server = alone_on(cluster, 3 * STATE_BYTES)
+    write_all_keys(server)
+    server.executor.hold()
+    index = server.take_snapshot()
+    outcomes = [server.write(b"data/0", value=bytes([byte]) * VALUE_BYTES) for byte in range(4 * KEYS)]
+    cluster.wait(1)
+    assert outcomes[-1] == [] and not server.raft.disk_full
+    server.executor.release()
+    cluster.wait(3)
+    assert server.snapshots.last_index > index and outcomes == [[True]] * 4 * KEYS
+
+
+def test_nothing_is_dropped_for_a_snapshot_that_does_not_read_back(
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
+) -> None:
+    server = with_two_snapshots(cluster)
+    _, size, path = server.storage.snapshots.newest()
+    server.files.damage(path, size // 2, b"damage")
+    before = server.snapshot_files(), server.storage.first_index
+    server.files.capacity = used_bytes(server) + 1000
+    cluster.wait(3)
+    assert logged(caplog, "failed to read snapshot")
+    assert (server.snapshot_files(), server.storage.first_index) == before
+    restart_on(server, None)
+    assert server.value(b"data/24") == b"\2" * VALUE_BYTES
+
+
+def test_a_snapshot_that_is_being_sent_stays_until_the_next_one_needs_its_room(cluster: ReplicaSet) -> None:
+    server = with_two_snapshots(cluster)
+    server.call(server.snapshots.send_chunk, ChunkRequest("b", server.core.term, server.snapshots.last_index, 0))
+    server.write(b"k")
+    server.take_snapshot()
+    for free, snapshots in ((2 * STATE_BYTES, 2), (STATE_BYTES, 1)):
+        server.files.capacity = used_bytes(server) + free
+        cluster.wait(3)
+        assert len(server.snapshot_files()) == snapshots
+
+
+def test_a_follower_makes_room_for_the_leaders_snapshot(cluster: ReplicaSet) -> None:
+    leader, _, follower = cluster.start()
+    restart_on(follower, LARGE_DISK_BYTES)
+    for byte in range(3):
+        write_all_keys(leader, byte)
+    cluster.leave_behind(leader, follower)
+    follower.files.capacity = used_bytes(follower)
+    cluster.heal()
+    cluster.until(lambda: follower.value(b"missed"))
+    cluster.wait(3)
+    assert len(follower.snapshot_files()) == 1
+    follower.restart()
+    assert follower.value(b"missed") == b"v"
+
+
+def test_the_file_of_an_abandoned_transfer_is_removed_from_a_short_disk(
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", 100)
+    leader, _, follower = cluster.start()
+    restart_on(follower, 20_000)
+    cluster.leave_behind(leader, follower)
+    cluster.held.clear()
+    cluster.hold(lambda message: type(message) is SnapshotChunk and message.offset > 0)
+    cluster.until(follower.snapshot_files)
+    follower.call(follower.core.snapshot_failed, follower.core.incoming.meta)
+    cluster.isolate(follower)
+    cluster.tick(2)
+    assert follower.snapshot_files() == []
+
+
+@pytest.mark.parametrize("keeps", [(False,), pytest.param((True, False, True), marks=pytest.mark.slow)])
+def test_no_acknowledged_write_is_lost_at_any_crash_point(cluster: ReplicaSet, keeps: tuple[bool, ...]) -> None:
+    """Before each file operation, a copy of the disk loses all or a part of what was not synced."""
+    server = with_two_snapshots(cluster)
+    acknowledged: list[bytes] = []
+    copies: list[tuple[Any, list[bytes]]] = []
+
+    def copy(name: str, after: bool) -> None:
+        if not after:
+            copies.append((server.files.copy(), acknowledged.copy()))
+
+    def write(key: bytes) -> None:
+        assert server.write(key, value=b"x" * 600) == [True]
+        acknowledged.append(key)
+        cluster.tick(2)
+
+    server.files.on_operation = copy
+    server.files.capacity = used_bytes(server) + STATE_BYTES // 2
+    cluster.wait(3)
+    write(b"before")
+    server.propose(KVDeleteTree(b"data/1"), KVDeleteTree(b"data/2"))
+    for key in (b"a", b"b", b"c"):
+        write(key)
+    assert used_bytes(server) < STATE_BYTES and len(server.snapshot_files()) == 1
+    for files, keys in copies:
+        files.on_operation = lambda name, after: None
+        files.crash(itertools.cycle(keeps).__next__)
+        server.process.kill()
+        server.files = files
+        server.restart()
+        cluster.until(lambda: server.raft.leads_and_caught_up)
+        assert all(map(server.value, keys)) and server.value(b"data/9") == b"\2" * VALUE_BYTES
+        cluster.tick(4)
+        assert server.write(b"later") == [True]
