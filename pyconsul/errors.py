@@ -19,7 +19,7 @@ PyconsulError
 │   ├── OverloadedError
 │   ├── NotYetError        a server is too old for it
 │   └── RpcError           the leader could not be reached or went away
-├── ApplyError             a command was replicated and rejected by the state machine
+├── ApplyError             a command was rejected by the state machine, or by the quota
 ├── StorageError           the disk
 │   ├── CorruptionError
 │   ├── DiskFullError
@@ -192,7 +192,7 @@ class RpcError(RetryError):
 
 
 class ApplyError(PyconsulError):
-    """The state machine rejected a command. The text is Consul's, without the prefixes of the HTTP layer."""
+    """The state machine or the quota rejected a command. The text lacks the prefixes of the HTTP layer."""
 
 
 class StorageError(PyconsulError):

@@ -74,6 +74,7 @@ class Consensus:
         self.health = health
         self.pool = pool
         self.format_gate = FormatGate(raft, pool)
+        self.check_quota: Callable[[Command[Any]], PyconsulError | None] = lambda command: None
         self._expiry = expiry
         self.held_requests = HeldRequests(clock, random, hold_seconds, lambda: bool(raft.core.leader_id))
         self._clock = clock
@@ -273,19 +274,21 @@ class Consensus:
         ``done`` gets NotLeaderError, at once, if this server may not propose the command now. A command that cannot
         succeed gets its result without being replicated.
         """
-        is_plain = type(command) in self.format_gate.plain
-        if is_plain and not command.refusable and self.raft.core.role is LEADER:
+        if self.raft.core.role is not LEADER:
+            done(NotLeaderError())
+            return
+        no_room = self.check_quota(command)
+        if no_room is None and type(command) in self.format_gate.plain and not command.refusable:
             self.raft.propose(command, data, done)
             return
-        # What earlier leaders committed has to be applied before this one knows lock-delays and the log's format.
+        # What earlier leaders committed has to be applied before this one knows the state and the log's format.
         if not self.raft.leads_and_caught_up:
             done(NotLeaderError())
             return
-        if command.refusable:
-            refused = command.refusal(self._expiry.is_delayed)
-            if refused is not None:
-                self._loop.call_soon(done, refused)
-                return
+        refused = no_room or (command.refusal(self._expiry.is_delayed) if command.refusable else None)
+        if refused is not None:
+            self._loop.call_soon(done, refused)
+            return
         self.format_gate.propose(command, data, done)
 
     async def _call(self, address: str, method: Method[A, T], argument: A) -> T:

@@ -17,6 +17,7 @@ import msgspec
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError, StorageError
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary
+from pyconsul.model.capacity import Capacity
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import RaftRole
 from pyconsul.server import leaving
@@ -35,6 +36,7 @@ from pyconsul.server.leadership.timeline_duties import finish_recovery
 from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
 from pyconsul.server.peer_health import PeerHealth
+from pyconsul.server.quota import Quota
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.failures import describe
 from pyconsul.server.replication.history_pager import HistoryPager
@@ -101,6 +103,7 @@ class ConsensusServer:
         self._local_ca: CertificateAuthority
         self._expiry: Expiry
         self._peer_health: PeerHealth
+        self._quota: Quota
         self._sick_leader: SickLeader
         self._kept_own_data = False
         self._paused_ttls: tuple[int, dict[str, float]] = 0, {}
@@ -145,6 +148,10 @@ class ConsensusServer:
             raft, self.health, peers, lambda: self._expiry.restarted_until, config.data_dir, clock, self._tasks,
             self._raft_logger,
         )  # fmt: skip
+        self._quota = Quota(
+            config, raft, self.snapshots.space, pool, consensus.format_gate.format_of, self._tasks, logger
+        )
+        consensus.check_quota = self._quota.check
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (
             CertificateAuthority(*ca_arguments)
@@ -173,7 +180,7 @@ class ConsensusServer:
         raft.on_applied = self._applied
         raft.on_tick = self._raft_ticked
         handlers = ConsensusHandlers(consensus, self._expiry)
-        for part in (handlers, self.operators, self.verifier, self.ca, peers):
+        for part in (handlers, self.operators, self.verifier, self.ca, peers, self._quota):
             part.register(self.connections.rpc)
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
@@ -214,6 +221,7 @@ class ConsensusServer:
         core = self.raft.core
         core.config = msgspec.structs.replace(core.config, trailing_entries=config.raft.trailing_logs)
         self.snapshots.timing = config.raft
+        self._quota.quota_bytes = config.limits.quota_bytes
         self.verifier.settings = config.raft_verification
         self.connections.listener.clients.maximum = config.limits.rpc_max_conns_per_client
 
@@ -269,6 +277,7 @@ class ConsensusServer:
     def _raft_ticked(self) -> None:
         self.health.tick()
         self._sick_leader.tick()
+        self._quota.tick()
 
     def _role_changed(self, soft: SoftState) -> None:
         core = self.raft.core
@@ -332,7 +341,7 @@ class ConsensusServer:
             await asyncio.sleep(CHECK_SECONDS)
             self._expiry.tick()
             withheld_votes.check()
-            history.tick()
+            history.tick(has_room=not self.snapshots.space.is_critical)
             self.verifier.tick()
             self._warn_of_own_data()
 
@@ -351,6 +360,12 @@ class ConsensusServer:
             self._raft_logger.error(what, extra=pairs(error=describe(error)))
         finally:
             self._on_fatal(error)
+
+    def capacity(self) -> Capacity:
+        """The size of the state, and the room for it. Only the leader's ``refusal`` considers the other disks."""
+        space, quota = self.snapshots.space, self._quota
+        sizes = self.raft.machine.store.size, max(0, quota.quota_bytes), space.free_bytes, space.needed_bytes
+        return Capacity(*sizes, quota.refusal(), self.snapshots.error)
 
     def autopilot_summary(self) -> AutopilotSummary | None:
         """The health of the cluster, as far as this server knows it."""

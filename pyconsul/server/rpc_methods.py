@@ -20,10 +20,11 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5, FORMAT_6
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary, PlainAutopilotState
 from pyconsul.model.ca import Certificate
+from pyconsul.model.capacity import DiskLimit
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.server_health import HealthReport
 from pyconsul.model.session import Session
@@ -77,6 +78,9 @@ REPLICATION_STATUS = Method[None, ReplicationStatus | None]("operator.replicatio
 
 HAS_DISK_SPACE = Method[None, bool]("status.has-room", FORMAT_1)
 """Result: whether the server has free disk space."""
+
+DISK_LIMIT = Method[None, DiskLimit | None]("status.disk-limit", FORMAT_6)
+"""Result: None if the server's file system does not tell its space."""
 
 SERVER_HEALTH = Method[None, HealthReport]("status.health", FORMAT_5)
 """Client agents call it."""

@@ -1,0 +1,31 @@
+"""How large a server's state is, and whether it may grow."""
+
+from __future__ import annotations
+
+import msgspec
+
+
+class Capacity(msgspec.Struct, frozen=True):
+    """``state_bytes``: the keys and tables, which ``quota_bytes`` limits unless it is 0.
+
+    ``free_bytes``: of the data disk; None if its file system does not tell. ``needed_bytes``: how many of them the next
+    snapshot needs, with a margin. ``refusal``: the error for a write that would add data; empty if it would pass.
+    ``snapshot_error``: why the last snapshot failed; empty if it did not.
+    """
+
+    state_bytes: int
+    quota_bytes: int
+    free_bytes: int | None
+    needed_bytes: int
+    refusal: str
+    snapshot_error: str
+
+
+class DiskLimit(msgspec.Struct, array_like=True, frozen=True):
+    """``state_bytes``: the largest state for which a server's disk has room.
+
+    ``is_dedicated``: other files take little of that disk, so it is the state that fills it.
+    """
+
+    state_bytes: int
+    is_dedicated: bool

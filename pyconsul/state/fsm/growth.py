@@ -1,0 +1,73 @@
+"""Which commands a leader refuses when the state must not grow (server/quota.py). Never used in ``apply``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from pyconsul.acl.resolver import ANONYMOUS_SECRET
+from pyconsul.model.acl import Token
+from pyconsul.model.catalog import CONSUL_SERVICE, Service
+from pyconsul.state.fsm import commands as c
+from pyconsul.state.kv import ENTRY_BYTES, KVTable, entry_size
+from pyconsul.state.store import Store
+
+LOCK_VALUE_BYTES = 16 << 10
+"""A lock with a larger value counts like any other key."""
+SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
+"""Consul's clients set them on the key that lists a semaphore's holders."""
+
+_KEY_VERBS: dict[type, str] = {c.KVSet: "set", c.KVCas: "cas", c.KVLock: "lock", c.KVUnlock: "unlock"}
+
+
+def grows(command: c.Command[Any], store: Store, replicates_tokens: bool) -> bool:
+    """Whether it adds bytes of keys, an instance or a token. ``replicates_tokens``: global ones are the primary's."""
+    if isinstance(command, c.AclSet):
+        token = command.record
+        if not isinstance(token, Token) or token.secret == ANONYMOUS_SECRET or token.secret in store.acl.tokens:
+            return False
+        return token.local or not replicates_tokens
+    if isinstance(command, c.Register):
+        return command.service is not None and _is_new(command.node.node, command.service, store)
+    ops = _operations(command)
+    services = [op.service for op in ops if isinstance(op, c.ServiceOp) and op.verb in ("set", "cas")]
+    if any(_is_new(service.node, service, store) for service in services):
+        return True
+    return _keys_grow([op for op in ops if isinstance(op, c.KVOp)], store.kv)
+
+
+def writes_keys_or_sessions(command: c.Command[Any]) -> bool:
+    """Whether it creates a session, or writes a key other than by deleting or unlocking it."""
+    is_write = (isinstance(op, c.KVOp) and op.verb in ("set", "cas", "lock") for op in _operations(command))
+    return isinstance(command, c.SessionCreate) or any(is_write)
+
+
+def _operations(command: c.Command[Any]) -> Sequence[c.TxnOp]:
+    if isinstance(command, c.KVSet | c.KVCas | c.KVLock | c.KVUnlock):
+        return [c.KVOp(_KEY_VERBS[type(command)], command.key, command.value, command.flags)]
+    return command.ops if isinstance(command, c.Txn) else ()
+
+
+def _is_new(node: str, service: Service, store: Store) -> bool:
+    """The leader registers the servers themselves."""
+    return service.id != CONSUL_SERVICE and store.catalog.service(node, service.id) is None
+
+
+def _keys_grow(ops: list[c.KVOp], kv: KVTable) -> bool:
+    """By the net effect of all operations."""
+    sizes: dict[bytes, int] = {}
+    for op in ops:
+        is_lock = op.verb in ("lock", "unlock") or op.flags == SEMAPHORE_FLAGS
+        if op.verb in ("delete", "delete-cas"):
+            sizes[op.key] = 0
+        elif op.verb in _KEY_VERBS.values():
+            is_free = is_lock and len(op.value) <= LOCK_VALUE_BYTES
+            sizes[op.key] = entry_size(kv.get(op.key)) if is_free else ENTRY_BYTES + len(op.key) + len(op.value)
+    growth = sum(size - entry_size(kv.get(key)) for key, size in sizes.items())
+    for entry in (entry for op in ops if op.verb == "delete-tree" for entry in kv.under(op.key)):
+        if growth <= 0:
+            break
+        if entry.key not in sizes:
+            sizes[entry.key] = 0
+            growth -= entry_size(entry)
+    return growth > 0

@@ -1,0 +1,140 @@
+"""The leader refuses growth beyond the quota, and beyond what the servers' disks can take."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from pyconsul.config.sections import Limits
+from pyconsul.config.setting import default
+from pyconsul.errors import ApplyError
+from pyconsul.formats import FORMAT_5
+from pyconsul.model.session import Session
+from pyconsul.server import quota
+from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.state.fsm.commands import KVDelete, KVLock, KVSet, RestorePiece, SessionCreate
+from pyconsul.state.fsm.state_stream import encode_rows
+from pyconsul.state.store import KEYS
+from pyconsul.storage.files import Files, Space
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
+STATE_BYTES = 100_000
+SHARED = Space(STATE_BYTES, 1 << 40)
+DEDICATED = Space(STATE_BYTES, 2 * STATE_BYTES)
+SetDisks = Callable[[list[ConsensusServer], Space], "asyncio.Future[None]"]
+
+
+@pytest.fixture
+def set_disks(monkeypatch: pytest.MonkeyPatch) -> SetDisks:
+    """Sets what the disks of these servers report, and waits until the leader can know it."""
+    spaces: dict[Path, Space] = {}
+    monkeypatch.setattr(Files, "space", lambda _, path: spaces.get(path.parent, Space(1 << 39, 1 << 40)))
+    monkeypatch.setattr(quota, "SMALL_BYTES", STATE_BYTES // 2)
+
+    def set_(servers: list[ConsensusServer], space: Space) -> asyncio.Future[None]:
+        spaces.update((server.config.data_dir, space) for server in servers)
+        return asyncio.ensure_future(asyncio.sleep(4))
+
+    return set_
+
+
+async def filled(cluster: Cluster) -> tuple[ConsensusServer, list[ConsensusServer]]:
+    leader = await cluster.start_voters()
+    await leader.consensus.write(KVSet(b"large", b"x" * STATE_BYTES))
+    return leader, [server for server in cluster.running if server is not leader]
+
+
+async def test_the_quota_refuses_growth_before_the_log_until_data_is_deleted(cluster: Cluster) -> None:
+    cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
+    leader, (follower, _) = await filled(cluster)
+    for server in (leader, follower):
+        with pytest.raises(ApplyError, match=r"limits\.quota_bytes"):
+            await server.consensus.write(KVSet(b"refused", b""))
+    assert not any(b"refused" in bytes(entry.data) for entry in leader.raft.core.log.entries)
+    assert leader.capacity().refusal == quota.OVER_QUOTA and leader.capacity().state_bytes > STATE_BYTES
+    await until(lambda: leader.consensus.store.catalog.node("n0"), "a node")
+    session = await follower.consensus.write(SessionCreate(Session("s", "", "n0", 0, "release", "", None, None, [])))
+    assert await follower.consensus.write(KVLock(b"lock", b"holder", 0, session))
+    assert await follower.consensus.write(KVSet(b"large", b"y" * STATE_BYTES))
+    await follower.consensus.write(KVDelete(b"large"))
+    assert await follower.consensus.write(KVSet(b"new", b""))
+
+
+async def test_a_reload_sets_and_lifts_the_quota(cluster: Cluster) -> None:
+    leader, _ = await filled(cluster)
+    for quota_bytes, refusal in ((1, quota.OVER_QUOTA), (0, "")):
+        leader.configure(msgspec.structs.replace(leader.config, limits=default(Limits, quota_bytes=quota_bytes)))
+        assert leader.capacity().refusal == refusal
+
+
+@pytest.mark.parametrize(
+    ("numbers", "space", "is_refused"),
+    [
+        ((0,), SHARED, False),
+        ((1,), SHARED, False),
+        ((1, 2), SHARED, True),
+        ((0,), DEDICATED, True),
+        ((1,), DEDICATED, True),
+    ],
+)
+async def test_growth_needs_room_at_a_majority_and_on_each_dedicated_disk(
+    cluster: Cluster, set_disks: SetDisks, numbers: tuple[int, ...], space: Space, is_refused: bool
+) -> None:
+    leader, followers = await filled(cluster)
+    await set_disks([[leader, *followers][number] for number in numbers], space)
+    [outcome] = await asyncio.gather(leader.consensus.write(KVSet(b"new", b"")), return_exceptions=True)
+    assert str(outcome) == (quota.DISK_SHORT if is_refused else "True")
+    assert await leader.consensus.write(KVSet(b"large", b"y"))
+
+
+async def test_a_server_that_is_down_neither_refuses_growth_nor_counts_as_room(
+    cluster: Cluster, set_disks: SetDisks
+) -> None:
+    leader, (first, second) = await filled(cluster)
+    await set_disks([first], DEDICATED)
+    await cluster.stop(cluster.servers.index(first))
+    await until(lambda: not leader.capacity().refusal, "the server is out of contact")
+    await set_disks([second], SHARED)
+    assert leader.capacity().refusal == quota.DISK_SHORT
+
+
+async def test_servers_of_an_older_release_are_not_asked(cluster: Cluster, set_disks: SetDisks) -> None:
+    cluster.tags = {number: {"format": str(FORMAT_5)} for number in range(3)}
+    leader, followers = await filled(cluster)
+    await set_disks(followers, DEDICATED)
+    assert await leader.consensus.write(KVSet(b"new", b""))
+
+
+async def test_a_small_state_is_not_limited_by_a_nearly_full_disk(cluster: Cluster, set_disks: SetDisks) -> None:
+    leader = await cluster.start_voters()
+    await set_disks(cluster.running, Space(0, 1 << 40))
+    assert await leader.consensus.write(KVSet(b"new", b""))
+
+
+async def test_the_last_room_of_a_dedicated_disk_is_kept_for_deletes(cluster: Cluster, set_disks: SetDisks) -> None:
+    leader, _ = await filled(cluster)
+    await set_disks([leader], Space(STATE_BYTES // 2, 2 * STATE_BYTES))
+    for command in (
+        KVSet(b"large", b"y" * STATE_BYTES),
+        SessionCreate(Session("s", "", "n0", 0, "release", "", None, None, [])),
+    ):
+        with pytest.raises(ApplyError, match="cannot take another snapshot"):
+            await leader.consensus.write(command)
+    assert await leader.consensus.write(KVDelete(b"large"))
+
+
+async def test_a_restore_passes_the_quota_but_may_not_fill_the_disk(cluster: Cluster, set_disks: SetDisks) -> None:
+    cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
+    leader, _ = await filled(cluster)
+    [rows] = encode_rows([leader.consensus.store.kv.get(b"large")])
+    assert await leader.consensus.write(RestorePiece("id", 0, KEYS, rows))
+    await set_disks([leader], SHARED)
+    with pytest.raises(ApplyError, match="this restore would fill"):
+        await leader.consensus.write(RestorePiece("id", 1, KEYS, rows))
