@@ -31,10 +31,8 @@ from pyconsul.system.tasks import Tasks
 
 SMALL_BYTES = 2 << 20
 """No disk limits a smaller state: deleting it would not help."""
-DEDICATED_SHARE = 0.25
-"""A disk counts as dedicated if it has room for a state of this share of its size. An empty one has it for 0.44."""
-LAST_SHARE = 0.75
-"""The share of a snapshot's size that a dedicated disk keeps free for deletes, and for the snapshot after them."""
+DEDICATED_SHARE = 0.5
+"""A disk counts as dedicated if the state and the free space are this share of it."""
 POLL_SECONDS = 1.0
 
 NO_ROOM = "the cluster has no room for more data: "
@@ -42,7 +40,7 @@ OVER_QUOTA = NO_ROOM + "its state has reached limits.quota_bytes. Delete keys, i
 DISK_SHORT = (
     NO_ROOM + "a server needs the rest of its disk for a snapshot. Delete keys, instances or tokens, or free disk space"
 )
-DISK_EXHAUSTED = NO_ROOM + "the leader's disk cannot take another snapshot. Delete keys or sessions, or free disk space"
+DISK_EXHAUSTED = NO_ROOM + "a server's disk cannot take another snapshot. Delete keys or sessions, or free disk space"
 RESTORE_TOO_LARGE = NO_ROOM + "this restore would fill the leader's disk. Delete keys first, or free disk space"
 
 
@@ -101,8 +99,7 @@ class Quota:
             return RESTORE_TOO_LARGE if size >= SMALL_BYTES and space.lacks(size) else ""
         if not (refusal := self.refusal()):
             return ""
-        own = self._own_limit()
-        if own and own.is_dedicated and store.size >= SMALL_BYTES and space.lacks(LAST_SHARE * space.snapshot_bytes):
+        if any(each and each.is_exhausted and each.is_dedicated for each in self._disk_limits()):
             refusal = DISK_EXHAUSTED
             if writes_keys_or_sessions(command):
                 return refusal
@@ -113,12 +110,17 @@ class Quota:
         space = self._space
         if (free := space.free_bytes) is None:
             return None
-        limit = self._raft.machine.store.size + int((free - space.needed_bytes) / (1 + MARGIN))
-        return DiskLimit(max(SMALL_BYTES, limit), limit >= DEDICATED_SHARE * space.total_bytes)
+        size = self._raft.machine.store.size
+        limit = size + int((free - space.needed_bytes) / (1 + MARGIN))
+        is_dedicated = size + free >= DEDICATED_SHARE * space.total_bytes
+        return DiskLimit(max(SMALL_BYTES, limit), is_dedicated, size >= SMALL_BYTES and space.is_exhausted)
+
+    def _disk_limits(self) -> list[DiskLimit | None]:
+        return [self._own_limit(), *(self._reports.get(each.id) for each in self._other_voters())]
 
     def _limit(self) -> tuple[float, str]:
         """The largest state, and the error beyond it. A majority must have room, and so must each dedicated disk."""
-        reports = [self._own_limit(), *(self._reports.get(each.id) for each in self._other_voters())]
+        reports = self._disk_limits()
         limits = sorted((each.state_bytes if each else math.inf for each in reports), reverse=True)
         quorum = limits[: majority(max(1, len(self._raft.core.voters)))]
         limit = min(quorum + [each.state_bytes for each in reports if each and each.is_dedicated])

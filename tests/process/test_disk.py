@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -12,12 +14,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, raft_stats, wait_for, wait_for_log
+from tests.kit.processes import AgentProcess, Cluster, call_api, command_output, raft_stats, wait_for, wait_for_log
 
 pytestmark = pytest.mark.storage
 
 FAULTY = (sys.executable, str(Path(__file__).with_name("faulty_agent.py")))
 SMALL_MIB = 24
+LEAKED_BYTES = 50_000
 SLOW_SECONDS = 6.0
 FULL = b"no space left on device"
 
@@ -149,9 +152,67 @@ class TestFullDisk:
             cluster.assert_no_tracebacks()
 
 
-def refused(agent: AgentProcess, key: str) -> bytes | None:
+class TestLeak:
+    @pytest.mark.slow
+    def test_the_runbook_brings_back_a_cluster_whose_disks_a_leak_has_filled(self, tmp_path: Path) -> None:
+        """The steps of docs/reference/recovery.md, "The cluster has no room"."""
+        with Cluster(tmp_path, size=3, extra=["-hcl", "performance { raft_multiplier = 2 }"]) as cluster:
+            for agent in cluster.agents:
+                mount(agent.data_dir, f"size={SMALL_MIB}m")
+            try:
+                cluster.start()
+                self.drill(cluster)
+            finally:
+                for agent in cluster.agents:
+                    agent.close()
+                    unmount(agent.data_dir)
+            cluster.assert_no_tracebacks()
+
+    def drill(self, cluster: Cluster) -> None:
+        agent = cluster.followers()[0]
+        agent.kv_put("kept", b"1")
+        call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}})
+        wait_for("web is in the catalog", lambda: call_api(agent, "GET", "/v1/health/service/web"))
+        written = leak(agent, "leak")
+        assert written * LEAKED_BYTES > SMALL_MIB * 2**20 / 4
+
+        call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "new"})
+        call_api(agent, "PUT", "/v1/agent/check/pass/service:web")
+        wait_for("a check changes", lambda: call_api(agent, "GET", "/v1/health/service/web?passing"))
+        session = call_api(agent, "PUT", "/v1/session/create")["ID"]
+        assert call_api(agent, "PUT", f"/v1/kv/lock?acquire={session}", b"holder")
+        for _ in range(2 * written):
+            wait_for("an overwrite", lambda: not refused(agent, "leak/0", os.urandom(LEAKED_BYTES)))
+
+        command_output(agent, "snapshot", "save", "-stale", str(cluster.agents[0].folder / "before.snap"))
+        assert "leak/" in command_output(agent, "snapshot", "inspect", "-kvdetails", str(agent.folder / "before.snap"))
+        command_output(agent, "kv", "delete", "-recurse", "-forget", "leak/")
+        for each in cluster.agents:
+            wait_for("the disk has room", lambda: shutil.disk_usage(each.data_dir).used < 4 << 20)  # noqa: B023
+            each.kill9()
+        for each in cluster.agents:
+            each.start(wait=False)
+        wait_for("the cluster is back", lambda: agent.running and sees_key(agent, "kept"))
+        assert leak(agent, "next") > written / 2
+
+
+def leak(agent: AgentProcess, prefix: str) -> int:
+    """Writes new keys until the cluster refuses them. Returns how many it has taken."""
+    for number in itertools.count():
+        if text := refused(agent, f"{prefix}/{number}", os.urandom(LEAKED_BYTES)):
+            assert b"the cluster has no room for more data" in text
+            break
+    return number
+
+
+def sees_key(agent: AgentProcess, key: str) -> bool:
+    agent.wait_until_serving()
+    return agent.request("GET", f"/v1/kv/{key}").status == 200
+
+
+def refused(agent: AgentProcess, key: str, value: bytes = b"x" * 100_000) -> bytes | None:
     """The text when a write was refused, None when it was made."""
-    answer = agent.request("PUT", f"/v1/kv/{key}", b"x" * 100_000)
+    answer = agent.request("PUT", f"/v1/kv/{key}", value)
     return None if answer.status == 200 else answer.body
 
 

@@ -10,14 +10,17 @@ from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.storage.files import Space
 from pyconsul.storage.raft_storage import RaftStorage
 
-MARGIN = 1.25
-"""The free space that is needed, as a multiple of the next snapshot. The rest is for writes that still pass."""
+MARGIN, MARGIN_BYTES = 1.25, 6 << 20
+"""The free space that is needed: a multiple of the next snapshot, and bytes for the segments that it cannot free."""
 
 SPARE_BYTES = 32 << 20
 """Space is short with less than this and twice the needed bytes."""
 
 FLOOR, FLOOR_BYTES = 1.1, 2 << 20
 """The log waits for a snapshot rather than leave less than this multiple of it, and these bytes."""
+
+LAST_SHARE = 0.75
+"""The share of the state's size that is kept free for deletes, and for the snapshot after them."""
 
 MEASURE_SECONDS, MEASURE_BYTES = 2.0, 1 << 20
 """The disk is measured after this time, or this much log. In between, the log's growth is subtracted."""
@@ -46,7 +49,7 @@ class DiskSpace:
 
     @property
     def needed_bytes(self) -> int:
-        return int(MARGIN * self.snapshot_bytes)
+        return int(MARGIN * self.snapshot_bytes) + MARGIN_BYTES
 
     def lacks(self, size: float) -> bool:
         """Whether less than this is known to be free."""
@@ -60,6 +63,12 @@ class DiskSpace:
     @property
     def is_critical(self) -> bool:
         return self.lacks(self.needed_bytes)
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether the rest must be kept for deletes, and is not just taken for a moment by two snapshots."""
+        is_passing = self._is_freeing or self._raft.core.incoming is not None
+        return not is_passing and self.lacks(LAST_SHARE * self._raft.machine.store.size)
 
     @property
     def snapshot_fits(self) -> bool:

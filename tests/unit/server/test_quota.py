@@ -118,9 +118,12 @@ async def test_a_small_state_is_not_limited_by_a_nearly_full_disk(cluster: Clust
     assert await leader.consensus.write(KVSet(b"new", b""))
 
 
-async def test_the_last_room_of_a_dedicated_disk_is_kept_for_deletes(cluster: Cluster, set_disks: SetDisks) -> None:
-    leader, _ = await filled(cluster)
-    await set_disks([leader], Space(STATE_BYTES // 2, 2 * STATE_BYTES))
+@pytest.mark.parametrize("leads", [False, True])
+async def test_the_last_room_of_a_dedicated_disk_is_kept_for_deletes(
+    cluster: Cluster, set_disks: SetDisks, leads: bool
+) -> None:
+    leader, (follower, _) = await filled(cluster)
+    await set_disks([leader if leads else follower], Space(STATE_BYTES // 2, 2 * STATE_BYTES))
     for command in (
         KVSet(b"large", b"y" * STATE_BYTES),
         SessionCreate(Session("s", "", "n0", 0, "release", "", None, None, [])),

@@ -24,6 +24,7 @@ def small_sizes(monkeypatch: pytest.MonkeyPatch) -> None:
     """KiB in place of MiB."""
     for module, name in (
         (disk_space, "SPARE_BYTES"), (disk_space, "MEASURE_BYTES"), (disk_space, "FLOOR_BYTES"),
+        (disk_space, "MARGIN_BYTES"),
         (snapshot_policy, "LOG_BYTES"),
         (snapshot_policy, "SHRUNK_BYTES"), (snapshot_policy, "GARBAGE_BYTES"), (raft_storage, "SMALL_SEGMENT_BYTES"),
     ):  # fmt: skip
