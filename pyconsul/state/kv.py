@@ -164,7 +164,7 @@ class KVTable:
         if self._journal.record:
             self._journal.add(self._undo, key, old)
         self._rows.remove(key)
-        self.size -= entry_size(old)
+        self.size -= ENTRY_BYTES + len(key) + len(old.value)
         if self._history.on:
             self._history.notes.append((old, None))
         if old.session:
@@ -229,10 +229,9 @@ class KVTable:
         if held and self._journal.record:  # also keys that a recursive delete has just removed, and that may come back
             self._journal.add(self._undo_held, session_id.lower(), held)
         for key in names:
-            old = self._rows.get(key)
             if delete:
                 self.delete(index, key)
-            elif old is not None:
+            elif (old := self._rows.get(key)) is not None:
                 self._replace(old, KVEntry(key, old.value, old.flags, old.create_index, index, old.lock_index))
         return names
 

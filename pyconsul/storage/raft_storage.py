@@ -140,7 +140,7 @@ class RaftStorage:
 
     def use_small_segments(self, small: bool) -> None:
         """For a disk that is short of space: compaction cannot delete the segment in use."""
-        self._wal.rotation_bytes = min(self._wal.segment_bytes, SMALL_SEGMENT_BYTES if small else MAX_SEGMENT_BYTES)
+        self._wal.rotation_bytes = SMALL_SEGMENT_BYTES if small else MAX_SEGMENT_BYTES
 
     def discard_log(self, term: int = 0) -> None:
         """Discards the whole log in favour of the newest snapshot, so that no old entry is replicated any more.

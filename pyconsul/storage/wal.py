@@ -51,7 +51,8 @@ class Wal:
         """
         invariant(HEADER_BYTES < segment_bytes <= MAX_SEGMENT_BYTES, "segments are at most 512 MiB", size=segment_bytes)
         self.root = root
-        self.segment_bytes = self.rotation_bytes = segment_bytes
+        self.segment_bytes = segment_bytes
+        self.rotation_bytes = MAX_SEGMENT_BYTES  # lower to rotate before ``segment_bytes``
         self.written_bytes = 0
         self.hard_state = found.hard_state
         self.segments = found.segments
@@ -123,7 +124,7 @@ class Wal:
             last = entries[-1].index if entries else self.terms.last_index
             invariant(hard_state.term >= self.hard_state.term, "the term does not go back", term=hard_state.term)
             invariant(hard_state.commit <= last, "what is committed is stored", commit=hard_state.commit, last=last)
-        if self._end >= self.rotation_bytes:
+        if self._end >= min(self.segment_bytes, self.rotation_bytes):
             self._new_segment()
         self._write(hard_state, entries, 0)
         if hard_state is not None:
