@@ -18,7 +18,7 @@ from pyconsul.net.rpc import RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.raft.quorum import majority
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.replication.disk_space import MARGIN, DiskSpace
+from pyconsul.server.replication.disk_space import FLOOR, FLOOR_BYTES, MARGIN, DiskSpace
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import DISK_LIMIT, RpcPool
 from pyconsul.server.rpc_replies import send_reply
@@ -96,7 +96,8 @@ class Quota:
         config, space, store = self._config, self._space, self._raft.machine.store
         if isinstance(command, RestorePiece):  # whether it ends or is aborted, a snapshot must compact its log
             size = max(store.size, store.restoring.store.size if store.restoring else 0)
-            return RESTORE_TOO_LARGE if size >= SMALL_BYTES and space.lacks(size) else ""
+            needed = FLOOR * size + FLOOR_BYTES + self._raft.core.uncommitted.size
+            return RESTORE_TOO_LARGE if size >= SMALL_BYTES and space.lacks(needed) else ""
         if not (refusal := self.refusal()):
             return ""
         if any(each and each.is_exhausted and each.is_dedicated for each in self._disk_limits()):

@@ -94,8 +94,8 @@ class DiskSpace:
             self._estimated, self.snapshot_bytes = version, store.snapshot_size()
             self._peak_bytes = max(self._peak_bytes, self.snapshot_bytes)
 
-    def tick(self, now: float, is_freeing: bool) -> None:
-        """``is_freeing``: a snapshot is being written, or what it replaces is being deleted."""
+    def tick(self, now: float, is_freeing: bool, is_reclaiming: bool) -> None:
+        """``is_freeing``: a snapshot is being written, or with ``is_reclaiming``, what it replaces is deleted."""
         if self._is_freeing and not is_freeing:
             self._measured_at = -math.inf
         self._is_freeing, written = is_freeing, self._storage.written_bytes
@@ -104,19 +104,19 @@ class DiskSpace:
             self._measured_at, self._written_then = now, written
             if self._free_and_written is not None:
                 self._is_measuring = True
-                self._raft.writer.free(self._measure)
-        self._raft.writer.pause_at = self._log_limit()
+                self._raft.writer.free(self.measure)
+        self._raft.writer.pause_at = self._log_limit(is_freeing and (is_reclaiming or self.snapshot_fits))
 
-    def _log_limit(self) -> int | None:
+    def _log_limit(self, waiting_helps: bool) -> int | None:
         """If waiting would free nothing, the log goes on, but only by so much per tick that a snapshot can begin."""
         if self._free_and_written is None or not self.is_short:
             return None
         floor = self._free_and_written - int(FLOOR * self.snapshot_bytes) - FLOOR_BYTES
-        if self._is_freeing and self.snapshot_fits:
+        if waiting_helps:
             return floor
         return max(floor, self._storage.written_bytes + policy.least_garbage(self.snapshot_bytes))
 
-    def _measure(self) -> None:
+    def measure(self) -> None:
         """Runs in the disk writer's thread."""
         self._storage.use_small_segments(self.is_short)
         self._raft.writer.report(self._measured, self._storage.written_bytes, self._storage.space())

@@ -71,6 +71,7 @@ class Snapshotter:
         self._has_shrunk = False  # at the snapshot that is being taken
         self._reclaim_wanted = False  # however much is free
         self._reclaimed_index = 0
+        self._is_reclaiming = False
         self._failed_at = self._unreadable_at = -math.inf
         newest = storage.recovered.snapshot
         self.last_index = newest.index if newest is not None else 0
@@ -96,12 +97,13 @@ class Snapshotter:
         self.space.estimate()
         if self._taking is None and not self.installing:
             self._start_work(now, before)
-        self.space.tick(now, is_freeing=self._taking is not None)
+        self.space.tick(now, self._taking is not None, self._is_reclaiming)
 
     def _start_work(self, now: float, before: int) -> None:
         if self._storage.snapshots.is_receiving and self.raft.core.incoming is None and self.space.is_short:
             self.raft.writer.free(self._storage.snapshots.forget)  # the transfer was abandoned
-        if self._should_reclaim(now):
+        self._is_reclaiming = self._should_reclaim(now)
+        if self._is_reclaiming:
             self._taking = self._tasks.start(self._reclaim())
         elif self._is_due(now, before):
             self._wanted = 0
@@ -198,6 +200,7 @@ class Snapshotter:
             if next(steps, None) is not None:
                 self._compact(steps, done)  # if ``step`` named itself, it would be a reference cycle
             elif done is not None:
+                self.space.measure()  # whether the next snapshot fits must be known before the log goes on
                 self.raft.writer.report(done.set)
 
         self.raft.writer.free(step)

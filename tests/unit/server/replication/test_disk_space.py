@@ -144,6 +144,19 @@ def test_a_server_that_starts_on_a_disk_full_of_its_own_files_becomes_writable(c
     assert write_all_keys(server, 9) == [True] * KEYS
 
 
+def test_writes_wait_while_space_is_reclaimed_for_a_snapshot_that_does_not_fit_yet(cluster: ReplicaSet) -> None:
+    server = with_two_snapshots(cluster)
+    server.executor.hold()
+    server.files.capacity = used_bytes(server) + STATE_BYTES // 2
+    cluster.until(lambda: server.executor.jobs)
+    outcome = server.write(b"k")
+    cluster.wait(1)
+    assert outcome == []
+    server.executor.release()
+    cluster.until(lambda: outcome)
+    assert outcome == [True] and server.snapshots.space.snapshot_fits
+
+
 def test_writes_that_outpace_the_snapshots_wait_and_do_not_take_their_room(cluster: ReplicaSet) -> None:
     server = alone_on(cluster, 3 * STATE_BYTES)
     write_all_keys(server)
