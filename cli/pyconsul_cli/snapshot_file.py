@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from io import BufferedReader
 from typing import Any, BinaryIO
 
 from pyconsul.state.archive.container import ArchiveReader, Meta, state_in
 from pyconsul.state.archive.kinds import KEY, name_of
 from pyconsul.state.archive.state_reader import RecordReader
+from pyconsul.storage.snapshot_file import MAGIC
 from pyconsul_cli.output import tabs, to_json
 from pyconsul_cli.progress import format_size
 
@@ -63,29 +65,39 @@ class SnapshotStats:
 
 
 def read(file: BinaryIO) -> SnapshotStats:
-    """Raises DecodeError for a damaged file."""
+    """Of an archive, or of a server's own snapshot. Raises DecodeError for a damaged file."""
+    if isinstance(file, BufferedReader) and file.peek().startswith(MAGIC):
+        from pyconsul_cli.raft_snapshot import as_archive_state
+
+        meta, state = as_archive_state(file.name)
+        return SnapshotStats(meta, *_sizes(state))
     archive = ArchiveReader()
+    sizes = _sizes(state_in(file, archive))
+    return SnapshotStats(archive.end(), *sizes)
+
+
+def _sizes(state: Iterable[bytes]) -> tuple[dict[str, Size], dict[str, int]]:
     types: dict[str, Size] = {}
     keys: dict[str, int] = {}
-    for kind, value, size in _records(file, archive):
+    for kind, value, size in _records(state):
         types.setdefault(name_of(kind), Size()).add(size)
         if kind == KEY:
             keys[value[b"Key"].decode("utf-8", "replace")] = size
-    return SnapshotStats(archive.end(), types, keys)
+    return types, keys
 
 
 def verify(file: BinaryIO) -> Meta:
     """Reads all of it from the beginning. Raises DecodeError."""
     archive = ArchiveReader()
-    for _ in _records(file, archive):
+    for _ in _records(state_in(file, archive)):
         pass
     return archive.end()
 
 
-def _records(file: BinaryIO, archive: ArchiveReader) -> Iterator[tuple[int, Any, int]]:
+def _records(state: Iterable[bytes]) -> Iterator[tuple[int, Any, int]]:
     records = RecordReader()
-    for state in state_in(file, archive):
-        yield from records.feed(state)
+    for piece in state:
+        yield from records.feed(piece)
     records.end()
 
 

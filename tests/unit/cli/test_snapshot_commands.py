@@ -16,6 +16,7 @@ from tests.support.paths import ROOT
 pytestmark = pytest.mark.storage
 
 FULL = ROOT / "tests/unit/state/archive/data" / "full.snap"
+OF_SERVERS = sorted(ROOT.glob("tests/releases/raft/*/snapshots/*.snap"))
 
 SHOWN = """\
  ID           2-30-1795429324374
@@ -49,6 +50,27 @@ def test_inspect_groups_keys(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
     assert found["TotalSize"] == found["Meta"]["Size"] == 12803
     assert {each["Name"]: each["Count"] for each in found["StatsKV"]} == {"config": 1, "service": 1}
     assert found["TotalSizeKV"] == next(each["Sum"] for each in found["Stats"] if each["Name"] == "KVS")
+
+
+@pytest.mark.parametrize("file", OF_SERVERS, ids=lambda file: file.parts[-3])
+def test_inspect_reads_the_own_snapshot_of_a_server_of_each_release(
+    file: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
+    assert run("inspect", "-format=json", "-kvdetails", str(file)) == 0
+    found = json.loads(capfdbinary.readouterr().out)
+    counts = {each["Name"]: each["Count"] for each in found["Stats"]}
+    assert found["Meta"]["Index"] == int(file.name.split("-")[1])
+    assert counts["Register"] and counts.get("KVS", 0) == sum(each["Count"] for each in found["StatsKV"] or ())
+    assert ("KVS" in counts) == (file.parts[-3] != "f6094e4"), "only that one has no key"
+
+
+def test_inspect_refuses_a_damaged_snapshot_of_a_server(
+    tmp_path: Path, capfdbinary: pytest.CaptureFixture[bytes]
+) -> None:
+    damaged = tmp_path / "damaged.snap"
+    damaged.write_bytes(OF_SERVERS[0].read_bytes()[:-1])
+    assert run("inspect", str(damaged)) == 1
+    assert capfdbinary.readouterr().err.decode().startswith(f"Error reading snapshot: {damaged}: its length is not")
 
 
 HEAD = "failed to decompress snapshot: gzip: invalid header"

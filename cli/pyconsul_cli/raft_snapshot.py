@@ -1,0 +1,26 @@
+"""Reads a server's own snapshot, a file of ``raft/snapshots/``, for ``snapshot inspect``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from pyconsul.errors import DecodeError
+from pyconsul.state.archive.container import Meta
+from pyconsul.state.archive.state_writer import write_state
+from pyconsul.state.fsm.state_stream import read_snapshot
+from pyconsul.state.store import Store
+from pyconsul.storage.files import Files
+from pyconsul.storage.snapshot_file import SnapshotDamage, read_state, verify
+
+
+def as_archive_state(name: str) -> tuple[Meta, Iterator[bytes]]:
+    """Verifies the file, and converts its state to the records of a backup. Raises DecodeError."""
+    files, path = Files(), Path(name)
+    try:
+        info = verify(files, path)
+        contents = read_snapshot(read_state(files, path, info), Store().parts)
+    except (SnapshotDamage, OSError) as error:
+        raise DecodeError(f"{path}: {error}") from error
+    meta = Meta(id=path.stem, index=info.meta.index, term=info.meta.term, size=info.data_bytes)
+    return meta, write_state(contents, meta.index)
