@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.duration import SECOND, parse_duration
+from pyconsul.codec.times import parse_time
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE, STARVED
 from pyconsul_cli import verification
@@ -23,6 +25,8 @@ REPLACE = (
 )
 SILENT_NS_MAX = 5 * SECOND
 """A server that has not responded to the leader for longer has failed, whatever gossip says."""
+BACKUP_SECONDS_MAX = 26 * 3600
+"""As in the alert PyconsulBackupOverdue."""
 REMEDIES = {
     DISK_FULL: f"Make room in its data directory, or raise its limit of open files if its log says so. {SEE}",
     DISK_STALLED: f"Check its disk, and what else writes to it. Stop no other server meanwhile. {SEE}",
@@ -62,7 +66,7 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
         return [], [f"Whether all servers are healthy could not be read: {error}"]
     servers = sorted(health["Servers"] or (), key=lambda server: str(server["Name"]))
     findings = [finding for server in servers for finding in _findings(server, differing)]
-    notes = []
+    notes = list(_backup_notes(health.get("LastBackup")))
     for server in servers:
         name, since = server["Name"], server["StableSince"]
         if server["Healthy"] or server.get("Problems") or name in not_alive:
@@ -73,6 +77,15 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
         else:
             notes.append(f"Autopilot counts {name} as unhealthy since {since}: it lags or does not reply.")
     return findings, notes
+
+
+def _backup_notes(last: Mapping[str, Any] | None) -> Iterator[str]:
+    """No finding: the interval of the backups may be longer on purpose."""
+    see = 'See "A backup is overdue" in docs/reference/repair.md.'
+    if last and not last["Saved"]:
+        yield f"The snapshot agent has saved no backup since it was set up at {last['Time']}. {see}"
+    elif last and time.time() - parse_time(last["Time"]) / SECOND > BACKUP_SECONDS_MAX:
+        yield f"The snapshot agent has saved no backup since {last['Time']}. {see}"
 
 
 def _findings(server: Mapping[str, Any], differing: bool) -> Iterator[Finding]:

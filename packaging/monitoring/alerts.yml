@@ -6,10 +6,15 @@ groups:
   - name: pyconsul
     rules:
       # It also fires if all servers are down, but not if only the scrape of the leader fails.
+      # The last term leaves out jobs such as consul-exporter: they have had samples, but none of an agent.
       - alert: PyconsulNoLeader
         expr: |
           count by (job) (up{job=~"consul.*"})
           unless on (job) (consul_server_isLeader == 1 or consul_server_health_reads_problem == 0)
+          unless on (job) (
+            max_over_time(scrape_samples_scraped{job=~"consul.*"}[24h]) > 0
+            unless on (job) (max_over_time(consul_version[24h]) or max_over_time(consul_server_isLeader[24h]))
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -86,6 +91,14 @@ groups:
           summary: "Prometheus cannot read the metrics of {{ $labels.instance }}."
           runbook: docs/reference/repair.md#an-agent-cannot-be-scraped
 
+      # It needs only one scrape, so it also fires for an agent that crashes soon after each start.
+      - alert: PyconsulAgentCrashed
+        expr: time() - (max_over_time(consul_agent_crash_time[1h]) > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted after a fail-stop, SIGKILL or a power loss."
+          runbook: docs/reference/repair.md#an-agent-has-crashed
+
       - alert: PyconsulAgentCannotSync
         expr: consul_agent_sync_failing == 1 and on (job) consul_server_isLeader == 1
         for: 5m
@@ -116,5 +129,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The newest snapshot of {{ $labels.job }} is {{ $value | humanizeDuration }} old."
+          summary: "No backup of {{ $labels.job }} has been saved for {{ $value | humanizeDuration }}."
           runbook: docs/reference/repair.md#a-backup-is-overdue

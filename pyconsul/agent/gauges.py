@@ -9,22 +9,19 @@ import sys
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from itertools import product
 from time import thread_time
 from typing import TYPE_CHECKING
 
 from pyconsul.codec.duration import SECOND
-from pyconsul.codec.times import parse_time
-from pyconsul.errors import DecodeError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.logs.loop_watchdog import StallCounter
-from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE, Service
 from pyconsul.model.config_fields import KINDS
 from pyconsul.model.verification import DIFFERS, UNVERIFIED
+from pyconsul.state.last_backup import last_backup
 from pyconsul.system.memory import memory_bytes
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
@@ -66,13 +63,17 @@ class ProcessGauges:
             self._paused_ns += now_ns - self._began_ns
             self._pauses_ns.append(now_ns - self._began_ns)
 
-    def set(self, stalls: StallCounter | None) -> None:
-        """Values that the platform does not provide are left out. ``stalls``: how often the event loop was blocked."""
+    def set(self, stalls: StallCounter | None, has_crashed: bool = False) -> None:
+        """Values that the platform does not provide are left out.
+
+        ``stalls``: how often the event loop was blocked. ``has_crashed``: whether the agent's last run has.
+        """
         metrics = self._metrics
         usage = resource.getrusage(resource.RUSAGE_SELF)
         metrics.set(names.VERSION, 1, CONSUL_API_VERSION, "")
         metrics.set(names.SYS_BYTES, usage.ru_maxrss * KIBIBYTE)
         metrics.set(names.PROCESS_START, self._started)
+        metrics.set(names.CRASH_TIME, self._started if has_crashed else 0)
         metrics.set(names.PROCESS_CPU, usage.ru_utime + usage.ru_stime)
         metrics.set(names.PROCESS_FILES_MAX, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
         metrics.set(names.HEAP_OBJECTS, sys.getallocatedblocks())
@@ -115,15 +116,6 @@ def _count(metrics: Metrics, datacenter: str, counts: Mapping[tuple[Metric, Metr
     for (metric, renamed), value in counts.items():
         metrics.set(metric, value, datacenter)
         metrics.set(renamed, value, datacenter)
-
-
-def last_snapshot(instances: Iterable[Service]) -> float | None:
-    """The Unix time of the newest snapshot, as snapshot agents report it in their service metadata; None without."""
-    found = []
-    for instance in instances:
-        with suppress(DecodeError):  # anybody may register such a service
-            found.append(parse_time((instance.meta or {}).get(LAST_SNAPSHOT, "")) / SECOND)
-    return max(found, default=None)
 
 
 class ServerGauges:
@@ -202,8 +194,8 @@ class ServerGauges:
         metrics.set(names.RAFT_DISPATCH_LOGS, server.raft.times.written_together)
         if (ca := server.raft.machine.store.ca.current) is not None and ca.roots:
             metrics.set(names.ROOT_EXPIRY, ca.roots[0].not_after - time.time())
-        if (saved_seconds := last_snapshot(server.raft.machine.store.catalog.instances(SNAPSHOT_SERVICE))) is not None:
-            metrics.set(names.SNAPSHOT_AGE, max(0.0, time.time() - saved_seconds))
+        if (backup := last_backup(server.raft.machine.store)) is not None:
+            metrics.set(names.SNAPSHOT_AGE, max(0.0, time.time() - backup.seconds))
         if server.duties.secondary is not None:
             for name, progress in server.duties.secondary.progress().items():
                 status, index = names.REPLICATED[name]

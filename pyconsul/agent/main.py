@@ -3,8 +3,8 @@
 1. Parse flags and configuration. An error is one message on stderr, exit code 1.
 2. Print the banner and then the log, on stdout.
 3. Start the agent. An error is a log message, exit code 1.
-4. Run until a signal, a leave over HTTP, or a failure (reference/process.md). After a failure the exit code is 1,
-   and the shutdown has a time limit.
+4. Run until a signal, a leave over HTTP, or a failure (reference/process.md). After a failure the exit code is
+   ``FAIL_STOP``, and the shutdown has a time limit.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyconsul.agent.banner import banner
+from pyconsul.agent.crash_marker import CrashMarker
 from pyconsul.agent.file_watch import FileWatch
 from pyconsul.agent.forced_exit import ForcedExit, is_memory_short
 from pyconsul.agent.gc_tuning import tune_gc
@@ -43,7 +44,7 @@ from pyconsul.net.loop import loop_factory
 from pyconsul.storage.text_file import TextFile
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.descriptors import raise_limit
-from pyconsul.system.failures import report
+from pyconsul.system.failures import FAIL_STOP, report
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, errors_logged
 from pyconsul.system.work_thread import use_shared_threads
@@ -121,7 +122,7 @@ def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
             return runner.run(process.run())
     except Exception as error:
         process.crash(error)
-        return 1
+        return FAIL_STOP
     finally:
         process.remove_pid_file()
         logs.stop()
@@ -180,6 +181,7 @@ class _Process:
         self._agent: MemberAgent | None = None
         self._systemd = Systemd(os.environ, SystemClock(), self._logger)
         self._forced_exit = ForcedExit(self._abandon_shutdown)
+        self._crash_marker = CrashMarker(data_dir, self._logger)
         self._tasks = Tasks(self.crash)
 
     async def run(self) -> int:
@@ -201,6 +203,7 @@ class _Process:
         watchdog = LoopWatchdog(logger)
         watchdog.start()
         agent.telemetry.stalls = watchdog.stalls
+        agent.telemetry.has_crashed = self._crash_marker.was_left
         # Not add_signal_handler: when the loop is closed, that brings back the default action, which is to die.
         before = signal.signal(signal.SIGUSR1, lambda *_: loop.call_soon_threadsafe(agent.telemetry.dump, STDERR))
         thread_hook, threading.excepthook = threading.excepthook, partial(self._thread_died, loop)
@@ -228,14 +231,15 @@ class _Process:
             started = await self._interruptible(agent.start())
             if started:
                 self._write_pid_file()
+                await self._crash_marker.create()
         except Exception as error:
             if isinstance(error, PyconsulError):
                 self._start_failed(error)
             elif error is not agent.failure:
                 self.crash(error)
             await self._stop(agent)
-            logger.info("Exit code", extra=pairs(code=1))
-            return 1
+            logger.info("Exit code", extra=pairs(code=agent.exit_code or 1))
+            return agent.exit_code or 1
         try:
             code = await self._serve(agent, watchdog) if started else 1
         except Exception as error:
@@ -245,7 +249,9 @@ class _Process:
         logger.info("Requesting shutdown")
         self._systemd.stopping()
         await self._stop(agent)
-        code = code or agent.exit_code
+        code = agent.exit_code or code
+        if started and code != FAIL_STOP:
+            await self._crash_marker.remove()
         logger.info("shutdown complete")
         logger.info("Exit code", extra=pairs(code=code))
         return code
@@ -266,7 +272,7 @@ class _Process:
             self.crash(error)
 
     def crash(self, error: BaseException) -> None:
-        """Logs an unexpected exception, and makes the process exit with code 1."""
+        """Logs an unexpected exception, and makes the process exit with ``FAIL_STOP``."""
         self._forced_exit.arm()
         if self._agent is None:
             report("the start", error)
@@ -282,7 +288,8 @@ class _Process:
     def _abandon_shutdown(self, seconds_max: float) -> None:
         """Called in another thread, just before the forced exit."""
         try:
-            self._logger.error("the shutdown after a failure takes too long, exiting", extra=pairs(code=1))
+            code = self._forced_exit.code
+            self._logger.error("the shutdown after a failure takes too long, exiting", extra=pairs(code=code))
             self.remove_pid_file()
         finally:
             self._logs.stop(seconds_max)

@@ -51,7 +51,7 @@ from pyconsul.model.sync import SYNC_REFUSED_TAG
 from pyconsul.server.backend import ArchivesApi, CaApi, ConsensusApi, LookupResult, OperatorApi
 from pyconsul.server.membership import NEW_LEADER, server_of
 from pyconsul.system.clock import Clock, Random, SystemClock, system_random
-from pyconsul.system.failures import UNEXPECTED
+from pyconsul.system.failures import FAIL_STOP, UNEXPECTED
 from pyconsul.system.lazy_import import import_in_thread, preload_soon
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import NamedWork, Tasks
@@ -74,8 +74,8 @@ class MemberAgent(AgentOperations):
 
     failure: BaseException | None = None
     """Why the agent cannot go on. Its owner has to call ``stop``."""
-    on_failure: Callable[[], None] | None = None
-    """Called at a failure before anything else, even before it is logged."""
+    on_failure: Callable[[int], None] | None = None
+    """Called with the exit code at a failure before anything else, even before it is logged."""
     _interruptible: tuple[asyncio.Timeout, ...] = ()
     """The start or leave in progress, which a failure interrupts."""
 
@@ -274,7 +274,7 @@ class MemberAgent(AgentOperations):
     def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         """The background tasks that run as long as the agent."""
         clock, logger, lan = self._clock, self._logger, self.lan
-        yield from joins(config.join, lan, self.wan, logger, partial(self._fail, RetryError(JOIN_EXHAUSTED)))
+        yield from joins(config.join, lan, self.wan, logger, partial(self._fail, RetryError(JOIN_EXHAUSTED), 1))
         yield "preload", lambda: preload_soon(lazy_modules(config), logger)
         yield "telemetry", self.telemetry.run
         yield "certificate expiry", partial(warn_of_expiry, lambda: files_of_tls(self.config.tls), clock, logger)
@@ -394,13 +394,13 @@ class MemberAgent(AgentOperations):
 
     # Internals
 
-    def _fail(self, error: BaseException | None = None) -> None:
-        """Ends the agent with exit code 1, without leaving the cluster. The first error is kept as ``failure``."""
+    def _fail(self, error: BaseException | None = None, exit_code: int = FAIL_STOP) -> None:
+        """Ends the agent without leaving the cluster. The first error is kept as ``failure``."""
         if self.failure is not None:
             return
-        self.exit_code = 1
+        self.exit_code = exit_code
         if self.on_failure is not None:
-            self.on_failure()
+            self.on_failure(exit_code)
         self.failure = error or PyconsulError("the agent has failed")
         self.ended.set()
         for scope in self._interruptible:

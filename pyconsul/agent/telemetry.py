@@ -38,7 +38,8 @@ LATE_SECONDS = 0.005
 class Telemetry:
     """``metrics`` is the agent's registry. ``set_gauges`` sets all gauges but those of the process.
 
-    ``stalls``: how often the event loop was blocked; None without a watchdog.
+    ``stalls``: how often the event loop was blocked; None without a watchdog. ``has_crashed``: whether the agent's last
+    run has.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class Telemetry:
     ) -> None:
         self.metrics = Metrics(naming_of(config), config.prometheus_retention_seconds)
         self.stalls: StallCounter | None = None
+        self.has_crashed = False
         self._process = ProcessGauges(self.metrics, clock.wall())
         self._set_others = set_gauges
         self._clock = clock
@@ -94,5 +96,5 @@ class Telemetry:
             self._logger.warning("Failed to write the metrics", extra=pairs(error=error))
 
     def _set_gauges(self) -> None:
-        self._process.set(self.stalls)
+        self._process.set(self.stalls, self.has_crashed)
         self._set_others()

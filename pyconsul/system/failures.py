@@ -15,6 +15,9 @@ UNEXPECTED = "unexpected error, please report it"
 INTERNAL = "internal error"
 """All that a caller learns of an unexpected exception, whose text may hold secrets."""
 
+FAIL_STOP = 70
+"""The exit code of an agent that cannot go on: EX_SOFTWARE of sysexits.h. Requested stops exit with 0 or 1."""
+
 log = logging.getLogger("agent")
 
 

@@ -103,6 +103,11 @@ LOOP_BLOCKED_MAX = _gauge(
     "Longest time for which this agent's event loop was blocked since its start, in milliseconds. At the leader, a "
     "block that reaches the election timeout can cause an election.",
 )
+CRASH_TIME = _gauge(
+    "agent.crash_time",
+    "If this agent's last run ended by a fail-stop, SIGKILL or a power loss: when it was started again, in seconds "
+    "since 1970. Otherwise 0.",
+)
 PROCESS_CPU = _process(
     "process_cpu_seconds_total", "User and system CPU time that this agent has used since its start, in seconds."
 )
@@ -455,9 +460,9 @@ SESSIONS_ACTIVE = _gauge(
 )
 SNAPSHOT_AGE = _gauge(
     "snapshot.age_seconds",
-    "Seconds since `snapshot agent` last saved a backup successfully. Far above its interval, backups are failing. "
-    "The metric is missing while the service `consul-snapshot` is not registered, as after a clean stop of `snapshot "
-    "agent` or with `-interval=0`. Leader only.",
+    "Seconds since `snapshot agent` last saved a backup successfully. If it never has, since it first registered. "
+    "The metric keeps rising after that process has stopped, until the key `consul-snapshot/last-backup` is deleted. "
+    "Runs with `-interval=0` do not count. Leader only.",
 )
 
 # Gossip

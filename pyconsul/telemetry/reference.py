@@ -9,7 +9,7 @@ from pyconsul.telemetry.formats import PROMETHEUS_KINDS
 from pyconsul.telemetry.names import ALL, Metric
 
 _TOPICS = {
-    "Server health and backups": "autopilot. server. snapshot.",
+    "Server health and backups": "agent.crash_time autopilot. server. snapshot.",
     "Raft": "raft.",
     "Verification of the replicated state": "raft.verification.",
     "HTTP, DNS and RPC requests": "api. dns. client. rpc. blocking_query.",

@@ -54,7 +54,7 @@ def backed_up(folder: Path) -> Iterator[tuple[AgentProcess, Path, subprocess.Pop
 
 
 @pytest.mark.slow
-def test_metrics_show_the_backup_age_and_a_stopped_snapshot_agent_deregisters(tmp_path: Path) -> None:
+def test_a_stopped_snapshot_agent_deregisters_and_the_time_of_its_backup_stays(tmp_path: Path) -> None:
     with backed_up(tmp_path) as (agent, backups, process):
 
         def age() -> list[float]:
@@ -68,6 +68,7 @@ def test_metrics_show_the_backup_age_and_a_stopped_snapshot_agent_deregisters(tm
         assert process.returncode == 0 and b"Traceback" not in log
         services = agent.request("GET", "/v1/agent/services").json()
         assert "consul-snapshot" not in services
+        assert agent.request("GET", "/v1/operator/autopilot/health").json()["LastBackup"]["Saved"]
         assert run_command("snapshot", "drill", f"-local-path={backups}").returncode == 0
 
 

@@ -167,7 +167,7 @@ class TestBrokenDisk:
         (faults(broken) / fault).touch()
         with ThreadPoolExecutor(1) as pool:
             fate = pool.submit(broken.request, "PUT", "/v1/kv/unknown", b"1")
-            assert broken.wait_exit() == 1
+            assert broken.wait_exit() == 70
             assert fate.exception() is not None or fate.result().status in (200, 500)
         last = [line for line in broken.log().splitlines() if "[ERROR]" in line]
         assert any("cannot be written or read" in line and "Input/output error" in line for line in last), last

@@ -1,4 +1,4 @@
-"""After a failure, the process of an agent exits with code 1, and its log has the cause."""
+"""After a failure, the process of an agent exits with code 70, and its log has the cause."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul.agent.crash_marker import FILE_NAME
 from pyconsul.system.failures import UNEXPECTED
-from tests.kit.processes import AgentProcess, Cluster, wait_for_log
+from tests.kit.processes import AgentProcess, Cluster, wait_for, wait_for_log
 from tests.support import failing_agent
 from tests.support.failing_agent import CAUSE
 
@@ -46,17 +47,37 @@ def start(tmp_path: Path) -> Iterator[Start]:
 def test_a_failure_ends_the_process_without_a_leave_whatever_the_shutdown_does(start: Start, fault: str) -> None:
     agent = start(fault)
     agent.signal(signal.SIGUSR2)
-    assert agent.wait_exit() == 1
+    assert agent.wait_exit() == 70
     log = wait_for_log(agent, CAUSE)
     assert "starting leave" not in log
     assert ("takes too long" in log) == (fault in ("stop-hangs", "stop-blocks"))
+
+
+@slow
+def test_the_run_after_a_fail_stop_reports_it_and_the_run_after_a_requested_stop_does_not(start: Start) -> None:
+    def crash_time(agent: AgentProcess) -> float:
+        def read() -> list[float]:
+            gauges = agent.request("GET", "/v1/agent/metrics").json()["Gauges"]
+            return [each["Value"] for each in gauges if each["Name"] == "consul.agent.crash_time"]
+
+        return wait_for("the gauge", read)[0]
+
+    agent = start("failure")
+    assert crash_time(agent) == 0
+    wait_for("the marker", (agent.data_dir / FILE_NAME).exists)
+    agent.signal(signal.SIGUSR2)
+    assert agent.wait_exit() == 70
+    assert crash_time(start("failure")) > 0
+    agent.signal(signal.SIGINT)
+    assert agent.wait_exit() == 1
+    assert crash_time(start("failure")) == 0
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")
 def test_an_uncaught_exception_without_memory_ends_the_process(start: Start) -> None:
     agent = start("no-memory")
     agent.signal(signal.SIGUSR2)
-    assert agent.wait_exit() == 1
+    assert agent.wait_exit() == 70
     wait_for_log(agent, "the agent cannot go on, and stops: error=MemoryError")
 
 
@@ -72,8 +93,8 @@ def test_an_uncaught_exception_of_a_callback_is_only_logged(start: Start) -> Non
 @pytest.mark.parametrize("fault", ["failure-in-start", pytest.param("bug-in-start", marks=slow)])
 def test_a_failure_interrupts_the_start(start: Start, fault: str) -> None:
     agent = start(fault)
-    assert agent.wait_exit() == 1
-    wait_for_log(agent, CAUSE, "Exit code: code=1")
+    assert agent.wait_exit() == 70
+    wait_for_log(agent, CAUSE, "Exit code: code=70")
 
 
 @pytest.mark.parametrize("by", ["signal", pytest.param("http", marks=slow)])
@@ -83,5 +104,5 @@ def test_a_failure_interrupts_a_leave(start: Start, by: str) -> None:
         agent.signal(signal.SIGTERM)
     else:
         assert agent.request("PUT", "/v1/agent/leave").status == 500
-    assert agent.wait_exit() == 1
-    wait_for_log(agent, CAUSE, "Exit code: code=1")
+    assert agent.wait_exit() == 70
+    wait_for_log(agent, CAUSE, "Exit code: code=70")

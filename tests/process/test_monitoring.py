@@ -153,9 +153,26 @@ def snapshot_agent(site: Monitored, age: timedelta) -> Iterator[None]:
         yield
 
 
-def old_backup(site: Monitored) -> Fault:
+def retire_backups(site: Monitored) -> None:
+    """As the runbook says."""
+    site.client.request("PUT", "/v1/agent/service/deregister/consul-snapshot")
+    wait_for("the service is gone", lambda: not call_api(site.client, "GET", "/v1/catalog/service/consul-snapshot"))
+    wait_for("the key is deleted", lambda: call_api(site.client, "DELETE", "/v1/kv/consul-snapshot/last-backup"))
+
+
+def stopped_backups(site: Monitored) -> Fault:
+    retire_backups(site)
     with snapshot_agent(site, timedelta(days=2)):
-        yield None
+        wait_for("the age is reported", lambda: ask(site.address, "consul_snapshot_age_seconds > 86400"))
+    yield None
+    retire_backups(site)
+
+
+def killed_agent(site: Monitored) -> Fault:
+    """Its alert lasts, so it comes before the other faults that kill an agent."""
+    site.client.kill9()
+    site.client.start()
+    yield None
 
 
 def few_descriptors(site: Monitored) -> Fault:
@@ -243,12 +260,13 @@ def doctor(agent: AgentProcess) -> str:
 
 FAULTS: dict[Callable[[Monitored], Fault], set[str]] = {
     deleted_token: {"AgentCannotSync"},
-    old_backup: {"BackupOverdue"},
+    stopped_backups: {"BackupOverdue"},
     old_certificate: {"CertificateExpiring"},
     few_descriptors: {"OpenFilesNearLimit"},
     hung_disk: {"ServerSick"},
     repaired_write: {"StateRepaired"},
     lost_write: {"StateDiffers"},
+    killed_agent: {"AgentCrashed"},
     dead_follower: {"AgentDown", "ServerUnhealthy", "NoFailureTolerance"},
     slow_disks: {"SlowWrites"},
     elections: {"LeaderFlapping"},
@@ -317,7 +335,7 @@ def test_each_query_of_the_dashboard_returns_numbers(site: Monitored) -> None:
     marked(
         FAULTS,
         consensus=[lost_quorum, repaired_write, lost_write],
-        storage=[hung_disk, old_backup],
+        storage=[hung_disk, stopped_backups],
         access_control=[deleted_token],
     ),
 )

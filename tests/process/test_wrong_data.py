@@ -80,7 +80,7 @@ def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_
         leader.kv_put("before", b"1")
         with suppress(OSError, HTTPException):
             leader.request("PUT", "/v1/kv/poison", b"a password")
-        assert leader.wait_exit() == 1
+        assert leader.wait_exit() == 70
         [setting] = set(re.findall(r'raft_skip_entries = \[\\?"([\d-]+)', leader.log()))
 
         def all_have_stopped_at_it() -> bool:

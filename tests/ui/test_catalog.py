@@ -57,6 +57,16 @@ def test_the_overview_tells_the_age_of_the_last_snapshot(site: BrowserTab, seede
     call_api(agent, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "backups"}).encode())
 
 
+def test_the_overview_keeps_the_last_snapshot_of_a_stopped_snapshot_agent(site: BrowserTab, seeded: Cluster) -> None:
+    agent, key = seeded.agents[0], "consul-snapshot/last-backup"
+    agent.kv_put(key, b'{"Time": "2020-01-01T00:00:00Z", "Saved": true}')
+    try:
+        line = site.open("dc1/overview").get_by_role("listitem").filter(has_text="Last snapshot")
+        expect(line).to_contain_text("days ago no new one is taken")
+    finally:
+        call_api(agent, "DELETE", f"/v1/kv/{key}")
+
+
 def test_a_tag_filters_the_list_and_the_address_keeps_it(site: BrowserTab) -> None:
     page = site.open("dc1/services")
     page.get_by_role("button", name="blue").click()

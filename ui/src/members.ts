@@ -138,10 +138,16 @@ export interface ServerHealth {
   Problems?: { Reason: string; Since: string }[];
 }
 
+/** `Time`: of the newest backup. If none was `Saved`, when a snapshot agent first registered. */
+export interface LastBackup {
+  Time: string;
+  Saved: boolean;
+}
+
 const HEALTH_POLL_MS = 5000;
 
 /** What autopilot thinks of the servers: an answer of 429 says that not all is well, with the same body. */
-export function useHealth(): Live<{ Healthy: boolean; FailureTolerance: number; Servers: ServerHealth[] | null }> {
+export function useHealth(): Live<{ Healthy: boolean; FailureTolerance: number; Servers: ServerHealth[] | null; LastBackup?: LastBackup }> {
   return useLive(leader.value ? "operator/autopilot/health" : null, { every: HEALTH_POLL_MS, accept: [429], query: { stale: undefined }, permission: ["operator:read"] });
 }
 

@@ -20,6 +20,7 @@ from pyconsul.net.http.response import Response, json_response
 from pyconsul.net.http.response_info import NO_INFO, with_warnings
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm.commands import AutopilotConfigSet
+from pyconsul.state.last_backup import last_backup
 from pyconsul.state.own_data import keeps_own_data, not_in_force
 
 NEITHER = "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove"
@@ -144,6 +145,8 @@ async def autopilot_health(call: Call) -> Response:
         "FailureTolerance": state.failure_tolerance,
         "Servers": [_health_fields(server) | _problem_fields(state, server) for server in state.servers],
     }
+    if (backup := last_backup(call.api.consensus.store)) is not None:
+        health["LastBackup"] = {"Time": backup.time, "Saved": backup.saved}
     return json_response(health, 200 if state.healthy else 429)
 
 

@@ -1,5 +1,5 @@
 """Starts and cancels the leader's routines: session expiry, reconciliation and autopilot, CA rotation, ACL upkeep,
-replication from the primary datacenter, the timeline, and key history retention.
+replication from the primary datacenter, the timeline, key history retention, and the record of backups.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.acl_duties import AclDuties
+from pyconsul.server.leadership.backup_record import record_backups
 from pyconsul.server.leadership.bootstrap_entries import write_bootstrap_entries
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.leadership.format_policy import FormatPolicy
@@ -156,6 +157,7 @@ class LeaderDuties:
             self._start("access control", partial(self._lead_own_acls, acls) if keeps else acls.lead)
         history = HistoryRetention(consensus, self._clock, logger, config.key_history, self._formats)
         self._start("history of keys", history.lead)
+        self._start("record of backups", partial(record_backups, consensus, self._clock, logger))
 
     def _start(self, name: str, duty: Callable[[], Awaitable[None]]) -> None:
         self._running.append(self._tasks.supervise(name, duty, self._logger))

@@ -57,6 +57,15 @@ def test_doctor_has_at_most_a_note_for_a_server_without_problems(run: Run, agent
     assert code == 0 and ("Note: Autopilot counts b as unhealthy" in stdout) != healthy
 
 
+@pytest.mark.parametrize(("year", "saved", "notes"), [(2020, True, 1), (2200, True, 0), (2200, False, 1)])
+def test_doctor_has_a_note_if_backups_have_stopped_or_never_worked(
+    run: Run, agent: CannedAgent, year: int, saved: bool, notes: int
+) -> None:
+    agent.says(f"GET {PATH}", {"Servers": [], "LastBackup": {"Time": f"{year}-01-01T00:00:00Z", "Saved": saved}})
+    code, stdout, _ = run("doctor", environ=agent.environ)
+    assert (code, stdout.count("Note: The snapshot agent has saved no backup since")) == (0, notes)
+
+
 def test_doctor_says_if_it_may_not_read_the_health(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {PATH}", b"Permission denied", 403)
     assert "Note: Whether all servers are healthy could not be read" in run("doctor", environ=agent.environ)[1]

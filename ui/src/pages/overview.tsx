@@ -11,7 +11,7 @@ import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural 
 import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
 import { Icon } from "../icons";
 import type { Live } from "../live";
-import { ALIVE, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
+import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
@@ -264,7 +264,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
             <Count to={paths.nodes(dc)} count={list.length} one="member" />
             <Count to={paths.sessions(dc)} count={sessions?.length} one="session" />
             <li><Link to={folderPath(dc, "")}>Key/Value</Link></li>
-            <LastSnapshot dc={dc} catalog={catalog} />
+            <LastSnapshot dc={dc} catalog={catalog} recorded={health.data.value?.LastBackup} />
           </ul>
         </section>
         <section>
@@ -341,16 +341,17 @@ function Count({ to, count, one }: { to: string; count: number | undefined; one:
   return <li><Link to={to}>{count === undefined ? `${one}s` : plural(count, one)}</Link></li>;
 }
 
-/** Of `pyconsul snapshot agent`, if there is one: the notes of its check say when it took the last good snapshot. */
-function LastSnapshot({ dc, catalog }: { dc: string; catalog: Catalog | undefined }): JSX.Element | null {
+/** Of `pyconsul snapshot agent`, if there was one. The notes of its check have the time, too, for older servers and other tokens. */
+function LastSnapshot({ dc, catalog, recorded }: { dc: string; catalog: Catalog | undefined; recorded?: LastBackup }): JSX.Element | null {
   const found = catalog?.services.get(SNAPSHOT_SERVICE)?.instances.flatMap(({ checks }) => checks) ?? [];
-  if (found.length === 0) return null;
-  const at = Math.max(...found.map(({ Notes }) => Date.parse(Notes ?? "") || 0));
+  if (found.length === 0 && !recorded) return null;
+  const isStopped = found.length > 0 ? found.every(({ Status: status }) => status !== "passing") : catalog?.partial === false;
+  const at = Math.max(recorded?.Saved ? Date.parse(recorded.Time) : 0, ...found.map(({ Notes }) => Date.parse(Notes ?? "") || 0));
   const text = at > 0 ? `Last snapshot ${formatSpan(now.value - at)} ago` : "No snapshot yet";
   return (
     <li>
-      <Link to={paths.service(dc, SNAPSHOT_SERVICE)}>{text}</Link>{" "}
-      {found.every(({ Status: status }) => status !== "passing") && <Status level="warn">no new one is taken</Status>}
+      {found.length > 0 ? <Link to={paths.service(dc, SNAPSHOT_SERVICE)}>{text}</Link> : text}{" "}
+      {isStopped && <Status level="warn">no new one is taken</Status>}
     </li>
   );
 }
