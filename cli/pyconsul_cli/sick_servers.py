@@ -12,7 +12,7 @@ from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.codec.times import parse_time
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE, STARVED
-from pyconsul_cli import verification
+from pyconsul_cli import capacity, verification
 from pyconsul_cli.diagnostics import Finding
 from pyconsul_cli.hint_tools import lookup_client
 
@@ -60,7 +60,7 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
     """
     try:
         with lookup_client(client) as lookup:
-            response = lookup.request("GET", PATH)
+            response = lookup.request("GET", PATH, [("warnings", "")])
         health = (response if response.status == 429 else response.expect_ok()).json_object()
     except ClientError as error:
         return [], [f"Whether all servers are healthy could not be read: {error}"]
@@ -76,7 +76,8 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
             findings.append(Finding(what, RESTART))
         else:
             notes.append(f"Autopilot counts {name} as unhealthy since {since}: it lags or does not reply.")
-    return findings, notes
+    warnings, largest = capacity.examine(client, servers)
+    return [*findings, *warnings], [*largest, *notes]
 
 
 def _backup_notes(last: Mapping[str, Any] | None) -> Iterator[str]:

@@ -48,6 +48,22 @@ groups:
           summary: "The state of a server of {{ $labels.job }} differs from the others, and was not repaired."
           runbook: docs/reference/repair.md#a-server-differs-from-the-others
 
+      - alert: PyconsulGrowthRefused
+        expr: max by (job) (consul_server_capacity_warning{kind="refusal"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no room for more data, and refuses new keys, instances and tokens."
+          runbook: docs/reference/repair.md#a-server-runs-out-of-room
+
+      - alert: PyconsulCapacityLow
+        expr: consul_server_capacity_warning{kind!="refusal"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs out of room ({{ $labels.kind }}). pyconsul doctor names the largest data."
+          runbook: docs/reference/repair.md#a-server-runs-out-of-room
+
       - alert: PyconsulStateRepaired
         expr: increase(consul_raft_verification_repairs[12h]) > 0
         for: 1m

@@ -20,8 +20,12 @@ from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.logs.loop_watchdog import StallCounter
 from pyconsul.model.config_fields import KINDS
+from pyconsul.model.server_health import WARNING_KINDS
 from pyconsul.model.verification import DIFFERS, UNVERIFIED
+from pyconsul.state.fsm.digests import TABLES
+from pyconsul.state.kv import KVTable
 from pyconsul.state.last_backup import last_backup
+from pyconsul.state.table import Table
 from pyconsul.system.memory import memory_bytes
 from pyconsul.telemetry import names
 from pyconsul.telemetry.metrics import Metrics
@@ -157,6 +161,7 @@ class ServerGauges:
         kinds = Counter(entry.kind for entry in store.config_entries.table.unsorted_values())
         for kind, metric in product(KINDS, names.STATE_CONFIG_ENTRIES):
             metrics.set(metric, kinds[kind], server.config.datacenter, kind)
+        self._set_capacity_gauges()
         self._set_verification_gauges()
         self._sample_saturation()
         oldest_seconds = self._oldest_seconds(core.first_index, core.last_index)  # a follower keeps track, too
@@ -175,6 +180,21 @@ class ServerGauges:
             self._times = times
             self._metrics.sample(names.MAIN_SATURATION).add(min(1.0, running / passed))
             self._metrics.sample(names.FSM_SATURATION).add(min(1.0, applying / passed))
+
+    def _set_capacity_gauges(self) -> None:
+        metrics, server = self._metrics, self._server
+        capacity, warnings = server.capacity(), server.warnings.current()
+        for kind in WARNING_KINDS:
+            metrics.set(names.CAPACITY_WARNING, int(kind in warnings), kind)
+        if capacity.free_bytes is not None:
+            metrics.set(names.DISK_FREE, capacity.free_bytes)
+        if server.warnings.limit_bytes:
+            metrics.set(names.MEMORY_LIMIT, server.warnings.limit_bytes)
+        metrics.set(names.DISK_NEEDED, capacity.needed_bytes)
+        metrics.set(names.QUOTA_BYTES, capacity.quota_bytes)
+        for number, part in server.raft.machine.store.parts.items():
+            if isinstance(part, Table | KVTable):
+                metrics.set(names.TABLE_BYTES, part.size, TABLES[number])
 
     def _set_verification_gauges(self) -> None:
         """Those of the result are missing until there is one: 0 would claim that all servers agree."""

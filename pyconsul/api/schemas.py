@@ -113,6 +113,7 @@ PARAMETERS: dict[str, tuple[Schema, str]] = {
     "wait": (TEXT, "How long to wait at most, as a duration; 5m if not given, at most 10m"),
     "global": (FLAG, "Of all datacenters"),
     "wan": (FLAG, "The pool over all datacenters"),
+    "warnings": (FLAG, "Also ask each server whether it runs out of disk, memory or quota"),
 }
 
 _SERVER_VERDICT: Schema = {

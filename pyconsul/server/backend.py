@@ -251,6 +251,9 @@ class OperatorApi(Protocol):
         With ``stale``, a server that reaches no leader returns its own view, in which no server is healthy.
         """
 
+    async def capacity_warnings(self, server_id: str, address: str) -> dict[str, str]:
+        """Asks that server, without a leader. Empty if it is too old, or does not reply within a second."""
+
     async def remove_peer(self, id_: str | None, address: str) -> None:
         """Removes a server from the Raft configuration, by ID, or by address if the ID is None.
 

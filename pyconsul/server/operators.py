@@ -4,10 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import cast
 
-from pyconsul.errors import CallerError, LeadershipLostError, NoLeaderError, NotLeaderError, RetryError, RpcError
+from pyconsul.errors import (
+    CallerError,
+    LeadershipLostError,
+    NoLeaderError,
+    NotLeaderError,
+    PyconsulError,
+    RetryError,
+    RpcError,
+)
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, PlainAutopilotState
 from pyconsul.model.format_status import OLDER_LEADER, OLDER_SERVERS, FormatStatus
@@ -18,7 +27,7 @@ from pyconsul.raft.config import RemoveServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import RemovePeerRequest
+from pyconsul.server.rpc_methods import RemovePeerRequest, RpcPool
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
 from pyconsul.server.verification.verifier import Verifier
 from pyconsul.state.fsm.commands import AclBootstrap
@@ -32,6 +41,7 @@ RESET_FILE = "acl-bootstrap-reset"
 """In the data directory. Consul's name."""
 
 SUCCESSOR_SECONDS_MAX = 2.0
+WARNINGS_SECONDS_MAX = 1.0
 POLL_SECONDS = 0.01
 
 
@@ -52,6 +62,7 @@ class Operators:
         verifier: Verifier,
         successor: Callable[[], str | None],
         leaderless_state: Callable[[], AutopilotState],
+        pool: RpcPool,
     ) -> None:
         self._consensus = consensus
         self._raft = raft
@@ -61,6 +72,8 @@ class Operators:
         self._replication = replication
         self._verifier = verifier
         self._successor = successor
+        self.own_warnings: Callable[[], dict[str, str]] = dict
+        self._pool = pool
         self._reset_file = TextFile(data_dir / RESET_FILE)
         self._replies = ReplyTasks()
         self.stop = self._replies.stop
@@ -90,6 +103,15 @@ class Operators:
         current = self._consensus.store.format
         stored = FormatStatus(current, OLDER_LEADER if formats.oldest() > current else OLDER_SERVERS)
         return AutopilotState(state.healthy, state.failure_tolerance, state.servers, stored=stored)
+
+    async def capacity_warnings(self, server_id: str, address: str) -> dict[str, str]:
+        method = rpc_methods.CAPACITY_WARNINGS
+        if server_id == self._raft.core.id:
+            return self.own_warnings()
+        if self._consensus.format_gate.format_of(server_id) >= method.since:
+            with suppress(PyconsulError):  # autopilot reports a server that does not reply
+                return await self._pool.client(address).invoke(method, None, WARNINGS_SECONDS_MAX)
+        return {}
 
     async def remove_peer(self, id_: str | None, address: str) -> None:
         request = RemovePeerRequest(id_, address)
@@ -121,6 +143,7 @@ class Operators:
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.AUTOPILOT_STATE, self._on_state)
         server.register(rpc_methods.PLAIN_AUTOPILOT_STATE, self._on_plain_state)
+        server.register(rpc_methods.CAPACITY_WARNINGS, lambda _, reply: send_reply(reply, self.own_warnings()))
         server.register(rpc_methods.REMOVE_PEER, self._on_remove)
         server.register(rpc_methods.TRANSFER_LEADER, self._on_transfer)
         server.register(rpc_methods.BOOTSTRAP_ACL, self._on_bootstrap)

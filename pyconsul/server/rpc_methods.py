@@ -88,6 +88,9 @@ SERVER_HEALTH = Method[None, HealthReport]("status.health", FORMAT_5)
 EXCHANGE_HEALTH = Method[AutopilotSummary, HealthReport]("status.exchange-health", FORMAT_5)
 """The leader tells a follower the health of the cluster, and learns that of the follower."""
 
+CAPACITY_WARNINGS = Method[None, dict[str, str]]("status.capacity-warnings", FORMAT_6)
+"""Result: a clause for each kind of warning that the server has."""
+
 INIT_CA = Method[None, None]("authority.begin", FORMAT_2)
 """The reply comes when there is a root."""
 

@@ -245,6 +245,24 @@ HEALTH_STALENESS = _gauge(
     "only.",
 )
 
+# The room for the state
+CAPACITY_WARNING = _gauge(
+    "server.capacity.warning",
+    "1 while this server has a capacity warning of this kind, otherwise 0: `disk`, `memory` or `quota` is nearly used "
+    "up, its last Raft `snapshot` has failed, or the cluster answers growth with a `refusal`. Servers only.",
+    "kind",
+)
+DISK_FREE = _gauge("server.capacity.disk_free_bytes", "Free space on this server's data disk, in bytes. Servers only.")
+DISK_NEEDED = _gauge(
+    "server.capacity.disk_needed_bytes",
+    "Free space that this server must keep for its next Raft snapshot, in bytes. Servers only.",
+)
+MEMORY_LIMIT = _gauge(
+    "server.capacity.memory_limit_bytes",
+    "Memory limit of this server's cgroup, or else the memory of its host, in bytes. Servers only.",
+)
+QUOTA_BYTES = _gauge("server.capacity.quota_bytes", "This server's `limits.quota_bytes`; 0 without one. Servers only.")
+
 # Verification that all servers have the same replicated state
 VERIFICATION_DIFFERING = _gauge(
     "raft.verification.differing_servers",
@@ -452,6 +470,12 @@ STATE_NODES = _renamed("state.nodes", "Number of nodes in the catalog. Servers o
 STATE_SERVICES = _renamed("state.services", "Number of distinct service names in the catalog. Servers only.")
 STATE_INSTANCES = _renamed("state.service_instances", "Number of service instances in the catalog. Servers only.")
 STATE_KEYS = _renamed("state.kv_entries", "Number of keys in the KV store. Servers only.")
+TABLE_BYTES = _gauge(
+    "state.table_bytes",
+    "Encoded size of each table of the state, such as `keys` or `sessions`, in bytes. The quota limits their sum. "
+    "Servers only.",
+    "table",
+)
 STATE_CONFIG_ENTRIES = _renamed(
     "state.config_entries", "Number of config entries of each kind. Servers only.", "datacenter kind"
 )

@@ -226,6 +226,9 @@ class LocalOperators:
         )  # fmt: skip
         return AutopilotState(True, 0, [server])
 
+    async def capacity_warnings(self, server_id: str, address: str) -> dict[str, str]:
+        return {}
+
     async def remove_peer(self, id_: str | None, address: str) -> None:
         what = f'id "{id_}"' if id_ is not None else f'address "{address}"'
         if self._node_id == id_ or (id_ is None and self._address == address):

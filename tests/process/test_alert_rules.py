@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from pyconsul.model.server_health import WARNING_KINDS
 from tests.support.paths import ROOT
 
 RULES = ROOT / "packaging/monitoring/alerts.yml"
@@ -42,6 +43,7 @@ NO_AGENT: Series = dict.fromkeys(HEALTHY)
 EXPORTER: Series = NO_AGENT | {"up": 1, "scrape_samples_scraped": 40, "consul_up": 1, "consul_raft_peers": 3}
 LOST: Series = {name: f"{value} stale" for name, value in HEALTHY.items()} | {"up": "1 0x65"}
 NO_TOLERANCE: Series = {"consul_autopilot_failure_tolerance": 0}
+WARNING = 'consul_server_capacity_warning{{kind="{}"}}'
 COMMITS: Series = {"consul_raft_commitTime_count": "0+1x65"}
 
 CASES: dict[str, tuple[list[Series], list[Series]]] = {
@@ -62,6 +64,11 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "StateDiffers": (
         [{"consul_raft_verification_differing_servers": 1}],
         [{"consul_raft_verification_differing_servers": "0x55 1x10"}],
+    ),
+    "GrowthRefused": ([{WARNING.format("refusal"): 1}], [{WARNING.format("refusal"): 0}]),
+    "CapacityLow": (
+        [{WARNING.format(kind): 1} for kind in WARNING_KINDS if kind != "refusal"],
+        [{WARNING.format(kind): 0 for kind in WARNING_KINDS}],
     ),
     "StateRepaired": ([{"consul_raft_verification_repairs": "0 1x65"}], [{"consul_raft_verification_repairs": 1}]),
     "ServerUnhealthy": ([{"consul_autopilot_healthy": 0}], [{"consul_autopilot_healthy": "1x60 0x5"}]),

@@ -71,12 +71,13 @@ def put(agent: AgentProcess, path: str, body: object = None) -> None:
     wait_for(f"PUT {path} succeeds", lambda: [call_api(agent, "PUT", path, body)])
 
 
-def configure(agent: AgentProcess, *, certificate: int = 0, repair: bool = False) -> None:
+def configure(agent: AgentProcess, *, certificate: int = 0, repair: bool = False, quota: int = 0) -> None:
     """Certificate 0 is valid for a year, 1 for a week."""
     files = agent.folder / f"dc1-server-consul-{certificate}"
     settings = {
         "tls": {"internal_rpc": {"cert_file": f"{files}.pem", "key_file": f"{files}-key.pem"}},
         "raft_verification": {"interval": "0s", "repair": repair},
+        "limits": {"quota_bytes": quota},
         "autopilot": {"cleanup_dead_servers": False},
     }
     (agent.folder / f"{agent.name}.json").write_text(json.dumps(settings))
@@ -175,6 +176,15 @@ def killed_agent(site: Monitored) -> Fault:
     yield None
 
 
+def small_quota(site: Monitored) -> Fault:
+    for agent in site.cluster.agents:
+        configure(agent, quota=1)
+    yield None
+    for agent in site.cluster.agents:
+        configure(agent)
+    put(site.client, "/v1/kv/after-the-quota")
+
+
 def few_descriptors(site: Monitored) -> Fault:
     pid = site.client.pid
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
@@ -262,6 +272,7 @@ FAULTS: dict[Callable[[Monitored], Fault], set[str]] = {
     deleted_token: {"AgentCannotSync"},
     stopped_backups: {"BackupOverdue"},
     old_certificate: {"CertificateExpiring"},
+    small_quota: {"CapacityLow", "GrowthRefused"},
     few_descriptors: {"OpenFilesNearLimit"},
     hung_disk: {"ServerSick"},
     repaired_write: {"StateRepaired"},

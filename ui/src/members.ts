@@ -136,6 +136,8 @@ export interface ServerHealth {
   Healthy: boolean;
   /** Only of a sick server, the cause first. */
   Problems?: { Reason: string; Since: string }[];
+  /** Only of a server that runs out of disk, memory or quota. It may be healthy. */
+  Warnings?: { Kind: string; Reason: string }[];
 }
 
 /** `Time`: of the newest backup. If none was `Saved`, when a snapshot agent first registered. */
@@ -148,7 +150,7 @@ const HEALTH_POLL_MS = 5000;
 
 /** What autopilot thinks of the servers: an answer of 429 says that not all is well, with the same body. */
 export function useHealth(): Live<{ Healthy: boolean; FailureTolerance: number; Servers: ServerHealth[] | null; LastBackup?: LastBackup }> {
-  return useLive(leader.value ? "operator/autopilot/health" : null, { every: HEALTH_POLL_MS, accept: [429], query: { stale: undefined }, permission: ["operator:read"] });
+  return useLive(leader.value ? "operator/autopilot/health" : null, { every: HEALTH_POLL_MS, accept: [429], query: { stale: undefined, warnings: "" }, permission: ["operator:read"] });
 }
 
 /** pyconsul's own version, which agents state since 0.2.0. */

@@ -301,11 +301,13 @@ COMMANDS = {
         "Health findings are servers that have failed, have a full or stalled disk, lag behind the leader, or had a "
         "different state in the last verification; and agents that cannot sync to the catalog or share a node "
         "name.\n\n"
+        "Capacity findings are servers whose disk, memory or quota is nearly used up, or whose last Raft snapshot has "
+        "failed. A note then names the largest table and key prefix.\n\n"
         "Configuration findings are mixed versions of pyconsul, a cluster that is mixed with one of Consul, "
         "translate_wan_addrs on the servers only, and a primary_datacenter that is not in effect.\n\n"
         "Notes name the nodes and services with critical checks, what the token may not read, the servers that were "
-        "not compared or were repaired, and Consul's agents. They also say whether the data format still allows a "
-        "downgrade, and who can read former values of keys for how long.\n\n"
+        "not compared or were repaired, overdue backups, and Consul's agents. They also say whether the data format "
+        "still allows a downgrade, and who can read former values of keys for how long.\n\n"
         "It exits with 0 if there are no findings, with 2 if there are findings or there is no leader, and with 1 if "
         "the agent cannot be queried.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from pyconsul.api.bodies import Body
@@ -140,14 +141,18 @@ async def autopilot_health(call: Call) -> Response:
     state = await call.api.backend.operators.autopilot_state(call.options.mode is ReadMode.STALE)
     if state is None:
         return json_response({"Healthy": False, "FailureTolerance": 0, "Servers": None}, 429)
-    health = {
-        "Healthy": state.healthy,
-        "FailureTolerance": state.failure_tolerance,
-        "Servers": [_health_fields(server) | _problem_fields(state, server) for server in state.servers],
-    }
+    servers = [_health_fields(server) | _problem_fields(state, server) for server in state.servers]
+    if "warnings" in call.query:
+        await asyncio.gather(*(_add_warnings(call, server) for server in servers))
+    health: dict[str, Any] = {"Healthy": state.healthy, "FailureTolerance": state.failure_tolerance, "Servers": servers}
     if (backup := last_backup(call.api.consensus.store)) is not None:
         health["LastBackup"] = {"Time": backup.time, "Saved": backup.saved}
     return json_response(health, 200 if state.healthy else 429)
+
+
+async def _add_warnings(call: Call, server: dict[str, Any]) -> None:
+    if found := await call.api.backend.operators.capacity_warnings(server["ID"], server["Address"]):
+        server["Warnings"] = [{"Kind": kind, "Reason": reason} for kind, reason in found.items()]
 
 
 async def autopilot_state(call: Call) -> Response:
@@ -283,6 +288,7 @@ ROUTES = (
             autopilot_health,
             "The health of the servers",
             "operator:read",
+            "warnings",
             response_schema=ANY_OBJECT,
             statuses={429: "A server is not healthy; the body is the same"},
             forwarding=OPERATOR,

@@ -8,7 +8,7 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE
-from pyconsul_cli import critical_checks, verification
+from pyconsul_cli import capacity, critical_checks, verification
 from pyconsul_cli.sick_servers import PATH, REMEDIES, SEE, missing
 from tests.unit.cli.canned_agent import CannedAgent, Run
 from tests.unit.cli.canned_verification import DIFFERS, result
@@ -64,6 +64,28 @@ def test_doctor_has_a_note_if_backups_have_stopped_or_never_worked(
     agent.says(f"GET {PATH}", {"Servers": [], "LastBackup": {"Time": f"{year}-01-01T00:00:00Z", "Saved": saved}})
     code, stdout, _ = run("doctor", environ=agent.environ)
     assert (code, stdout.count("Note: The snapshot agent has saved no backup since")) == (0, notes)
+
+
+@pytest.mark.parametrize(
+    ("top", "note"),
+    [
+        (
+            {
+                "Tables": [{"Name": "keys", "Rows": 2, "Bytes": 9}],
+                "Prefixes": [{"Name": "a\nb/", "Rows": 1, "Bytes": 5}],
+            },
+            'the largest prefix is "a\\nb/" (rows: 1, size: 5B).',
+        ),
+        ({"Tables": [{"Name": "sessions", "Rows": 2, "Bytes": 9}], "Prefixes": []}, "size: 9B). See pyconsul top."),
+        ({"Tables": [], "Servers": [{"Error": "no reply"}]}, "could not be read: no reply"),
+    ],
+)
+def test_doctor_fails_for_a_capacity_warning_and_names_the_largest_data(
+    run: Run, agent: CannedAgent, top: dict[str, Any], note: str
+) -> None:
+    agent.says(f"GET {capacity.TOP}", top)
+    code, stdout = doctor(run, agent, server(healthy=True) | {"Warnings": [{"Kind": "disk", "Reason": "it is short"}]})
+    assert code == 2 and stdout.startswith("1. The server b warns that it is short.\n   Delete data") and note in stdout
 
 
 def test_doctor_says_if_it_may_not_read_the_health(run: Run, agent: CannedAgent) -> None:

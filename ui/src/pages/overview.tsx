@@ -22,6 +22,7 @@ import { compareText } from "../table";
 import { Badge, Button, type Level, Link, Notice, PageHead, Status, StatusOf, Waiting } from "../ui";
 import { exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
+import { CapacityWarnings } from "./overview-capacity";
 import { Causes } from "./overview-causes";
 import { Effects, effectSentences } from "./overview-effects";
 import { LastVerification, VerdictFacts, differences, useVerification } from "./overview-verification";
@@ -176,6 +177,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
     );
   }
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy);
+  const warned = (health.data.value?.Servers ?? []).filter(({ Warnings }) => Warnings);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
   const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, sick, dev }) : null);
@@ -198,6 +200,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       )}
 
       {known.warnings.map((text) => <Notice level="bad" title={`${text}.`} />)}
+      {warned.length > 0 && <CapacityWarnings dc={dc} servers={warned} />}
       {!catalog && !error && <Waiting what="the checks" error={null} />}
       {lists}
       {counts && exceptions(counts.instances) && <SummaryNote live={summarized} />}

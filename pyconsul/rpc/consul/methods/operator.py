@@ -67,7 +67,8 @@ ROWS: Rows = (
     RpcBinding("Operator.AutopilotSetConfiguration", f"PUT {_AUTOPILOT}/configuration", _CONFIG, respond=render.true),
     RpcBinding("Operator.AutopilotState", f"GET {_AUTOPILOT}/state",
                shape=shapes.autopilot_state, respond=render.plain(responses.autopilot_state)),
-    RpcBinding("Operator.ServerHealth", f"GET {_AUTOPILOT}/health", shape=shapes.server_health, respond=_server_health),
+    RpcBinding("Operator.ServerHealth", f"GET {_AUTOPILOT}/health", no_effect("warnings"),
+               shape=shapes.server_health, respond=_server_health),
     RpcBinding("Operator.Usage", "GET /v1/operator/usage", flag("global", "Global"), respond=render.read()),
 
     _keyring("list", "GET", flag("local-only", "LocalOnly")),

@@ -1,0 +1,55 @@
+"""Puts the servers' capacity warnings into words for ``doctor``, and names the largest table and key prefix."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from operator import itemgetter
+from typing import Any
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.errors import ClientError
+from pyconsul.model.server_health import DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
+from pyconsul_cli.diagnostics import Finding
+from pyconsul_cli.hint_tools import lookup_client
+from pyconsul_cli.progress import format_size
+
+TOP = "/v1/operator/top"
+TOP_SECONDS_MAX = 15.0
+SEE = 'See "A server runs out of room" in docs/reference/repair.md.'
+REMEDIES = {
+    REFUSAL: f"Deletes, locks and checks go on. {SEE}",
+    DISK: f"Delete data, or free disk space, before new keys, instances and tokens are refused. {SEE}",
+    MEMORY: f"Delete data, or raise its memory limit, before it is killed. {SEE}",
+    QUOTA: f"Delete data, or raise the quota: beyond it, new keys, instances and tokens are refused. {SEE}",
+    SNAPSHOT: f"Free disk space: its log grows until a snapshot succeeds. It retries by itself. {SEE}",
+}
+
+
+def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[Finding], list[str]]:
+    """Findings and notes. ``servers``: as autopilot's health lists them."""
+    warned = [(server["Name"], each) for server in servers for each in server.get("Warnings") or ()]
+    findings = [
+        Finding(f"The server {name} warns that {each['Reason']}.", REMEDIES.get(each["Kind"], SEE))
+        for name, each in warned
+    ]
+    return findings, [_largest(client, warned[0][0])] if warned else []
+
+
+def _largest(client: Client, server: str) -> str:
+    try:
+        with lookup_client(client) as lookup:
+            lookup.timeout_s = TOP_SECONDS_MAX
+            report = lookup.get(TOP, [("duration", "10ms"), ("server", server), ("stale", "")]).json_object()
+    except ClientError as error:
+        return f"Which data is largest could not be read: {error}"
+    if not report["Tables"]:
+        return f"Which data is largest could not be read: {report['Servers'][0]['Error']}"
+    table, prefix = (max(report[name], key=itemgetter("Bytes"), default=None) for name in ("Tables", "Prefixes"))
+    text = f"The largest table is {_described(table)}."
+    if prefix and prefix["Rows"]:
+        text += f" Of the keys that this token may read, the largest prefix is {_described(prefix)}."
+    return f"{text} See pyconsul top."
+
+
+def _described(row: Any) -> str:
+    return f'"{row["Name"]}" (rows: {row["Rows"]:,}, size: {format_size(row["Bytes"])})'

@@ -1,0 +1,61 @@
+"""Warns before a server runs out of disk, memory or quota. No warning makes it unhealthy."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from contextlib import suppress
+
+from pyconsul.model.capacity import Capacity
+from pyconsul.model.server_health import DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
+from pyconsul.server.quota import SMALL_BYTES
+from pyconsul.system.memory import memory_bytes, memory_limit
+
+NEAR_SHARE = 0.8
+"""A limit is near from this share of it on."""
+DISK_FACTOR = 2
+"""The disk is short with less than this many times the free space at which growth is refused."""
+LIMIT_SECONDS = 10.0
+"""How often the memory limit is read. It can be changed while the server runs."""
+
+
+def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_bytes: int) -> dict[str, str]:
+    """A clause for each kind of warning that applies. Only the leader's quota and refusal are in force."""
+    found = {}
+    state, quota, free, needed = capacity.state_bytes, capacity.quota_bytes, capacity.free_bytes, capacity.needed_bytes
+    if is_leader and capacity.refusal:
+        found[REFUSAL] = capacity.refusal
+    if free is not None and free < DISK_FACTOR * needed and state >= NEAR_SHARE * SMALL_BYTES:
+        found[DISK] = f"its disk has {_mib(free)} free, and must keep {_mib(needed)} for the next snapshot"
+    if 0 < NEAR_SHARE * limit_bytes <= resident_bytes:
+        found[MEMORY] = f"it uses {_mib(resident_bytes)} of its {_mib(limit_bytes)} of memory"
+    if is_leader and 0 < NEAR_SHARE * quota <= state:
+        found[QUOTA] = f"the state takes {_mib(state)} of the {_mib(quota)} that limits.quota_bytes allows"
+    if capacity.snapshot_error:
+        found[SNAPSHOT] = f"its last Raft snapshot has failed: {capacity.snapshot_error}"
+    return found
+
+
+def _mib(size: int) -> str:
+    return f"{size / 2**20:,.1f} MiB"
+
+
+class CapacityWarnings:
+    """``limit_bytes``: of the memory; 0 while it is unknown. ``now`` gives monotonic seconds."""
+
+    def __init__(
+        self, capacity: Callable[[], Capacity], is_leader: Callable[[], bool], now: Callable[[], float]
+    ) -> None:
+        self.limit_bytes = 0
+        self._capacity = capacity
+        self._is_leader = is_leader
+        self._now = now
+        self._resident_bytes = 0
+        self._limit_read_at = -math.inf
+
+    def current(self) -> dict[str, str]:
+        with suppress(OSError):  # no /proc, or no descriptor is left: the last readings stay
+            _, self._resident_bytes = memory_bytes()
+            if (now := self._now()) - self._limit_read_at >= LIMIT_SECONDS:
+                self.limit_bytes, self._limit_read_at = memory_limit(), now
+        return warnings_of(self._capacity(), self._is_leader(), self._resident_bytes, self.limit_bytes)

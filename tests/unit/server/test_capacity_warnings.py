@@ -1,0 +1,38 @@
+"""When a server warns that it runs out of room."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from pyconsul.model.capacity import Capacity
+from pyconsul.server.capacity_warnings import warnings_of
+
+MIB = 1 << 20
+ROOMY = Capacity(40 * MIB, 0, 100 * MIB, 50 * MIB, "", "")
+
+
+@pytest.mark.parametrize(
+    ("changes", "at_leader", "at_follower"),
+    [
+        ({}, "", ""),
+        ({"free_bytes": None}, "", ""),
+        ({"free_bytes": 99 * MIB}, "disk", "disk"),
+        ({"free_bytes": 0, "state_bytes": MIB}, "", ""),
+        ({"free_bytes": 0, "state_bytes": int(1.9 * MIB)}, "disk", "disk"),
+        ({"quota_bytes": 51 * MIB}, "", ""),
+        ({"quota_bytes": 49 * MIB}, "quota", ""),
+        ({"quota_bytes": 40 * MIB, "refusal": "no room"}, "refusal quota", ""),
+        ({"snapshot_error": "no space"}, "snapshot", "snapshot"),
+    ],
+)
+def test_the_warnings_of_disk_and_quota(changes: dict[str, Any], at_leader: str, at_follower: str) -> None:
+    found = [" ".join(warnings_of(replace(ROOMY, **changes), is_leader, 0, 0)) for is_leader in (True, False)]
+    assert found == [at_leader, at_follower]
+
+
+def test_memory_is_short_from_four_fifths_of_a_known_limit_on() -> None:
+    assert not warnings_of(ROOMY, False, 79 * MIB, 100 * MIB) and not warnings_of(ROOMY, False, 79 * MIB, 0)
+    assert warnings_of(ROOMY, False, 81 * MIB, 100 * MIB) == {"memory": "it uses 81.0 MiB of its 100.0 MiB of memory"}
