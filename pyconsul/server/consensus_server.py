@@ -24,6 +24,7 @@ from pyconsul.server import leaving
 from pyconsul.server.bootstrapper import Bootstrapper, Discover
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.ca_rpc import ForwardingCa
+from pyconsul.server.capacity_warnings import CapacityWarnings
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.connections import Connections
 from pyconsul.server.consensus import Consensus
@@ -83,6 +84,7 @@ class ConsensusServer:
         self.config = config
         self.metrics = metrics or Metrics()
         self.connections = Connections(config, clock, self.metrics, logger)
+        self.warnings = CapacityWarnings(self.capacity, lambda: self.raft.is_leader, clock.monotonic)
         self.consensus: Consensus
         self.health: ServerHealth
         self.operators: Operators
@@ -173,8 +175,9 @@ class ConsensusServer:
         self.verifier = await self._open_verifier(logger.getChild("verification"))
         self.operators = Operators(
             consensus, raft, clock, self.duties.autopilot_state, config.data_dir, self.duties.replication_status,
-            self.verifier, peers.successor, self._leaderless_state,
+            self.verifier, peers.successor, self._leaderless_state, pool,
         )  # fmt: skip
+        self.operators.own_warnings = self.warnings.current
         peers.autopilot_state = self.duties.last_autopilot_state
         raft.on_soft_state = self._role_changed
         raft.on_applied = self._applied
