@@ -10,6 +10,7 @@ from pyconsul.model.acl import Token
 from pyconsul.model.catalog import CONSUL_SERVICE, Service
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.kv import ENTRY_BYTES, KVTable, entry_size
+from pyconsul.state.last_backup import KEY as LAST_BACKUP
 from pyconsul.state.store import Store
 
 LOCK_VALUE_BYTES = 16 << 10
@@ -61,7 +62,7 @@ def _keys_grow(ops: list[c.KVOp], kv: KVTable) -> bool:
         if op.verb in ("delete", "delete-cas"):
             sizes[op.key] = 0
         elif op.verb in _KEY_VERBS.values():
-            is_free = is_lock and len(op.value) <= LOCK_VALUE_BYTES
+            is_free = (is_lock or op.key == LAST_BACKUP) and len(op.value) <= LOCK_VALUE_BYTES
             sizes[op.key] = entry_size(kv.get(op.key)) if is_free else ENTRY_BYTES + len(op.key) + len(op.value)
     growth = sum(size - entry_size(kv.get(key)) for key, size in sizes.items())
     for entry in (entry for op in ops if op.verb == "delete-tree" for entry in kv.under(op.key)):
