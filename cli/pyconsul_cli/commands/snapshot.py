@@ -152,7 +152,7 @@ COMMANDS = {
         ),
         repeat="{}",
         about="Verifies a snapshot file, and shows its Raft index and the number and size of its records by type. It "
-        "needs no agent.",
+        "needs no agent. FILE is a backup, or a server's own snapshot in raft/snapshots/ of its data directory.",
         examples=("snapshot inspect backup.snap",),
     ),
 }
