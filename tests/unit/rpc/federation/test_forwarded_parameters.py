@@ -176,6 +176,7 @@ EXAMPLES_AT: dict[str, dict[str, tuple[str, ...]]] = {
         "separator": ("recurse&separator=/",),
     },
     "GET /v1/connect/intentions/match": {"cached": ("name=web&by=destination&cached",)},
+    "GET /v1/operator/autopilot/health": {"warnings": ("warnings",)},
     "PUT /v1/undo/{key}": {"cas": ("recurse&cas=1",)},
     "PUT /v1/event/fire/{name}": {"tag": ("service=web&tag=blue",)},
     "GET /v1/query/{name}/explain": {"limit": ("limit=x",)},
@@ -208,8 +209,8 @@ INVISIBLE = {
     ("GET /v1/operator/usage", "global"): "dc2 knows no other datacenter",
 }
 """Why no example changes the response here. These parameters must reach the remote handler instead."""
-IGNORED = {("GET /v1/query/{name}/explain", "connect")}
-"""Declared, as in Consul, and not read by the handler."""
+IGNORED = {("GET /v1/query/{name}/explain", "connect"), ("GET /v1/operator/autopilot/health", "warnings")}
+"""The first is declared, as in Consul, and not read by the handler. Consul's RPC has no field for the second."""
 
 
 async def filled_server() -> FederatedAgent:
