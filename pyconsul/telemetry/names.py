@@ -103,6 +103,11 @@ LOOP_BLOCKED_MAX = _gauge(
     "Longest time for which this agent's event loop was blocked since its start, in milliseconds. At the leader, a "
     "block that reaches the election timeout can cause an election.",
 )
+CRASH_TIME = _gauge(
+    "agent.crash_time",
+    "If this agent's last run ended by a fail-stop, SIGKILL or a power loss: when it was started again, in seconds "
+    "since 1970. Otherwise 0.",
+)
 PROCESS_CPU = _process(
     "process_cpu_seconds_total", "User and system CPU time that this agent has used since its start, in seconds."
 )
@@ -239,6 +244,24 @@ HEALTH_STALENESS = _gauge(
     "Seconds since this server's state was last known to be current. Its stale reads may be that far behind. Servers "
     "only.",
 )
+
+# The room for the state
+CAPACITY_WARNING = _gauge(
+    "server.capacity.warning",
+    "1 while this server has a capacity warning of this kind, otherwise 0: `disk`, `memory` or `quota` is nearly used "
+    "up, its last Raft `snapshot` has failed, or the cluster answers growth with a `refusal`. Servers only.",
+    "kind",
+)
+DISK_FREE = _gauge("server.capacity.disk_free_bytes", "Free space on this server's data disk, in bytes. Servers only.")
+DISK_NEEDED = _gauge(
+    "server.capacity.disk_needed_bytes",
+    "Free space that this server must keep for its next Raft snapshot, in bytes. Servers only.",
+)
+MEMORY_LIMIT = _gauge(
+    "server.capacity.memory_limit_bytes",
+    "Memory limit of this server's cgroup, or else the memory of its host, in bytes. Servers only.",
+)
+QUOTA_BYTES = _gauge("server.capacity.quota_bytes", "This server's `limits.quota_bytes`; 0 without one. Servers only.")
 
 # Verification that all servers have the same replicated state
 VERIFICATION_DIFFERING = _gauge(
@@ -447,6 +470,12 @@ STATE_NODES = _renamed("state.nodes", "Number of nodes in the catalog. Servers o
 STATE_SERVICES = _renamed("state.services", "Number of distinct service names in the catalog. Servers only.")
 STATE_INSTANCES = _renamed("state.service_instances", "Number of service instances in the catalog. Servers only.")
 STATE_KEYS = _renamed("state.kv_entries", "Number of keys in the KV store. Servers only.")
+TABLE_BYTES = _gauge(
+    "state.table_bytes",
+    "Encoded size of each table of the state, such as `keys` or `sessions`, in bytes. The quota limits their sum. "
+    "Servers only.",
+    "table",
+)
 STATE_CONFIG_ENTRIES = _renamed(
     "state.config_entries", "Number of config entries of each kind. Servers only.", "datacenter kind"
 )
@@ -455,9 +484,9 @@ SESSIONS_ACTIVE = _gauge(
 )
 SNAPSHOT_AGE = _gauge(
     "snapshot.age_seconds",
-    "Seconds since `snapshot agent` last saved a backup successfully. Far above its interval, backups are failing. "
-    "The metric is missing while the service `consul-snapshot` is not registered, as after a clean stop of `snapshot "
-    "agent` or with `-interval=0`. Leader only.",
+    "Seconds since `snapshot agent` last saved a backup successfully. If it never has, since it first registered. "
+    "The metric keeps rising after that process has stopped, until the key `consul-snapshot/last-backup` is deleted. "
+    "Runs with `-interval=0` do not count. Leader only.",
 )
 
 # Gossip

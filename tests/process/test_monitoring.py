@@ -71,12 +71,13 @@ def put(agent: AgentProcess, path: str, body: object = None) -> None:
     wait_for(f"PUT {path} succeeds", lambda: [call_api(agent, "PUT", path, body)])
 
 
-def configure(agent: AgentProcess, *, certificate: int = 0, repair: bool = False) -> None:
+def configure(agent: AgentProcess, *, certificate: int = 0, repair: bool = False, quota: int = 0) -> None:
     """Certificate 0 is valid for a year, 1 for a week."""
     files = agent.folder / f"dc1-server-consul-{certificate}"
     settings = {
         "tls": {"internal_rpc": {"cert_file": f"{files}.pem", "key_file": f"{files}-key.pem"}},
         "raft_verification": {"interval": "0s", "repair": repair},
+        "limits": {"quota_bytes": quota},
         "autopilot": {"cleanup_dead_servers": False},
     }
     (agent.folder / f"{agent.name}.json").write_text(json.dumps(settings))
@@ -153,9 +154,35 @@ def snapshot_agent(site: Monitored, age: timedelta) -> Iterator[None]:
         yield
 
 
-def old_backup(site: Monitored) -> Fault:
+def retire_backups(site: Monitored) -> None:
+    """As the runbook says."""
+    site.client.request("PUT", "/v1/agent/service/deregister/consul-snapshot")
+    wait_for("the service is gone", lambda: not call_api(site.client, "GET", "/v1/catalog/service/consul-snapshot"))
+    wait_for("the key is deleted", lambda: call_api(site.client, "DELETE", "/v1/kv/consul-snapshot/last-backup"))
+
+
+def stopped_backups(site: Monitored) -> Fault:
+    retire_backups(site)
     with snapshot_agent(site, timedelta(days=2)):
-        yield None
+        wait_for("the age is reported", lambda: ask(site.address, "consul_snapshot_age_seconds > 86400"))
+    yield None
+    retire_backups(site)
+
+
+def killed_agent(site: Monitored) -> Fault:
+    """Its alert lasts, so it comes before the other faults that kill an agent."""
+    site.client.kill9()
+    site.client.start()
+    yield None
+
+
+def small_quota(site: Monitored) -> Fault:
+    for agent in site.cluster.agents:
+        configure(agent, quota=1)
+    yield None
+    for agent in site.cluster.agents:
+        configure(agent)
+    put(site.client, "/v1/kv/after-the-quota")
 
 
 def few_descriptors(site: Monitored) -> Fault:
@@ -243,12 +270,14 @@ def doctor(agent: AgentProcess) -> str:
 
 FAULTS: dict[Callable[[Monitored], Fault], set[str]] = {
     deleted_token: {"AgentCannotSync"},
-    old_backup: {"BackupOverdue"},
+    stopped_backups: {"BackupOverdue"},
     old_certificate: {"CertificateExpiring"},
+    small_quota: {"CapacityLow", "GrowthRefused"},
     few_descriptors: {"OpenFilesNearLimit"},
     hung_disk: {"ServerSick"},
     repaired_write: {"StateRepaired"},
     lost_write: {"StateDiffers"},
+    killed_agent: {"AgentCrashed"},
     dead_follower: {"AgentDown", "ServerUnhealthy", "NoFailureTolerance"},
     slow_disks: {"SlowWrites"},
     elections: {"LeaderFlapping"},
@@ -317,7 +346,7 @@ def test_each_query_of_the_dashboard_returns_numbers(site: Monitored) -> None:
     marked(
         FAULTS,
         consensus=[lost_quorum, repaired_write, lost_write],
-        storage=[hung_disk, old_backup],
+        storage=[hung_disk, stopped_backups],
         access_control=[deleted_token],
     ),
 )

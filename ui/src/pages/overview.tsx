@@ -11,7 +11,7 @@ import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural 
 import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
 import { Icon } from "../icons";
 import type { Live } from "../live";
-import { ALIVE, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
+import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
@@ -22,6 +22,7 @@ import { compareText } from "../table";
 import { Badge, Button, type Level, Link, Notice, PageHead, Status, StatusOf, Waiting } from "../ui";
 import { exceptions } from "./catalog-parts";
 import { FeedList } from "./feed-list";
+import { CapacityWarnings } from "./overview-capacity";
 import { Causes } from "./overview-causes";
 import { Effects, effectSentences } from "./overview-effects";
 import { LastVerification, VerdictFacts, differences, useVerification } from "./overview-verification";
@@ -176,6 +177,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
     );
   }
   const sick = (health.data.value?.Servers ?? []).filter(({ Healthy }) => !Healthy);
+  const warned = (health.data.value?.Servers ?? []).filter(({ Warnings }) => Warnings);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
   const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, sick, dev }) : null);
@@ -198,6 +200,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
       )}
 
       {known.warnings.map((text) => <Notice level="bad" title={`${text}.`} />)}
+      {warned.length > 0 && <CapacityWarnings dc={dc} servers={warned} />}
       {!catalog && !error && <Waiting what="the checks" error={null} />}
       {lists}
       {counts && exceptions(counts.instances) && <SummaryNote live={summarized} />}
@@ -264,7 +267,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
             <Count to={paths.nodes(dc)} count={list.length} one="member" />
             <Count to={paths.sessions(dc)} count={sessions?.length} one="session" />
             <li><Link to={folderPath(dc, "")}>Key/Value</Link></li>
-            <LastSnapshot dc={dc} catalog={catalog} />
+            <LastSnapshot dc={dc} catalog={catalog} recorded={health.data.value?.LastBackup} />
           </ul>
         </section>
         <section>
@@ -341,16 +344,17 @@ function Count({ to, count, one }: { to: string; count: number | undefined; one:
   return <li><Link to={to}>{count === undefined ? `${one}s` : plural(count, one)}</Link></li>;
 }
 
-/** Of `pyconsul snapshot agent`, if there is one: the notes of its check say when it took the last good snapshot. */
-function LastSnapshot({ dc, catalog }: { dc: string; catalog: Catalog | undefined }): JSX.Element | null {
+/** Of `pyconsul snapshot agent`, if there was one. The notes of its check have the time, too, for older servers and other tokens. */
+function LastSnapshot({ dc, catalog, recorded }: { dc: string; catalog: Catalog | undefined; recorded?: LastBackup }): JSX.Element | null {
   const found = catalog?.services.get(SNAPSHOT_SERVICE)?.instances.flatMap(({ checks }) => checks) ?? [];
-  if (found.length === 0) return null;
-  const at = Math.max(...found.map(({ Notes }) => Date.parse(Notes ?? "") || 0));
+  if (found.length === 0 && !recorded) return null;
+  const isStopped = found.length > 0 ? found.every(({ Status: status }) => status !== "passing") : catalog?.partial === false;
+  const at = Math.max(recorded?.Saved ? Date.parse(recorded.Time) : 0, ...found.map(({ Notes }) => Date.parse(Notes ?? "") || 0));
   const text = at > 0 ? `Last snapshot ${formatSpan(now.value - at)} ago` : "No snapshot yet";
   return (
     <li>
-      <Link to={paths.service(dc, SNAPSHOT_SERVICE)}>{text}</Link>{" "}
-      {found.every(({ Status: status }) => status !== "passing") && <Status level="warn">no new one is taken</Status>}
+      {found.length > 0 ? <Link to={paths.service(dc, SNAPSHOT_SERVICE)}>{text}</Link> : text}{" "}
+      {isStopped && <Status level="warn">no new one is taken</Status>}
     </li>
   );
 }
