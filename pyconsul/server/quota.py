@@ -100,7 +100,7 @@ class Quota:
             return RESTORE_TOO_LARGE if size >= SMALL_BYTES and space.lacks(needed) else ""
         if not (refusal := self.refusal()):
             return ""
-        if any(each and each.is_exhausted and each.is_dedicated for each in self._disk_limits()):
+        if sum(not (each and each.is_exhausted and each.is_dedicated) for each in self._disk_limits()) < self._quorum():
             refusal = DISK_EXHAUSTED
             if writes_keys_or_sessions(command):
                 return refusal
@@ -120,12 +120,14 @@ class Quota:
         return [self._own_limit(), *(self._reports.get(each.id) for each in self._other_voters())]
 
     def _limit(self) -> tuple[float, str]:
-        """The largest state, and the error beyond it. A majority must have room, and so must each dedicated disk."""
-        reports = self._disk_limits()
-        limits = sorted((each.state_bytes if each else math.inf for each in reports), reverse=True)
-        quorum = limits[: majority(max(1, len(self._raft.core.voters)))]
-        limit = min(quorum + [each.state_bytes for each in reports if each and each.is_dedicated])
+        """The largest state, and the error beyond it. Only a majority must have room: one sick server stops nothing."""
+        limits = sorted((each.state_bytes if each else math.inf for each in self._disk_limits()), reverse=True)
+        limit = limits[self._quorum() - 1]
         return (self.quota_bytes, OVER_QUOTA) if 0 < self.quota_bytes <= limit else (limit, DISK_SHORT)
+
+    def _quorum(self) -> int:
+        """At most the number of ``_disk_limits``."""
+        return min(majority(max(1, len(self._raft.core.voters))), 1 + len(self._other_voters()))
 
     def _other_voters(self) -> list[Server]:
         """Those that are in contact with this leader."""

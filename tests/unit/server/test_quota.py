@@ -80,11 +80,12 @@ async def test_a_reload_sets_and_lifts_the_quota(cluster: Cluster) -> None:
         ((0,), SHARED, False),
         ((1,), SHARED, False),
         ((1, 2), SHARED, True),
-        ((0,), DEDICATED, True),
-        ((1,), DEDICATED, True),
+        ((0,), DEDICATED, False),
+        ((1,), DEDICATED, False),
+        ((0, 1), DEDICATED, True),
     ],
 )
-async def test_growth_needs_room_at_a_majority_and_on_each_dedicated_disk(
+async def test_growth_needs_room_at_a_majority(
     cluster: Cluster, set_disks: SetDisks, numbers: tuple[int, ...], space: Space, is_refused: bool
 ) -> None:
     leader, followers = await filled(cluster)
@@ -119,11 +120,13 @@ async def test_a_small_state_is_not_limited_by_a_nearly_full_disk(cluster: Clust
 
 
 @pytest.mark.parametrize("leads", [False, True])
-async def test_the_last_room_of_a_dedicated_disk_is_kept_for_deletes(
+async def test_the_last_room_of_a_majority_of_dedicated_disks_is_kept_for_deletes(
     cluster: Cluster, set_disks: SetDisks, leads: bool
 ) -> None:
-    leader, (follower, _) = await filled(cluster)
-    await set_disks([leader if leads else follower], Space(STATE_BYTES // 2, 2 * STATE_BYTES))
+    leader, (first, second) = await filled(cluster)
+    await set_disks([leader if leads else first], exhausted := Space(STATE_BYTES // 2, 2 * STATE_BYTES))
+    assert await leader.consensus.write(KVSet(b"new", b""))
+    await set_disks([second], exhausted)
     for command in (
         KVSet(b"large", b"y" * STATE_BYTES),
         SessionCreate(Session("s", "", "n0", 0, "release", "", None, None, [])),
