@@ -37,10 +37,10 @@ async def diagnose_containers(engine_socket: str, view: View) -> Report:
         foreign = {network["Name"] for network in networks if network["Driver"] != DRIVER}
         listed = await engine.request("GET", "/containers/json?all=1")
         paths = [f"/containers/{one['Id']}/json" for one in listed if _endpoints(one).keys() - foreign]
-        containers = [found for path in paths if (found := await engine.request("GET", path, missing=True))]
+        inspected = await asyncio.gather(*(engine.request("GET", path, missing=True) for path in paths))
     finally:
         await engine.close()
-    return await asyncio.to_thread(diagnose, containers, view, ids)
+    return await asyncio.to_thread(diagnose, list(filter(None, inspected)), view, ids)
 
 
 def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Report:
@@ -86,7 +86,7 @@ def _remedy(container: Inspected, ids: dict[str, str]) -> str:
             return f"create the network {network} again, then docker start {name}"
         if network in ids and endpoint.get("NetworkID") not in ("", None, ids[network]):
             connect = f"docker network connect {shlex.quote(network)} {name}"
-            return f"the new network {network} does not fit its settings, such as --ip. To drop them: {connect}"
+            return f"the new network {network} does not fit its settings. `{connect}` drops its --ip and aliases"
     return f"docker start {name}"
 
 

@@ -59,7 +59,7 @@ T = TypeVar("T")
 
 OFF = (
     "there is no history of keys: it is switched off (key_history.enabled), or begins some time after all servers "
-    "were upgraded (key_history.upgrade_delay)"
+    "were upgraded (key_history.upgrade_delay); format_upgrade_delay overrides that key"
 )
 CHANGES_DEFAULT = 100
 CHANGES_MAX = 1000

@@ -249,6 +249,8 @@ def forget_host(view: View, host: str) -> list[RepairWrite]:
     """Removes a dead host, and frees its addresses and its unfinished networks. Refused for a live host."""
     if host not in view.hosts:
         raise Refused(f"There is no host {host}. Known are: {', '.join(sorted(view.hosts)) or 'none'}")
+    if view.sessions[host] and not view.is_current(host):
+        raise Refused(f"{host} was alive a moment ago: wait a minute")
     if view.sessions[host]:
         raise Refused(f"{host} is alive: stop its plugin first, and wait a minute")
     if view.is_alive(host):
