@@ -64,7 +64,9 @@ class FakeLeader:
 
     def formats(self, is_founding: bool = False, delay_seconds: float = -1, **settings: Any) -> FormatPolicy:
         *first, history = self._arguments(settings)
-        return FormatPolicy(*first, upgrade_delay(delay_seconds, history), lambda: self.format_gate, self._prepare, is_founding)
+        return FormatPolicy(
+            *first, upgrade_delay(delay_seconds, history), lambda: self.format_gate, self._prepare, is_founding
+        )
 
     def duty(self, is_founding: bool | None = None, **settings: Any) -> HistoryRetention:
         """By default, it has founded the cluster if nothing was written yet."""
