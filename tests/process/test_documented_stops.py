@@ -24,11 +24,11 @@ def server(tmp_path: Path) -> Iterator[AgentProcess]:
         yield cluster.agents[0]
 
 
-def refusal(agent: AgentProcess) -> str:
-    """What an agent prints whose start ends with exit code 1."""
+def refusal(agent: AgentProcess, exit_code: int = 1) -> str:
+    """What an agent prints whose start ends with this exit code."""
     before = len(agent.log())
     agent.start(wait=False)
-    assert agent.wait_exit() == 1
+    assert agent.wait_exit() == exit_code
     assert "Traceback" not in agent.log()
     return agent.log()[before:]
 
@@ -69,7 +69,7 @@ def test_a_server_whose_recovered_log_contradicts_the_leaders_exits_and_names_th
         for agent in others:
             agent.start()
         cluster.leader().kv_put("after", b"1")
-        said = refusal(late)
+        said = refusal(late, exit_code=70)
         assert "this server's log contradicts the leader's" in said and "Move the folder raft" in said
 
 

@@ -28,7 +28,9 @@ UNUSED_BY_RUNNING_AGENTS = FOR_TERMINALS | {
 ONLY_FOR_SERVERS = {"jwt", "pyconsul.docker.rules", "pyconsul.docker.scan", "pyconsul.server.archives"}
 UNUSED_BY_DAEMONS = FOR_TERMINALS | {
     "pyconsul.gossip.cipher",
+    "pyconsul.state.archive.bump",
     "pyconsul_cli.backups.drill",
+    "pyconsul_cli.raft_snapshot",
     "re2",
 }
 LOADED_AT_THE_START_FOR_S3 = {"boto3", "botocore.config", "botocore.exceptions", "pyconsul.net.outbound.aws"}
