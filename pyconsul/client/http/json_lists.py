@@ -12,7 +12,7 @@ from pyconsul.client.http.client import Answer
 
 BATCH_CHARACTERS = 1 << 18
 
-_FIRST, _NEXT = (re.compile(rf"[ \t\r\n]*{separator}[ \t\r\n]*(?={{)") for separator in (r"\[", ","))
+_FIRST, _NEXT = (re.compile(rf"[ \t\r\n]*{separator}[ \t\r\n]*(?={{)").match for separator in (r"\[", ","))
 _parse_at = json.JSONDecoder().raw_decode
 
 
@@ -24,7 +24,7 @@ def json_objects_in(chunks: Iterable[bytes]) -> Iterator[list[dict[str, Any]]]:
         if len(text) < wanted:
             continue
         objects, end = [], 0
-        while separator := before_item.match(text, end):
+        while separator := before_item(text, end):
             try:
                 item, end = _parse_at(text, separator.end())
             except ValueError:
