@@ -100,7 +100,8 @@ class Quota:
             return RESTORE_TOO_LARGE if size >= SMALL_BYTES and space.lacks(needed) else ""
         if not (refusal := self.refusal()):
             return ""
-        if sum(not (each and each.is_exhausted and each.is_dedicated) for each in self._disk_limits()) < self._quorum():
+        disks = self._disk_limits()
+        if sum(not (each and each.is_exhausted and each.is_dedicated) for each in disks) < self._quorum(len(disks)):
             refusal = DISK_EXHAUSTED
             if writes_keys_or_sessions(command):
                 return refusal
@@ -122,12 +123,12 @@ class Quota:
     def _limit(self) -> tuple[float, str]:
         """The largest state, and the error beyond it. Only a majority must have room: one sick server stops nothing."""
         limits = sorted((each.state_bytes if each else math.inf for each in self._disk_limits()), reverse=True)
-        limit = limits[self._quorum() - 1]
+        limit = limits[self._quorum(len(limits)) - 1]
         return (self.quota_bytes, OVER_QUOTA) if 0 < self.quota_bytes <= limit else (limit, DISK_SHORT)
 
-    def _quorum(self) -> int:
-        """At most the number of ``_disk_limits``."""
-        return min(majority(max(1, len(self._raft.core.voters))), 1 + len(self._other_voters()))
+    def _quorum(self, in_contact: int) -> int:
+        """How many disks must have room: those of a majority, or of all servers ``in_contact`` if they are fewer."""
+        return min(majority(max(1, len(self._raft.core.voters))), in_contact)
 
     def _other_voters(self) -> list[Server]:
         """Those that are in contact with this leader."""

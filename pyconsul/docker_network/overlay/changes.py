@@ -177,7 +177,7 @@ def remove_network(view: View, vni: int) -> list[RepairWrite]:
     found = view.networks.get(vni)
     if found is None:
         return []
-    hosts = {endpoint.host for endpoint in view.endpoints.get(vni, Endpoints()).by_address.values()}
+    hosts = {endpoint.host for endpoint in view.addresses(vni).values()}
     if hosts:
         raise NetworkInUseError(f"the network {found.name} stays: it has containers on {', '.join(sorted(hosts))}")
     left = [one for one in view.all.networks if one.vni != vni]
