@@ -25,7 +25,7 @@ class DiskLimit(msgspec.Struct, array_like=True, frozen=True):
     """``state_bytes``: the largest state for which a server's disk has room.
 
     ``is_dedicated``: other files take little of that disk, so it is the state that fills it.
-    ``is_exhausted``: its snapshots no longer fit, and the log is about to take the rest.
+    ``is_exhausted``: its next snapshot does not fit, and the log is about to take the rest.
     """
 
     state_bytes: int
