@@ -25,6 +25,9 @@ REPLACE = (
 )
 SILENT_NS_MAX = 5 * SECOND
 """A server that has not responded to the leader for longer has failed, whatever gossip says."""
+NEW_LEADER_PAUSES_SECONDS = (0.25, 0.25, 0.5, 1.0, 2.0)
+"""A new leader lists no servers until autopilot has checked them, which usually takes less than half a second."""
+NOT_CHECKED = "Whether all servers are healthy is unknown: the new leader has not checked them yet. Run doctor again."
 BACKUP_SECONDS_MAX = 26 * 3600
 """As in the alert PyconsulBackupOverdue."""
 REMEDIES = {
@@ -59,12 +62,12 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
     Reported already are: with ``differing``, the servers that are out of service; and the members ``not_alive``.
     """
     try:
-        with lookup_client(client) as lookup:
-            response = lookup.request("GET", PATH, [("warnings", "")])
-        health = (response if response.status == 429 else response.expect_ok()).json_object()
+        health = _read_health(client)
     except ClientError as error:
         return [], [f"Whether all servers are healthy could not be read: {error}"]
-    servers = sorted(health["Servers"] or (), key=lambda server: str(server["Name"]))
+    if health["Servers"] is None:
+        return [], [NOT_CHECKED]
+    servers = sorted(health["Servers"], key=lambda server: str(server["Name"]))
     findings = [finding for server in servers for finding in _findings(server, differing)]
     notes = list(_backup_notes(health.get("LastBackup")))
     for server in servers:
@@ -78,6 +81,18 @@ def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tupl
             notes.append(f"Autopilot counts {name} as unhealthy since {since}: it lags or does not reply.")
     warnings, largest = capacity.examine(client, servers)
     return [*findings, *warnings], [*largest, *notes]
+
+
+def _read_health(client: Client) -> dict[str, Any]:
+    """Waits for a new leader's first check of the servers. Raises ClientError."""
+    with lookup_client(client) as lookup:
+        for pause_seconds in (0.0, *NEW_LEADER_PAUSES_SECONDS):
+            time.sleep(pause_seconds)
+            response = lookup.request("GET", PATH, [("warnings", "")])
+            health = (response if response.status == 429 else response.expect_ok()).json_object()
+            if health["Servers"] is not None:
+                break
+    return health
 
 
 def _backup_notes(last: Mapping[str, Any] | None) -> Iterator[str]:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import Cluster, run_command
+from tests.kit.processes import Cluster, run_command, wait_for
 from tests.process import hanging_disk_agent
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import look_at
@@ -37,9 +37,15 @@ def test_a_hung_disk_is_an_alarm_until_it_recovers(browser: Any, tmp_path: Path)
             expect(verdict).to_contain_text("The cluster works, it survives no further loss.")
             expect(card).to_contain_text(STALLED)
             look_at(site, tmp_path, "sick")
-            for agent in (good, sick):
-                found = run_command("doctor", address=agent.address)
-                assert found.returncode == 2 and found.stdout.startswith(f"1. The server {sick.name} is sick since")
+
+            def doctor_names_it() -> bool:
+                for agent in (good, sick):
+                    found = run_command("doctor", address=agent.address)
+                    assert found.returncode == 2, found
+                    assert found.stdout.startswith(f"1. The server {sick.name} is sick since"), found
+                return True
+
+            wait_for("doctor names the server, except while it transfers its leadership", doctor_names_it)
 
             hang.unlink()
             expect(verdict).to_contain_text("Healthy.", timeout=60_000)

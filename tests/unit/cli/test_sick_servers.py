@@ -8,8 +8,8 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE
-from pyconsul_cli import capacity, critical_checks, verification
-from pyconsul_cli.sick_servers import PATH, REMEDIES, SEE, missing
+from pyconsul_cli import capacity, critical_checks, sick_servers, verification
+from pyconsul_cli.sick_servers import NOT_CHECKED, PATH, REMEDIES, SEE, missing
 from tests.unit.cli.canned_agent import CannedAgent, Run
 from tests.unit.cli.canned_verification import DIFFERS, result
 
@@ -43,6 +43,20 @@ def test_doctor_fails_with_the_server_the_cause_its_beginning_and_the_remedy(
 def test_doctor_does_not_repeat_that_a_server_with_a_sick_disk_is_behind(run: Run, agent: CannedAgent) -> None:
     stdout = doctor(run, agent, server(DISK_STALLED, BEHIND))[1]
     assert DISK_STALLED in stdout and "2. " not in stdout
+
+
+@pytest.mark.parametrize("is_checked", [True, False])
+def test_doctor_waits_until_a_new_leader_has_checked_the_servers(
+    run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch, is_checked: bool
+) -> None:
+    def pause(seconds: float) -> None:
+        if seconds and is_checked:
+            agent.says(f"GET {PATH}", {"Servers": [server(DISK_FULL)]}, 429)
+
+    monkeypatch.setattr(sick_servers.time, "sleep", pause)
+    agent.says(f"GET {PATH}", {"Servers": None}, 429)
+    code, stdout, _ = run("doctor", environ=agent.environ)
+    assert (code, "b is sick" in stdout, NOT_CHECKED in stdout) == (2 * is_checked, is_checked, not is_checked)
 
 
 def test_doctor_reports_a_server_that_differs_once(run: Run, agent: CannedAgent) -> None:
