@@ -27,6 +27,7 @@ from pyconsul.config.sources import HCL_FLAG
 from pyconsul.errors import ConfigError
 from pyconsul.net.loop import run_own_loop
 from pyconsul.storage.text_file import TextFile
+from pyconsul.system.forks import Owner
 from pyconsul.system.work_thread import use_shared_threads
 
 log = logging.getLogger("agent")
@@ -55,6 +56,8 @@ class Server:
     The server stops without leaving the cluster, so that it comes back as the same member. It also stops by itself
     after a leave over HTTP, and after an error that would end an agent's process. That error is logged, and kept in
     ``failure``. Your program keeps running, and may start the server again.
+
+    The server runs only in the process that has started it. For a forked child, it counts as stopped.
     """
 
     def __init__(
@@ -87,6 +90,7 @@ class Server:
         self._running: asyncio.Task[Exception | None] | None = None
         self._stopped: futures.Future[None] = futures.Future()
         self._stopped.set_result(None)
+        self._owner = Owner()
         self._thread: threading.Thread | None = None
         self._stop_thread: Callable[[], object] = lambda: None
 
@@ -106,11 +110,17 @@ class Server:
 
         None waits forever, and 0 only checks. Returns True if the server is not running, and False on timeout.
         """
-        return bool(futures.wait([self._stopped], timeout_s).done)
+        return self._is_inherited() or bool(futures.wait([self._stopped], timeout_s).done)
+
+    def _is_inherited(self) -> bool:
+        for warning in self._owner.warnings("The server", "here it counts as stopped") if self._agent else ():
+            log.warning(warning)
+        return self._owner.is_inherited
 
     async def wait_stopped(self) -> None:
         """Waits until the server has stopped for any reason. This coroutine may be awaited on any event loop."""
-        await asyncio.wrap_future(self._stopped)
+        if not self._is_inherited():
+            await asyncio.wrap_future(self._stopped)
 
     async def start(self) -> None:
         """Starts the server on the current event loop.
@@ -121,6 +131,7 @@ class Server:
         config = self.config
         file = TextFile(Path(config.data_dir) / FILE_NAME)
         node_id = setup_node_id(config.node_id, config.data_dir, file, in_raft=has_own_state(config), warn=log.warning)
+        self._owner = Owner()
         agent = self._agent = ServerAgent(config, node_id, Path(config.data_dir), log, self._configuration)
         try:
             await agent.start()
@@ -136,6 +147,8 @@ class Server:
 
         This coroutine returns when the ports are closed and the data directory is released.
         """
+        if self._owner.is_inherited:
+            return
         if self._agent is not None and self._running is not None and not self._running.done():
             self._agent.ended.set()
             if (error := await asyncio.shield(self._running)) is not None:
@@ -144,11 +157,13 @@ class Server:
     @staticmethod
     async def _stop_when_ended(agent: ServerAgent, stopped: futures.Future[None]) -> Exception | None:
         """Returns the exception of a shutdown that was not due to a failure."""
+        owner = Owner()
         try:
             try:
                 await agent.ended.wait()
             finally:  # also when the program's event loop cancels its tasks
-                await agent.stop()
+                if not owner.is_inherited:
+                    await agent.stop()
         except Exception as error:
             agent.crash(error)
             return error if error is agent.failure else None
@@ -192,7 +207,7 @@ class Server:
 
     def __exit__(self, *_: object) -> None:
         thread, self._thread = self._thread, None
-        if thread is not None:
+        if thread is not None and not self._owner.is_inherited:
             with suppress(RuntimeError):  # it has stopped by itself, and its event loop is closed
                 self._stop_thread()
             thread.join()

@@ -11,13 +11,15 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from http.client import HTTPException
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from shutil import rmtree
+from tempfile import mkdtemp
 
 from pyconsul.client.blocking import Client
+from pyconsul.system.forks import Owner
 from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
 
 ANSWER_S = 2.0
@@ -204,10 +206,14 @@ def cluster(size: int = 3, within: Path | None = None) -> Iterator[TestCluster]:
 
     Raises RuntimeError on systems other than Linux.
     """
-    with TemporaryDirectory(prefix="pyconsul-", dir=within) as folder:
+    owner, cleanup = Owner(), ExitStack()
+    try:
+        folder = mkdtemp(prefix="pyconsul-", dir=within)
+        cleanup.callback(rmtree, folder)
         found = TestCluster(Path(folder), size)
-        try:
-            found._start()
-            yield found
-        finally:
-            found._close()
+        cleanup.callback(found._close)
+        found._start()
+        yield found
+    finally:
+        if not owner.is_inherited:
+            cleanup.close()

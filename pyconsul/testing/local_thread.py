@@ -13,6 +13,7 @@ from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.net.http.server import HttpServer
 from pyconsul.net.loop import run_own_loop
+from pyconsul.system.forks import Owner
 from pyconsul.testing.config import Settings
 from pyconsul.testing.local_backend import LocalBackend, LocalServer, local_server
 
@@ -74,12 +75,14 @@ def running_in_thread(
     thread = threading.Thread(target=run_own_loop, args=(run_server, started), daemon=True)
     thread.start()
     running, end = started.result(DEADLINE_S)
+    owner = Owner()
     try:
         yield running
     finally:
-        running.loop.call_soon_threadsafe(end)
-        thread.join(DEADLINE_S)
-        assert not thread.is_alive(), "the server did not stop"
+        if not owner.is_inherited:
+            running.loop.call_soon_threadsafe(end)
+            thread.join(DEADLINE_S)
+            assert not thread.is_alive(), "the server did not stop"
 
 
 @contextmanager

@@ -22,6 +22,7 @@ from pyconsul.client.blocking import Client
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, Response, text_response
 from pyconsul.system.clock import SystemClock
+from pyconsul.system.forks import Owner
 from pyconsul.testing.config import Settings, apply_settings
 from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import Running, running_in_thread
@@ -83,6 +84,7 @@ class TestServer:
 
     def __init__(self, running: Running, clock: MovableClock, app: FaultyApp) -> None:
         self._running = running
+        self._owner = Owner()
         self._clock = clock
         self._app = app
         self.address = running.address
@@ -97,6 +99,9 @@ class TestServer:
 
     def _do(self, work: Coroutine[Any, Any, T]) -> T:
         """Runs a coroutine on the server's event loop."""
+        if self._owner.is_inherited:
+            work.close()
+            raise RuntimeError("the test server belongs to the parent process: a forked child can only send requests")
         return asyncio.run_coroutine_threadsafe(work, self._running.loop).result()
 
     def _set(self, target: object, name: str, value: object) -> None:
