@@ -19,6 +19,7 @@ from pyconsul.client.http.tls import context
 from pyconsul.client.http.urls import encode_query, escape_host, escape_path
 from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Query, Transport, now
+from pyconsul.system.forks import Owner, PerProcess
 
 CONNECT_S = 10.0
 """The longest connect timeout: a firewall may drop packets silently. It has to expire before the request's timeout,
@@ -26,21 +27,23 @@ which leaves open whether the request was sent."""
 
 
 class LoopTransport:
-    """Must be created and used on one event loop."""
+    """Must be used on one event loop in each process."""
 
     now = staticmethod(now)
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._session: aiohttp.ClientSession | None = None
+        self.agent_address = settings.agent_address
+        self._sessions: PerProcess[list[aiohttp.ClientSession]] = PerProcess(list)
+        """At most one."""
         self._others: dict[str, LoopTransport] = {}
         """For other agents, by address."""
 
     def _open(self) -> aiohttp.ClientSession:
-        if self._session is None:
+        if not (sessions := self._sessions.get()):
             settings = self._settings
             connector = (
-                aiohttp.UnixConnector(settings.socket_path)
+                aiohttp.UnixConnector(settings.socket_path, limit=0)
                 if settings.socket_path
                 else aiohttp.TCPConnector(limit=0, ssl=context(settings) if settings.scheme == "https" else True)
             )
@@ -51,12 +54,13 @@ class LoopTransport:
                 headers["Authorization"] = settings.authorization
             hooks = aiohttp.TraceConfig()
             hooks.on_request_redirect.append(_before_redirect)
-            self._session = aiohttp.ClientSession(
+            session = aiohttp.ClientSession(
                 connector=connector, headers=headers, trace_configs=[hooks], max_field_size=HEAD_SIZE_MAX
             )
             # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
-            self._session._retry_connection = False
-        return self._session
+            session._retry_connection = False
+            sessions.append(session)
+        return sessions[0]
 
     def _url(self, call: Call) -> str:
         settings = self._settings
@@ -101,11 +105,10 @@ class LoopTransport:
         return TaskHelper(work(self))
 
     async def close(self) -> None:
-        while self._others:
-            await self._others.popitem()[1].close()
-        if self._session is not None:
-            await self._session.close()
-            self._session = None
+        for other in list(self._others.values()):
+            await other.close()
+        if sessions := self._sessions.get():
+            await sessions.pop().close()
 
 
 class LoopStream:
@@ -119,6 +122,7 @@ class LoopStream:
         self._response = response
         self._silence_s = silence_s
         self._settings = settings
+        self._owner = Owner()
 
     async def read(self) -> bytes | None:
         with _client_errors(self._response.method, self.url, self._silence_s, self._settings):
@@ -126,7 +130,8 @@ class LoopStream:
                 return await self._response.content.read(READ_SIZE) or None
 
     def close(self) -> None:
-        self._response.close()
+        if not self._owner.is_inherited:  # a child would take the socket out of the epoll instance that both share
+            self._response.close()
 
     abort = close
 
@@ -165,8 +170,9 @@ async def _before_redirect(_session: object, _context: object, redirect: aiohttp
 class TaskHelper:
     def __init__(self, work: Awaitable[None]) -> None:
         self._task = asyncio.ensure_future(work)
+        self._owner = Owner()
 
     async def stop(self) -> None:
-        if self._task is not asyncio.current_task():
+        if not self._owner.is_inherited and self._task is not asyncio.current_task():
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)

@@ -168,7 +168,7 @@ class Registration(Recipe):
 class EphemeralKey(Recipe):
     """A key from ``client.ephemeral_key``, which exists during a ``with`` block.
 
-    It is bound to a session, and is created again with a new session if that one is lost.
+    It is bound to a session, and is created again with a new session and its latest value if that one is lost.
     """
 
     def __init__(self, twin: AsyncEphemeralKey) -> None:
@@ -397,7 +397,7 @@ class Client:
         client_key: FileName = "",
     ) -> None:
         settings = settings_of(addresses_of(address)[0], token, ca_file, client_cert, client_key)
-        self._transport = ThreadTransport(lambda: http.Client(settings))
+        self._transport = ThreadTransport(lambda: http.Client(settings), settings.agent_address)
         self._twin = AsyncClient(
             address, datacenter=datacenter, timeout_s=timeout_s, retry_s=retry_s, transport=self._transport
         )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 from base64 import b64decode
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
@@ -10,6 +9,7 @@ from typing import Any
 
 from pyconsul.client.acl import AsyncAcl
 from pyconsul.client.arguments import list_of_parameters
+from pyconsul.client.cancellation import shielded
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.environment import resolve
 from pyconsul.client.http.settings import Settings
@@ -18,7 +18,7 @@ from pyconsul.client.locks import AsyncLock, AsyncSemaphore, command_key
 from pyconsul.client.recipes.election import AsyncElection
 from pyconsul.client.recipes.ephemeral import AsyncEphemeralKey
 from pyconsul.client.recipes.views import AsyncView, KvSource, ServiceSource
-from pyconsul.client.requests import Requests, encode
+from pyconsul.client.requests import LOGGER, Requests, encode
 from pyconsul.client.services import AsyncServices, Instance
 from pyconsul.client.sessions import TTL_S, AsyncSession
 from pyconsul.client.streams import StreamEvent, Streams, event_of
@@ -28,7 +28,6 @@ from pyconsul.client.txn import Operation, transact
 __all__ = ["Answer", "AsyncClient", "Client", "settings_of"]  # pyconsul 0.1.0 had Answer and Client here
 
 FileName = str | os.PathLike[str]
-LOGGER = logging.getLogger("pyconsul")
 
 
 def settings_of(
@@ -60,8 +59,8 @@ class AsyncClient:
 
     - ``address``: the agent's address, such as ``http://127.0.0.1:8500``, ``https://…`` or ``unix:///run/consul.sock``.
       The default is ``CONSUL_HTTP_ADDR``, or else ``127.0.0.1:8500``. With a list of addresses in one datacenter,
-      requests fail over to the next. Registrations, sessions, ``events`` and everything under ``/v1/agent/`` always use
-      the first.
+      requests fail over to the next. Registrations, ``events`` and everything under ``/v1/agent/`` always use the
+      first. A session is created at the first agent that can do it, and stays with that agent.
     - ``token``: the secret ID of an ACL token; by default from ``CONSUL_HTTP_TOKEN_FILE`` or ``CONSUL_HTTP_TOKEN``.
     - ``datacenter``: the datacenter that requests go to; by default the agent's own.
     - ``timeout_s``: the timeout of one request in seconds, which must be positive. Blocking queries get their wait time
@@ -111,7 +110,7 @@ class AsyncClient:
     async def close(self) -> None:
         """Closes the client's connections, and ends all iterators of ``follow``, even in other threads or tasks."""
         self._streams.close()
-        await self._transport.close()
+        await shielded(self._requests, self._transport.close)
 
     def lock(
         self, key: str, value: Value = b"", *, timeout_s: float | None = None, ttl_s: float = TTL_S,

@@ -11,16 +11,19 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
+from pyconsul.client.cancellation import shielded
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import WAIT_S, Requests, is_outage, objects
-from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, hidden_behind
+from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, end_session, hidden_behind
 from pyconsul.client.threads import Stopped, ThreadTransport, run
 from pyconsul.client.transport import Helper, Query, Transport
+from pyconsul.system.forks import Owner
 
 LOCK_FLAGS = 0x2DDCCBC058A50C18
 SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
@@ -79,10 +82,20 @@ class AsyncLock:
         self._errors_max = errors_max
         self._lock_delay_s = lock_delay_s
         self._limit = 1
-        self._session = AsyncSession(requests)
+        self._releases = requests
+        self._reset()
+
+    def _reset(self) -> None:
+        self._session = AsyncSession(self._requests)
         self._watcher: Helper | None = None
-        self._acquiring = self._releasing = self._holds = False
+        self._acquiring = self._releasing = self._holds = self._is_writing = False
         self._changing = threading.Lock()
+        self._owner = Owner()
+
+    def _forget_inherited(self) -> None:
+        """In a forked child, this object begins anew, as another contender."""
+        if self._owner.is_inherited:
+            self._reset()
 
     @property
     def held(self) -> bool:
@@ -100,6 +113,7 @@ class AsyncLock:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._forget_inherited()
         with hidden_behind(kind):
             await self.release()
 
@@ -108,6 +122,7 @@ class AsyncLock:
 
         Call it if you may interrupt the wait for the lock, but do not want to interrupt the session's creation.
         """
+        self._forget_inherited()
         self._session = AsyncSession(
             self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose,
             lock_delay_s=self._lock_delay_s,
@@ -123,6 +138,7 @@ class AsyncLock:
         Raises ConflictError if the key is used for something else. Raises RuntimeError if this object already holds the
         lock or waits for it: each thread or task needs its own object.
         """
+        self._forget_inherited()
         with self._changing:
             if self._acquiring or self._releasing or self.held:
                 raise RuntimeError(f"{self.key} is held or waited for already, by this same object: make another one")
@@ -134,6 +150,7 @@ class AsyncLock:
 
     async def _acquire(self, timeout_s: float | None, waits: Requests, wait_s: float = WAIT_S) -> bool:
         """``waits``: for blocking queries and pauses. If its transport is stopped, the session can still be ended."""
+        self._forget_inherited()
         transport = self._requests.transport
         deadline = math.inf if timeout_s is None else transport.now() + timeout_s
         try:
@@ -146,9 +163,11 @@ class AsyncLock:
             else:
                 await self._session.end()
         except BaseException:
+            self._forget_inherited()
             self._mark_released()
             with suppress(ClientError):  # its TTL will expire then
-                await self._session.end()
+                # An interrupted write may have acquired the key, and the session's end alone would start a lock-delay.
+                await shielded(self._requests, partial(self._give_up, self._is_writing))
             raise
         return self._holds
 
@@ -177,31 +196,45 @@ class AsyncLock:
 
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
         if not self._session.alive:  # it expired during the wait, perhaps for lack of a leader
-            with suppress(ClientError):
-                await self._session.end()
+            await self._drop_session()
             await self.prepare()
             await waits.pause(0)  # a thread may have been stopped meanwhile
+        self._is_writing = True
         try:
-            return await self._try_acquire(response) and (self._session.alive or not self._ttl_s)
-        except StatusError as error:
-            if error_texts.INVALID_SESSION.matches(error):  # it has ended since its last renewal
-                await self._session.end()
+            is_acquired = await self._try_acquire(response)
+        except ClientError as error:
+            self._is_writing = False
+            if isinstance(error, StatusError) and error_texts.INVALID_SESSION.matches(error):
+                await self._drop_session()  # it has ended since its last renewal
             raise
+        self._is_writing = False
+        return is_acquired and self._session.alive
+
+    async def _drop_session(self) -> None:
+        """Of a session that has ended, or will by its TTL. Its agent may be gone, so this is not retried."""
+        with suppress(ClientError):
+            await end_session(self._session, self._requests.for_cleanup() if self._ttl_s else self._requests)
 
     async def release(self) -> None:
         """Releases the lock and destroys its session. If the lock was lost, its next holder is not affected."""
+        if not self._session.alive:  # which warns in a forked child
+            self._forget_inherited()
         self._releasing = True  # the next ``acquire`` must not reuse this session
         try:
             self._mark_released()
+            await shielded(self._requests, partial(self._give_up, True))
+        finally:
+            self._releasing = False
+
+    async def _give_up(self, releases_key: bool) -> None:
+        self._is_writing = False
+        try:
             if self._watcher is not None:
                 await self._watcher.stop()
-            if self._session.alive:
-                await self._release_key()
+            if releases_key and self._session.alive:
+                await self._release_key(self._releases)
         finally:
-            try:
-                await self._session.end()
-            finally:
-                self._releasing = False
+            await end_session(self._session, self._releases)
 
     async def remove(self) -> None:
         """Deletes the lock's key from the KV store, if it exists. Raises InUseError if somebody holds the lock."""
@@ -216,11 +249,12 @@ class AsyncLock:
 
     async def _watch(self, transport: Transport) -> None:
         """Monitors the key, to notice when the lock is lost."""
-        requests = self._requests.beside(transport, self._ttl_s / 3)
+        part_s = (self._ttl_s or TTL_S) / 3
+        requests = self._requests.beside(transport, part_s)
         index = errors = 0
         while self.held:
             try:
-                response = await requests.changed(*self._watched, index, self._ttl_s / 3)
+                response = await requests.changed(*self._watched, index, part_s)
             except ClientError as error:
                 errors += 1
                 refused = isinstance(error, StatusError) and not is_outage(error)
@@ -267,14 +301,10 @@ class AsyncLock:
         return any(each["Key"] == self.key and each.get("Session") == self._session.id for each in objects(response))
 
     async def _try_acquire(self, response: Answer) -> bool:
-        return await self._put(self.key, self._value, ("acquire", self._session.id), LOCK_FLAGS)
+        return await _put(self._requests, self.key, self._value, ("acquire", self._session.id), LOCK_FLAGS)
 
-    async def _release_key(self) -> None:
-        await self._put(self.key, self._value, ("release", self._session.id), LOCK_FLAGS)
-
-    async def _put(self, key: str, value: bytes, condition: tuple[str, str], flags: int) -> bool:
-        query = (condition, ("flags", str(flags)))
-        return (await self._requests.send("PUT", f"/v1/kv/{key}", query, value)).body.strip() == b"true"
+    async def _release_key(self, requests: Requests) -> None:
+        await _put(requests, self.key, self._value, ("release", self._session.id), LOCK_FLAGS)
 
 
 class RecipeLock(AsyncLock):
@@ -283,6 +313,7 @@ class RecipeLock(AsyncLock):
     def __init__(self, requests: Requests, key: str, value: Value, ttl_s: float, lock_delay_s: float) -> None:
         brief = requests.beside(requests.transport, min(ttl_s, TTL_S) / 3)
         super().__init__(brief, key, value, ttl_s=ttl_s, lock_delay_s=lock_delay_s)
+        self._releases = brief.for_cleanup()
 
     async def contend(self, transport: Transport, timeout_s: float | None = None) -> bool:
         """Like ``acquire``. Stopping the transport ends the wait."""
@@ -334,22 +365,27 @@ class AsyncSemaphore(AsyncLock):
             return False
 
     async def _try_acquire(self, response: Answer) -> bool:
-        await self._put(f"{self.key}/{self._session.id}", b"", ("acquire", self._session.id), SEMAPHORE_FLAGS)
-        return await self._change(response, {*self._holders(response)[1], self._session.id})
+        session = self._session.id
+        await _put(self._requests, f"{self.key}/{session}", b"", ("acquire", session), SEMAPHORE_FLAGS)
+        return await self._change(response, {*self._holders(response)[1], session})
 
-    async def _release_key(self) -> None:
+    async def _release_key(self, requests: Requests) -> None:
         while True:
-            response = await self._requests.read(*self._watched)
+            response = await requests.read(*self._watched)
             holders = self._holders(response)[1]
             if self._session.id not in holders or await self._change(response, holders - {self._session.id}):
                 break
-        await self._requests.send("DELETE", f"/v1/kv/{self.key}/{self._session.id}")
+        await requests.send("DELETE", f"/v1/kv/{self.key}/{self._session.id}")
 
     async def _change(self, response: Answer, holders: set[str]) -> bool:
         content = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)})
-        return await self._put(
-            self._lock_key, content.encode(), ("cas", str(self._holders(response)[0])), SEMAPHORE_FLAGS
-        )
+        condition = "cas", str(self._holders(response)[0])
+        return await _put(self._requests, self._lock_key, content.encode(), condition, SEMAPHORE_FLAGS)
+
+
+async def _put(requests: Requests, key: str, value: bytes, condition: tuple[str, str], flags: int) -> bool:
+    query = (condition, ("flags", str(flags)))
+    return (await requests.send("PUT", f"/v1/kv/{key}", query, value)).body.strip() == b"true"
 
 
 def _checked(pairs: Sequence[dict[str, Any]], key: str, flags: int, kind: str) -> dict[str, Any] | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from copy import copy
@@ -17,6 +18,7 @@ from pyconsul.client.transport import Call, Query, Transport
 from pyconsul.system.retry import RetryPolicy
 
 T = TypeVar("T")
+LOGGER = logging.getLogger("pyconsul")
 
 RETRY = RetryPolicy(0.1, 1.0)
 TOLD_AFTER_S = 0.5
@@ -27,6 +29,10 @@ WAIT_MIN_S = 0.001
 """Less would be sent as zero, which means the default of several minutes."""
 WAIT_SLACK_S = 15.0
 """A margin for the network, on top of the jitter of up to a sixteenth that an agent adds to a blocking query."""
+CLEANUP_S = 5.0
+"""The longest wait for a cleanup that a TTL makes up for."""
+HURRIED_S = 0.5
+"""The same, just after another one has waited in vain, so that a program with many recipes stops soon in an outage."""
 
 MISSING = 404
 TOO_MANY_REQUESTS = 429
@@ -53,6 +59,10 @@ class Failover:
     def __init__(self, others: Sequence[str]) -> None:
         self._addresses = list(dict.fromkeys(["", *others]))
         self._current = 0
+        self.hurried_until = -math.inf
+
+    def as_given(self) -> list[str]:
+        return list(self._addresses)
 
     def in_order(self) -> list[str]:
         current = self._current
@@ -81,6 +91,9 @@ class Requests:
         self._timeout_s = timeout_s
         self.retry_s = retry_s
         self._warn = tell
+        self._agent = ""
+        """The address for ``AGENT_PATHS``."""
+        self._is_local = self._is_cleanup = False
 
     def on(self, transport: Transport) -> Requests:
         """The same settings and agents, with another transport."""
@@ -96,7 +109,21 @@ class Requests:
 
     def local(self) -> Requests:
         """Requests to the own agent in its own datacenter, without failover or retries."""
-        return Requests(self.transport, timeout_s=self._timeout_s, retry_s=0.0)
+        requests = self.beside(self.transport, self._timeout_s)
+        requests.datacenter, requests._is_local = "", True
+        return requests
+
+    def at(self, address: str) -> Requests:
+        """Requests for which another agent stands in for the own one."""
+        requests = copy(self)
+        requests._agent = address
+        return requests
+
+    def for_cleanup(self) -> Requests:
+        """Requests that a TTL makes up for: brief, and without retries."""
+        requests = self.beside(self.transport, min(self._timeout_s, CLEANUP_S))
+        requests._is_cleanup = True
+        return requests
 
     def warn(self, warnings: Iterable[str]) -> None:
         """Reports an agent's warnings, each once."""
@@ -107,6 +134,8 @@ class Requests:
     def call(self, method: str, path: str, query: Query, body: bytes | None = None, wait_s: float = 0.0) -> Call:
         """The request with the client's datacenter and timeout."""
         timeout_s = self._timeout_s + (wait_s + wait_s / 16 + WAIT_SLACK_S if wait_s else 0.0)
+        if self._is_cleanup and self.transport.now() < self.failover.hurried_until:
+            timeout_s = min(timeout_s, HURRIED_S)
         datacenter = [("dc", self.datacenter)] if self.datacenter else []
         return Call(method, path, [*query, *datacenter], body, timeout_s)
 
@@ -126,7 +155,8 @@ class Requests:
 
     async def _attempt(self, call: Call, refused: int, again: bool) -> Answer:
         """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over."""
-        addresses = [""] if call.path.startswith(AGENT_PATHS) else self.failover.in_order()
+        addresses = [self._agent] if self._is_local or call.path.startswith(AGENT_PATHS) else self.failover.in_order()
+        began = self.transport.now()
         while True:
             address = addresses.pop(0)
             try:
@@ -137,6 +167,8 @@ class Requests:
             except ClientError as error:
                 if is_retryable(True, error):
                     self.failover.failed(address)
+                    if self._is_cleanup and self.transport.now() - began >= HURRIED_S:
+                        self.failover.hurried_until = self.transport.now() + CLEANUP_S
                 if not addresses or not is_retryable(again, error):
                     raise
 

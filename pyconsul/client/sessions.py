@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import partial
 
+from pyconsul.client.cancellation import shielded
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.kv import Value, encoded
-from pyconsul.client.requests import RemoteSessionError, Requests, encode, is_outage, is_retryable
+from pyconsul.client.requests import LOGGER, RemoteSessionError, Requests, encode, is_outage, is_retryable
 from pyconsul.client.transport import Helper, Transport
 from pyconsul.codec.duration import format_seconds
+from pyconsul.system.forks import Owner
 from pyconsul.system.retry import RetryPolicy
 
 TTL_S = 15.0
@@ -38,11 +41,18 @@ class AsyncSession:
         self._requests = requests
         self._name = name
         self._ttl_s = ttl_s
+        self._lease_s = ttl_s or TTL_S
+        """For how long a renewal counts. A session without a TTL is renewed, too, since it can end with its node."""
         self._lock_delay_s = lock_delay_s
         self._behavior = "delete" if delete else "release"
         self._on_lost = on_lost
         self._helper: Helper | None = None
         self._alive_until = -math.inf
+        self._owner = Owner()
+        self._agent = ""
+        """The address at which the session was created."""
+        self.protected_threads: Collection[object] = ()
+        """While there are any, renewals outlive the cancellation of all tasks, with which ``asyncio.run`` ends."""
         self.id = ""
 
     @property
@@ -53,7 +63,14 @@ class AsyncSession:
     @property
     def remaining_s(self) -> float:
         """The seconds left of the session's TTL since its last successful renewal was sent; 0 if it is not alive."""
+        if self.id and self._owner.is_inherited:
+            self._warn_if_inherited()
+            return 0.0
         return max(self._alive_until - self._requests.transport.now(), 0.0) if self.id else 0.0
+
+    def _warn_if_inherited(self) -> None:
+        subject = f'The session "{self._name or self.id}"'
+        self._requests.warn(self._owner.warnings(subject, "here it holds nothing, and cannot be ended"))
 
     async def begin(self) -> None:
         """Creates the session on the servers, and starts to renew it three times per TTL.
@@ -61,10 +78,26 @@ class AsyncSession:
         Raises StatusError if the servers refuse it, for example because its TTL is below ``session_ttl_min``.
         """
         await self._requests.retry(self._create, _may_create_again)
-        self._helper = self._requests.transport.beside(self._renew)
+        self._helper = self._requests.transport.beside(self._keep_renewing)
 
     async def _create(self) -> None:
-        requests = self._requests
+        """Only the first agent's error counts: the token may lack the permission for other nodes."""
+        own, *others = self._requests.failover.as_given()
+        try:
+            await self._create_at(own)
+        except ClientError as error:
+            for address in others if is_outage(error) else ():
+                try:
+                    await self._create_at(address)
+                except ClientError as refusal:
+                    LOGGER.info("No session can be created at %s either: %s", address, refusal)
+                    continue
+                self._requests.warn([f"{error}. The session is created at {address} instead, and ends with that node"])
+                return
+            raise
+
+    async def _create_at(self, address: str) -> None:
+        requests = self._requests.at(address)
         body = {"Name": self._name, "TTL": format_seconds(self._ttl_s), "Behavior": self._behavior}
         if self._lock_delay_s is not None:
             body["LockDelay"] = format_seconds(self._lock_delay_s)
@@ -78,7 +111,8 @@ class AsyncSession:
                 raise remote from None
             raise
         self.id = response.json_object()["ID"]
-        self._alive_until = began + self._ttl_s
+        self._alive_until = began + self._lease_s
+        self._owner, self._agent = Owner(), address
 
     async def put(self, key: str, value: Value = b"") -> bool:
         """Writes a key and acquires its lock, so that the key is released or deleted when the session ends.
@@ -96,13 +130,17 @@ class AsyncSession:
 
         If this call fails or is interrupted, the session is no longer renewed, and expires after twice its TTL.
         """
-        session, self.id = self.id, ""  # nothing renews it from here on
+        if self.id:
+            self._warn_if_inherited()
+        await end_session(self, self._requests)
+
+    async def _destroy(self, session: str, requests: Requests) -> None:
         try:
             if self._helper is not None:
                 await self._helper.stop()
         finally:
-            if session:
-                await self._requests.send("PUT", f"/v1/session/destroy/{session}")
+            if session and not self._owner.is_inherited:
+                await requests.at(self._agent).send("PUT", f"/v1/session/destroy/{session}")
 
     async def __aenter__(self) -> AsyncSession:
         await self.begin()
@@ -110,13 +148,21 @@ class AsyncSession:
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         with hidden_behind(kind):
-            await self.end()
+            await end_session(self, self._requests)
+
+    async def _keep_renewing(self, transport: Transport) -> None:
+        try:
+            await self._renew(transport)
+        except BaseException as error:
+            if self.id and self.protected_threads and not isinstance(error, Exception | GeneratorExit):
+                self._helper = transport.beside(self._keep_renewing)
+            raise
 
     async def _renew(self, transport: Transport) -> None:
         """Renews the session periodically. A server that does not respond may be partitioned, so only the TTL
         decides.
         """
-        part_s = self._ttl_s / 3
+        part_s = self._lease_s / 3
         path = f"/v1/session/renew/{self.id}"
         pause_s = self.remaining_s - 2 * part_s
         while True:
@@ -125,14 +171,20 @@ class AsyncSession:
             if not remaining_s:
                 break
             try:
-                await self._requests.beside(transport, min(part_s, remaining_s)).send("PUT", path)
-                self._alive_until = began + self._ttl_s
+                await self._requests.at(self._agent).beside(transport, min(part_s, remaining_s)).send("PUT", path)
+                self._alive_until = began + self._lease_s
                 pause_s = self.remaining_s - 2 * part_s
             except ClientError as error:
                 if isinstance(error, StatusError) and error.code == 404:
                     self._alive_until = -math.inf
                 pause_s = min(RETRY.delay(), part_s)
         self._on_lost()
+
+
+async def end_session(session: AsyncSession, requests: Requests) -> None:
+    """Like ``session.end``, with the timeout and the retries of ``requests``."""
+    ended, session.id = session.id, ""  # nothing renews it from here on
+    await shielded(requests, partial(session._destroy, ended, requests))
 
 
 def _may_create_again(error: ClientError) -> bool:

@@ -12,6 +12,7 @@ from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import RequestError
 from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Query, Transport, now
+from pyconsul.system.forks import ForkSafeEvent, Owner
 
 T = TypeVar("T")
 
@@ -37,15 +38,18 @@ class ThreadTransport:
     """Thread-safe: each request has its own client, from a pool that ``connect`` fills.
 
     There is no lock: one that another thread holds during a fork would stay locked in the child forever.
+    With an ``owner``, the transport is stopped in all other processes.
     """
 
     now = staticmethod(now)
 
-    def __init__(self, connect: Callable[[], Client]) -> None:
+    def __init__(self, connect: Callable[[], Client], agent_address: str = "", owner: Owner | None = None) -> None:
+        self.agent_address = agent_address
         self._connect = connect
+        self._owner = owner
         self._idle: dict[str, list[Client]] = {}
         self._busy: set[Client] = set()
-        self._stopped = threading.Event()
+        self._stopped = ForkSafeEvent()
         weakref.finalize(self, _close_all, self._idle)  # for callers that never close the client
 
     def _client_at(self, address: str) -> Client:
@@ -53,7 +57,7 @@ class ThreadTransport:
         return Client(own.settings.at(address) if address else own.settings, own.query, own.read_query)
 
     def _raise_if_stopped(self) -> None:
-        if self._stopped.is_set():
+        if self._stopped.is_set() or (self._owner is not None and self._owner.is_inherited):
             raise Stopped from None
 
     async def request(self, call: Call) -> Answer:
@@ -102,15 +106,16 @@ class ThreadTransport:
             raise
 
     async def pause(self, seconds: float) -> None:
-        if self._stopped.wait(seconds):
-            raise Stopped
+        self._stopped.wait(seconds)
+        self._raise_if_stopped()
 
     def beside(self, work: Callable[[Transport], Awaitable[None]]) -> ThreadHelper:
-        return ThreadHelper(self.sibling(), work)
+        """The work stops in a forked child, where it would go on as a greenlet of gevent."""
+        return ThreadHelper(ThreadTransport(self._connect, self.agent_address, Owner()), work)
 
     def sibling(self) -> ThreadTransport:
         """A transport to the same agents, which is stopped separately."""
-        return ThreadTransport(self._connect)
+        return ThreadTransport(self._connect, self.agent_address)
 
     async def close(self) -> None:
         _close_all(self._idle)
@@ -139,8 +144,11 @@ class ThreadStream:
         self.head = head
         self._client = client
         self._chunks = chunks
+        self._owner = Owner()
 
     async def read(self) -> bytes | None:
+        if self._owner.is_inherited:
+            raise RequestError(f'Get "{self.url}": the connection belongs to the parent process', sent=True)
         return next(self._chunks, None)
 
     def abort(self) -> None:
@@ -153,8 +161,11 @@ class ThreadStream:
 
 class ThreadHelper:
     def __init__(self, transport: ThreadTransport, work: Callable[[Transport], Awaitable[None]]) -> None:
+        import select, ssl  # noqa: E401, F401, I001 - a fork while the thread imports them would leave them locked
+
         self._transport = transport
         self._work = work
+        self._owner = Owner()
         self._thread = threading.Thread(target=self._run, name="pyconsul", daemon=True)
         self._thread.start()
 
@@ -168,5 +179,5 @@ class ThreadHelper:
 
     async def stop(self) -> None:
         self._transport.stop()
-        if self._thread is not threading.current_thread():
+        if self._thread is not threading.current_thread() and not self._owner.is_inherited:
             self._thread.join(HELPER_END_S)

@@ -58,6 +58,8 @@ class Helper(Protocol):
 
 
 class Transport(Protocol):
+    """With an attribute ``agent_address``, its registrations are shared with other processes of this host."""
+
     def now(self) -> float:
         """A monotonic clock, in seconds."""
 

@@ -101,10 +101,15 @@ def _argument_types(value: Any) -> dict[str, Any]:
     stars = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
     return {
         stars.get(each.kind, each.name): (
-            get_type_hints(value)[each.name] if isinstance(each.annotation, ForwardRef) else each.annotation
+            get_type_hints(value)[each.name] if isinstance(each.annotation, ForwardRef) else _plain(each.annotation)
         )  # the fields of a NamedTuple stay unevaluated
         for each in (signature.parameters.values() if signature else ())
     }
+
+
+def _plain(kind: Any) -> Any:
+    """Arguments that are only passed on to a function can have any type."""
+    return Any if isinstance(get_origin(kind), ParamSpec) else kind
 
 
 # Types as text

@@ -130,9 +130,10 @@ class Connection:
         self._socket.close()
 
     def abort(self) -> None:
-        """Interrupts a read in progress. For another thread."""
+        """Interrupts a read in progress. For another thread. In a forked child, it would cut off the parent."""
         try:
-            self._socket.shutdown(socket.SHUT_RDWR)
+            if self._process == getpid():
+                self._socket.shutdown(socket.SHUT_RDWR)
         except OSError:
             return  # already closed, here or by the peer
 

@@ -54,6 +54,11 @@ class Settings:
         self.socket_path = ""
         self._set_address(address)
 
+    @property
+    def agent_address(self) -> str:
+        """The address, whatever scheme it was given with."""
+        return self.socket_path or self.authority + self.prefix
+
     def at(self, address: str) -> Settings:
         """The same credentials for another agent. HTTPS stays HTTPS. Raises SettingsError."""
         from copy import copy

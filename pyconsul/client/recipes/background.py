@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Self
 
+from pyconsul.client.cancellation import shielded
 from pyconsul.client.http.errors import ClientError
-from pyconsul.client.requests import Requests
+from pyconsul.client.requests import LOGGER, Requests
 from pyconsul.client.threads import ThreadTransport
 from pyconsul.client.transport import Helper, Transport
+from pyconsul.system.forks import ForkSafeEvent, Owner
 
 
 class Latch:
@@ -20,14 +21,14 @@ class Latch:
     def __init__(self, transport: Transport) -> None:
         import asyncio  # takes long to import, and most blocking programs never get here
 
-        self._event = threading.Event() if isinstance(transport, ThreadTransport) else asyncio.Event()
+        self._event = ForkSafeEvent() if isinstance(transport, ThreadTransport) else asyncio.Event()
         self.set = self._event.set
         self.is_set = self._event.is_set
 
     async def wait(self, timeout_s: float | None = None) -> None:
         import asyncio
 
-        if isinstance(self._event, threading.Event):
+        if isinstance(self._event, ForkSafeEvent):
             self._event.wait(timeout_s)
             return
         with suppress(TimeoutError):
@@ -53,6 +54,7 @@ class AsyncRecipe(ABC):
         self._requests = requests
         self._subject = subject
         self._helper: Helper | None = None
+        self._owner = Owner()
         self._error: Exception | None = None
         self._ready = Latch(requests.transport)
         self._ended = Latch(requests.transport)
@@ -67,6 +69,7 @@ class AsyncRecipe(ABC):
     async def __aenter__(self) -> Self:
         if self._helper is not None:
             raise RuntimeError(f"{self._subject} was entered before: make another one")
+        self._owner = Owner()
         self._helper = self._requests.transport.beside(self._run)
         try:
             await self._ready.wait()
@@ -78,14 +81,19 @@ class AsyncRecipe(ABC):
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._end()
+        if not self._owner.is_inherited:
+            LOGGER.info("%s ends with its block%s", self._subject, f", by {kind.__name__}" if kind else "")
+            await shielded(self._requests, self._stop)
+        if kind is None:
+            self._raise_if_failed()
+
+    async def _stop(self) -> None:
         try:
             if self._helper is not None:
                 await self._helper.stop()
         finally:
             with best_effort(self._requests, self._subject):
                 await self._clean_up()
-        if kind is None:
-            self._raise_if_failed()
 
     async def wait(self, timeout_s: float | None = None) -> None:
         """Waits until the ``with`` block ends, or for at most ``timeout_s`` seconds. None sets no limit.

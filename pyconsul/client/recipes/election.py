@@ -7,19 +7,28 @@ can be invalidated, as when its agent leaves, but only after that renewal, and t
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextvars import copy_context
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
+from pyconsul.client.cancellation import anyio_shield, outlast
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.kv import entry_of
 from pyconsul.client.locks import RecipeLock
 from pyconsul.client.recipes.background import Latch, best_effort
-from pyconsul.client.requests import Requests, is_outage, objects
+from pyconsul.client.requests import LOGGER, Requests, is_outage, objects
 from pyconsul.client.transport import Transport
 from pyconsul.client.txn import TransactionError
+from pyconsul.system.forks import Owner
 from pyconsul.system.retry import RetryPolicy
+
+if TYPE_CHECKING:
+    import asyncio
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 MARGIN = 0.2
 """The share of the TTL that is left when a term ends: for the work to stop, and for clock drift."""
@@ -48,6 +57,8 @@ class _Candidacy(RecipeLock):
         self.token = 0
         self.ended = Latch(requests.transport)
         self._on_lost = self.ended.set
+        self.threads: set[asyncio.Future[Any]] = set()
+        """The blocking work that has not stopped yet."""
 
     @property
     def remaining_s(self) -> float:
@@ -69,7 +80,18 @@ class _Candidacy(RecipeLock):
     async def hand_over(self) -> None:
         """Releases the key if the servers still have the session, which spares the next leader TTL and lock-delay."""
         if self._is_holder(await self._requests.read(*self._watched)):
-            await self._release_key()
+            await self._release_key(self._requests)
+
+    def protect(self, thread: asyncio.Future[Any]) -> None:
+        """Keeps the session until this blocking work has stopped."""
+        self._session.protected_threads = self.threads
+        self.threads.add(thread)
+        thread.add_done_callback(self.threads.discard)
+
+    def warn_if_failed(self, work: asyncio.Future[Any]) -> None:
+        """For work whose result nobody awaits."""
+        if not work.cancelled() and (error := work.exception()):
+            self._requests.warn([f"The work of the leader of {self.key} failed while it stopped: {error!r}"])
 
 
 class AsyncLeadership:
@@ -81,6 +103,7 @@ class AsyncLeadership:
     def __init__(self, candidacy: _Candidacy, now: Callable[[], float]) -> None:
         self._candidacy = candidacy
         self._now = now
+        self._has_expired = False
         self.token = candidacy.token
 
     @property
@@ -90,8 +113,8 @@ class AsyncLeadership:
         It reads the clock, so it is correct even right after the process was paused.
         """
         if self._candidacy.remaining_s <= 0:
-            self.end()
-        return not self._candidacy.ended.is_set()
+            self._has_expired = True  # other threads may read this property, but must not set an event of asyncio
+        return not (self._has_expired or self._candidacy.ended.is_set())
 
     def end(self) -> None:
         """Ends this term as leader, so that ``held`` becomes False. The campaign continues."""
@@ -102,6 +125,24 @@ class AsyncLeadership:
         deadline = self._now() + seconds
         while self.held and (left_s := deadline - self._now()) > 0:
             await self._candidacy.ended.wait(min(left_s, self._candidacy.remaining_s, CLOCK_CHECK_S))
+
+    async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Runs a blocking function in a thread, like ``asyncio.to_thread``, and returns its result.
+
+        A cancellation cannot stop the thread. So the campaign renews its session and does not resign until the function
+        has returned. A long function should check ``held`` between its steps.
+        """
+        import asyncio
+
+        call = partial(copy_context().run, function, *args, **kwargs)
+        thread = asyncio.get_running_loop().run_in_executor(None, call)
+        self._candidacy.protect(thread)
+        try:
+            await asyncio.wait([thread])
+        except asyncio.CancelledError:
+            thread.add_done_callback(self._candidacy.warn_if_failed)
+            raise
+        return thread.result()
 
 
 Work = Callable[[AsyncLeadership], Awaitable[None]]
@@ -121,7 +162,7 @@ class AsyncElection:
         self._requests = requests
         self._key = key
         self._new_candidacy = partial(_Candidacy, requests, key, name, ttl_s)
-        self._is_campaigning = False
+        self._campaigner: Owner | None = None
 
     async def leader(self) -> Leader | None:
         """Returns the election's current leader by a consistent read, or None if there is none."""
@@ -140,7 +181,8 @@ class AsyncElection:
 
         The work runs as a task, which is cancelled when the term ends. If the work returns, the term ends and the
         campaign continues. The same happens if the work fails by an outage, or by a transaction after its fencing token
-        became stale. Any other exception ends the campaign and is raised.
+        became stale, or by a group of only such errors. Any other exception ends the campaign, and is logged and
+        raised. Run blocking work with ``leadership.to_thread``.
         """
         await self.run_terms(partial(self._lead_in_task, work), self._requests.transport)
 
@@ -149,18 +191,22 @@ class AsyncElection:
 
         task = asyncio.ensure_future(work(leadership))
         task.add_done_callback(lambda _: leadership.end())
-        is_cancelled = True
         try:
-            await leadership.sleep()
-            is_cancelled = False
-        finally:
-            leadership.end()
-            task.cancel()
-            [result] = await asyncio.gather(task, return_exceptions=True)  # also waits if it is cancelled itself
-            if isinstance(result, Exception):
-                if not is_cancelled:
-                    raise result
-                self._requests.warn([f"The work of the leader of {self._key} failed while it stopped: {result!r}"])
+            try:
+                await leadership.sleep()
+            finally:
+                leadership.end()
+                task.cancel()
+                try:
+                    with anyio_shield():  # ``gather`` also waits if it is cancelled itself
+                        await asyncio.gather(task, return_exceptions=True)
+                finally:
+                    await outlast(leadership._candidacy.threads)
+        except asyncio.CancelledError:
+            leadership._candidacy.warn_if_failed(task)
+            raise
+        if not task.cancelled():
+            task.result()
 
     async def run_terms(self, lead: Work, waits: Transport) -> None:
         """Runs the loop behind ``campaign`` of both clients: acquires the key, calls ``lead``, and releases the key.
@@ -168,37 +214,60 @@ class AsyncElection:
         ``lead`` must return only when the work has stopped. Stopping the transport ``waits`` ends the campaign. Raises
         RuntimeError if this object campaigns already.
         """
-        if self._is_campaigning:
+        if self._campaigner is not None and not self._campaigner.is_inherited:
             raise RuntimeError(f"this object campaigns for {self._key} already: make another one")
-        self._is_campaigning = True
+        campaigner = self._campaigner = Owner()
         try:
-            while True:
+            while not campaigner.is_inherited:  # a child that returns from the work does not campaign
                 candidacy = self._new_candidacy()
                 await candidacy.contend(waits)
                 try:
-                    await self._run_term(lead, candidacy, self._requests.on(waits))
+                    await self._run_term(lead, candidacy, self._requests.on(waits), campaigner)
                 finally:
                     with best_effort(self._requests, f"The session for {self._key}"):
-                        await candidacy.release()
-                await waits.pause(BETWEEN_TERMS.delay())
+                        await candidacy.__aexit__(None)
+                await waits.pause(0 if campaigner.is_inherited else BETWEEN_TERMS.delay())
+        except Exception as error:
+            self._requests.warn([f"The campaign for {self._key} has failed for good: {_causes(error)}"])
+            raise
+        except BaseException as error:
+            if not campaigner.is_inherited:
+                LOGGER.info("The campaign for %s is cancelled, by %s", self._key, type(error).__name__)
+            raise
         finally:
-            self._is_campaigning = False
+            self._campaigner = None
 
-    async def _run_term(self, lead: Work, candidacy: _Candidacy, waits: Requests) -> None:
+    async def _run_term(self, lead: Work, candidacy: _Candidacy, waits: Requests, campaigner: Owner) -> None:
         """An outage and a transaction that the fence has refused end only the term. Other errors are raised."""
         leadership = AsyncLeadership(candidacy, waits.transport.now)
-        persist = partial(waits.retry, may_retry=is_outage, retry_s=math.inf)
         try:
             if leadership.held:
                 await lead(leadership)
-        except ClientError as error:
-            is_fenced = isinstance(error, TransactionError) and not await persist(candidacy.is_current)
-            if not (is_fenced or is_outage(error)):
+        except (ClientError, ExceptionGroup) as error:
+            others = [each for each in _members(error) if not (isinstance(each, ClientError) and is_outage(each))]
+            if campaigner.is_inherited or not all(isinstance(each, TransactionError) for each in others):
                 raise
-            waits.warn([f"The work of the leader of {self._key} failed: {error}. Campaigning again"])
+            if others and await waits.retry(candidacy.is_current, is_outage, math.inf):
+                raise
+            waits.warn([f"The work of the leader of {self._key} failed: {_causes(error)}. Campaigning again"])
         finally:
             leadership.end()
-        await persist(candidacy.hand_over)
+        if not campaigner.is_inherited:
+            await waits.retry(candidacy.hand_over, is_outage, math.inf)
+
+
+def _members(error: BaseException) -> Iterator[BaseException]:
+    """The exceptions in a group and its subgroups, or the exception itself."""
+    if isinstance(error, BaseExceptionGroup):
+        for each in error.exceptions:
+            yield from _members(each)
+    else:
+        yield error
+
+
+def _causes(error: BaseException) -> str:
+    texts = (str(each) if isinstance(each, ClientError) else repr(each) for each in _members(error))
+    return "; ".join(dict.fromkeys(texts))
 
 
 def _leader_of(response: Answer) -> Leader | None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from pyconsul.client.kv import Value
+from pyconsul.client.http.client import Answer
+from pyconsul.client.kv import Value, entry_of
 from pyconsul.client.locks import NotAcquired, RecipeLock
 from pyconsul.client.recipes.background import AsyncRecipe
-from pyconsul.client.requests import Requests
+from pyconsul.client.requests import Requests, objects
 from pyconsul.client.transport import Transport
 
 CHECK_INTERVAL_S = 0.5
@@ -15,15 +16,35 @@ CHECK_INTERVAL_S = 0.5
 class _BoundKey(RecipeLock):
     KIND = "ephemeral key"
     DELETES = True
+    _was_held = False
 
-    async def _release_key(self) -> None:
+    def _holders(self, response: Answer) -> tuple[int, set[str]]:
+        """A plain write resets the flags. Only a free key that this object has never held is somebody else's."""
+        for entry in map(entry_of, objects(response)):
+            if entry.session or self._was_held:
+                return entry.modify_index, {entry.session} - {""}
+        return super()._holders(response)
+
+    def _is_holder(self, response: Answer) -> bool:
+        if is_holder := super()._is_holder(response):
+            self._value = entry_of(objects(response)[0]).value
+        return is_holder
+
+    async def _try_acquire(self, response: Answer) -> bool:
+        if self._was_held and (pairs := objects(response)):
+            self._value = entry_of(pairs[0]).value
+        is_acquired = await super()._try_acquire(response)
+        self._was_held |= is_acquired
+        return is_acquired
+
+    async def _release_key(self, requests: Requests) -> None:
         """The key stays bound, so that the end of the session deletes it."""
 
 
 class AsyncEphemeralKey(AsyncRecipe):
     """A key from ``client.ephemeral_key``, which exists during a ``with`` block.
 
-    It is bound to a session, and is created again with a new session if that one is lost.
+    It is bound to a session, and is created again with a new session and its latest value if that one is lost.
     """
 
     def __init__(self, requests: Requests, key: str, value: Value, timeout_s: float | None, ttl_s: float) -> None:

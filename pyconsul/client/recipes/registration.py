@@ -10,10 +10,15 @@ from typing import Any, Literal, get_args
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.recipes.background import AsyncRecipe
-from pyconsul.client.requests import MISSING, PermissionDenied, Requests, is_outage
+from pyconsul.client.recipes.instance_file import InstanceFile
+from pyconsul.client.requests import CLEANUP_S, MISSING, PermissionDenied, Requests, is_outage
 from pyconsul.client.transport import Transport
 
 Status = Literal["passing", "warning", "critical"]
+
+CHECK_INTERVAL_S = 0.5
+"""How often a process looks whether another one has left the instance to it."""
+JOIN_PAUSE_S = 0.02
 
 
 class AsyncRegistration(AsyncRecipe):
@@ -28,6 +33,7 @@ class AsyncRegistration(AsyncRecipe):
         self._interval_s = ttl_s / 3
         self._health = {"Status": "passing", "Output": ""}
         self._is_registered = False
+        self._file = InstanceFile(getattr(requests.transport, "agent_address", ""), definition["ID"])
 
     async def report(self, status: Status, output: str = "") -> None:
         """Sets the status and output of the instance's TTL check, now and in all later heartbeats.
@@ -38,6 +44,7 @@ class AsyncRegistration(AsyncRecipe):
         if status not in get_args(Status):
             raise ValueError(f"status is passing, warning or critical, not {status!r}")
         self._raise_if_failed()
+        self._requests.warn(self._owner.warnings(self._subject, "its next heartbeat overrides what this one reports"))
         self._health = {"Status": status, "Output": output}
         with suppress(ClientError):  # the next heartbeat meets the same error, and handles it
             await self._update_check(self._requests.local())
@@ -45,10 +52,18 @@ class AsyncRegistration(AsyncRecipe):
     async def _maintain(self, transport: Transport) -> None:
         requests = self._requests.on(transport)
         heartbeat = partial(self._heartbeat, requests.local())
+        deadline = transport.now() + CLEANUP_S + 1
+        while not self._file.join() and transport.now() < deadline:
+            await transport.pause(JOIN_PAUSE_S)
         await requests.retry(heartbeat, is_outage)
         self._ready.set()
         while True:
-            await transport.pause(self._interval_s)
+            due = transport.now() + self._interval_s
+            while (left_s := due - transport.now()) > 0:
+                await transport.pause(min(left_s, CHECK_INTERVAL_S))
+                if self._file.is_vacant() or left_s <= CHECK_INTERVAL_S:
+                    break
+            self._file.join()
             await requests.retry(heartbeat, is_outage, math.inf)
 
     async def _heartbeat(self, agent: Requests) -> None:
@@ -60,10 +75,15 @@ class AsyncRegistration(AsyncRecipe):
             await self._sync(agent)
 
     async def _sync(self, agent: Requests) -> None:
-        if not (self._is_registered and await self._update_check(agent)):
+        if self._file.is_vacant() or not (self._is_registered and await self._update_check(agent)):
             check = {**self._definition["Check"], "Status": self._health["Status"]}
-            await agent.put_json("/v1/agent/service/register", {**self._definition, "Check": check})
-            self._is_registered = True
+            was_registered, self._is_registered = self._is_registered, True  # an interrupted request may be executed
+            try:
+                await agent.put_json("/v1/agent/service/register", {**self._definition, "Check": check})
+            except ClientError:
+                self._is_registered = was_registered
+                raise
+            self._file.mark()
             await self._update_check(agent)  # a check that was there before has kept its status
 
     async def _update_check(self, agent: Requests) -> bool:
@@ -77,6 +97,9 @@ class AsyncRegistration(AsyncRecipe):
         return True
 
     async def _clean_up(self) -> None:
-        if self._is_registered:
-            path = f"/v1/agent/service/deregister/{self._definition['ID']}"
-            await self._requests.local().send("PUT", path, refused=MISSING)
+        try:
+            if self._file.leave(vacates=self._health["Status"] != "passing") and self._is_registered:
+                path = f"/v1/agent/service/deregister/{self._definition['ID']}"
+                await self._requests.local().for_cleanup().send("PUT", path, refused=MISSING)
+        finally:
+            self._file.close()

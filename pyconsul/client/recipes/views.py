@@ -17,8 +17,10 @@ from pyconsul.client.recipes.background import AsyncRecipe, Latch
 from pyconsul.client.requests import MISSING, Requests, is_outage, objects
 from pyconsul.client.services import Instance, instance_of
 from pyconsul.client.streams import StreamEvent, Streams, event_of
+from pyconsul.client.threads import ThreadTransport
 from pyconsul.client.transport import Query, Transport
 from pyconsul.codec.timeline import NO_TIMELINE
+from pyconsul.system.forks import ForkSafeEvent, Owner, PerProcess
 
 T_co = TypeVar("T_co", covariant=True)
 Rows = dict[Any, Any]
@@ -29,6 +31,8 @@ WAIT_S = 9.0
 """Of a blocking query. A healthy view that uses them is at most two queries stale."""
 QUERY_PAUSE_S = 0.05
 """Limits the rate of blocking queries, each of which transfers everything."""
+RELOAD_S = 2.0
+"""How long the first read in a forked child waits for the current state, before it returns the inherited one."""
 WITHOUT_STREAM = (MISSING, 400)
 """The status of Consul or an older pyconsul, and that for another datacenter."""
 
@@ -99,7 +103,10 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._rows: Rows = {}
         self._frozen: T_co | None = None
         """Made by the first read after a change, so that a change costs no copy."""
-        self._changing = threading.Lock()
+        self._changing = PerProcess(lambda: threading.Lock())
+        self._applying: Changes = ()
+        """Those of the current transaction, for a child that is forked in its middle."""
+        self._reloaded: ForkSafeEvent | None = None
         self._changed = Latch(requests.transport)
         self._current_at = -math.inf
         self.rollbacks = 0
@@ -110,10 +117,11 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
         Raises RuntimeError before the ``with`` block. If a permanent error has ended the view, that error is raised.
         """
+        self._follow_after_fork()
         self._raise_if_failed()
         if self._current_at == -math.inf:
             raise RuntimeError(f"{self._subject} is not loaded: read it within its with block")
-        with self._changing:
+        with self._changing.get():
             if self._frozen is None:
                 self._frozen = self._source.freeze(self._rows)
             return self._frozen
@@ -121,7 +129,23 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
     @property
     def staleness_s(self) -> float:
         """An upper bound on the view's lag in seconds: ``value`` includes all writes that are older than this."""
+        self._follow_after_fork()
         return self._requests.transport.now() - self._current_at
+
+    def _follow_after_fork(self) -> None:
+        """On first use, so that children that never read the view do not connect."""
+        if self._owner.is_inherited and self._helper is not None and not self._ended.is_set():
+            if not isinstance(self._requests.transport, ThreadTransport):
+                raise RuntimeError(f"{self._subject} belongs to the parent process: enter a view after the fork")
+            with self._changing.get():
+                if self._owner.is_inherited:
+                    _apply(self._applying, self._rows)
+                    self._notify()
+                    self._reloaded = ForkSafeEvent()
+                    self._helper = self._requests.transport.beside(self._run)
+                    self._owner = Owner()
+        if self._reloaded is not None and not self._reloaded.wait(RELOAD_S):
+            self._reloaded.set()
 
     async def watch(self) -> AsyncIterator[T_co]:
         """Yields ``value`` now and after each change, until the ``with`` block ends.
@@ -134,16 +158,20 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                 self._raise_if_failed()
                 return
             yield self.value
+            self._follow_after_fork()
             await changed.wait()
 
     async def _maintain(self, transport: Transport) -> None:
         requests = self._requests.on(transport)
+        if self._ready.is_set():  # in a forked child, no outage is one at the start
+            requests.retry_s = math.inf
+        known_at = self._current_at
         try:
             await self._follow(requests)
         except StatusError as error:
             if error.code not in WITHOUT_STREAM:
                 raise
-        if self._ready.is_set():
+        if self._current_at > known_at:
             requests.warn([f"{self._subject} is loaded again, from an agent without streams"])
         await self._poll(requests)
 
@@ -162,9 +190,11 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                     self._replace(snapshot, event.index < index or timeline not in (NO_TIMELINE, event.timeline))
                     snapshot = {}
                 else:
-                    with self._changing:
-                        if _apply(self._source.of_event(event), self._rows):
+                    with self._changing.get():
+                        self._applying = list(self._source.of_event(event))
+                        if _apply(self._applying, self._rows):
                             self._notify()
+                        self._applying = ()
                 if event.index:
                     index, timeline = event.index, event.timeline
 
@@ -194,13 +224,15 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         if is_rollback:
             self.rollbacks += 1
             self._requests.warn([f"{self._subject} may go back in time: the cluster was restored or rebuilt"])
-        with self._changing:
-            self._rows = rows
+        with self._changing.get():
+            self._rows, self._applying = rows, ()
             self._notify()
 
     def _confirm(self, current_at: float) -> None:
         self._current_at = max(self._current_at, current_at)
         self._ready.set()
+        if self._reloaded is not None:
+            self._reloaded.set()
 
     def _notify(self) -> None:
         self._frozen = None
@@ -210,6 +242,8 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
     def _end(self) -> None:
         super()._end()
         self._changed.set()
+        if self._reloaded is not None:
+            self._reloaded.set()
 
     async def _clean_up(self) -> None:
         """A view leaves nothing at the agent."""

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 import pyconsul
 from pyconsul import Answer, AsyncClient
 from pyconsul.client.threads import run
 from pyconsul.testing import server
+from tests.kit.memory import MemoryAgent
+from tests.kit.virtual_time import until
+from tests.unit.client.memory_transport import MemoryTransport, in_background
 from tests.unit.client.scripted_responses import REFUSED, Script
 
 TRUE = Answer(200, {}, b"true")
@@ -42,6 +47,61 @@ def test_what_belongs_to_the_own_agent_never_fails_over(path):
     with pytest.raises(pyconsul.RequestError):
         run(AsyncClient(AGENTS, transport=script).request("PUT", f"/v1/{path}"))
     assert set(asked(script)) == {""}
+
+
+class SeveralAgents(MemoryTransport):
+    """``faults``: by address. ``session_calls``: the verb and the address of each."""
+
+    def __init__(self, **faults):
+        super().__init__(MemoryAgent())
+        self.client = AsyncClient(["own", "second", "third"], transport=self)
+        self.faults, self.session_calls = faults, []
+
+    async def request(self, call):
+        address = call.address or "own"
+        if call.path.startswith("/v1/session/"):
+            self.session_calls.append((call.path.split("/")[3], address))
+        if address in self.faults:
+            raise self.faults[address]
+        return await super().request(call)
+
+
+@pytest.mark.virtual_time
+async def test_a_session_stays_where_it_was_created_and_the_next_tries_the_first_agent(caplog):
+    agents = SeveralAgents(own=REFUSED, second=REFUSED)
+    async with agents.client.lock("a") as lock:
+        assert "The session is created at third instead" in caplog.text
+        agents.faults.clear()
+        await asyncio.sleep(6)
+    assert agents.session_calls[2:] == [("create", "third"), ("renew", "third"), ("destroy", "third")]
+    async with lock:
+        assert agents.session_calls[5:] == [("create", "own")]
+
+
+@pytest.mark.virtual_time
+async def test_a_leader_whose_agent_dies_leads_again_by_another():
+    agents, terms = SeveralAgents(), []
+
+    async def work(leadership):
+        terms.append(leadership)
+        await leadership.sleep()
+
+    async with in_background(agents.client.election("a").campaign(work)):
+        await until(lambda: terms)
+        agents.faults["own"] = REFUSED
+        await until(lambda: len(terms) == 2, "the next term", 60)
+
+
+@pytest.mark.virtual_time
+async def test_a_waiter_whose_token_has_sessions_only_at_the_first_agent_waits_for_it():
+    denied = pyconsul.PermissionDenied(403, b"Permission denied")
+    agents = SeveralAgents(own=pyconsul.RequestError("refused", refused=True), second=denied, third=denied)
+    lock = agents.client.lock("a")
+    waiting = asyncio.create_task(lock.acquire())
+    await asyncio.sleep(100)
+    agents.faults.clear()
+    assert await waiting
+    await lock.release()
 
 
 def test_a_wrong_address_is_refused_before_it_is_needed():

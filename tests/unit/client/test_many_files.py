@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import resource
 
 import pytest
 
-from pyconsul import Client
+from pyconsul import AsyncClient, Client
 from pyconsul.testing.memory_server import server
 
 OPEN = 1100
@@ -29,3 +30,17 @@ def test_a_connection_with_a_high_file_descriptor_is_reused() -> None:
             for each in opened:
                 os.close(each)
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+async def test_more_than_a_hundred_requests_wait_at_once_on_a_unix_socket(tmp_path) -> None:
+    everybody = asyncio.Barrier(101)
+
+    async def answer(reader, writer) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        await everybody.wait()
+        writer.write(b'HTTP/1.1 200 OK\r\nContent-Length: 3\r\nConnection: close\r\n\r\n"a"')
+        writer.close()
+
+    path = tmp_path / "socket"
+    async with await asyncio.start_unix_server(answer, path, backlog=128), AsyncClient(f"unix://{path}") as client:
+        assert await asyncio.gather(*(client.leader() for _ in range(everybody.parties))) == ["a"] * everybody.parties

@@ -97,9 +97,15 @@ async def test_a_ttl_that_servers_refuse_is_no_outage(other):
         await asyncio.wait_for(other.lock("a", ttl_s=1).acquire(), 1)
 
 
-async def test_a_lock_whose_session_has_no_ttl_is_acquired(other):
-    async with other.lock("a", ttl_s=0, timeout_s=1):
-        assert not await other.lock("a").acquire(0)
+async def test_a_lock_whose_session_has_no_ttl_is_held_until_it_is_released_or_lost(other):
+    async with other.lock("a", ttl_s=0) as lock:
+        await asyncio.sleep(100)
+        assert lock.held and not await other.lock("a").acquire(0)
+    await lock.acquire(0)
+    assert lock.held
+    await other.request("PUT", f"/v1/session/destroy/{lock.session}")
+    await until(lambda: not lock.held)
+    await lock.release()
 
 
 # Elections
@@ -219,6 +225,29 @@ async def test_an_ephemeral_key_expires_in_an_outage_and_comes_back(link, other)
         await until(lambda: key.held, seconds=2)
         assert await other.kv.get("a") == b"1"
     assert await other.kv.get("a") is None
+
+
+@pytest.mark.parametrize("seconds", [20, 100], ids=["the session survives", "the session expires"])
+async def test_an_ephemeral_key_comes_back_with_the_value_of_a_plain_write(link, other, seconds):
+    async with link.client.ephemeral_key("a", "starting") as key:
+        await other.kv.put("a", "ready")
+        await asyncio.sleep(1)
+        await outage(link, seconds)
+        await until(lambda: key.held)
+        assert await other.kv.get("a") == b"ready"
+    assert await other.kv.get("a") is None
+
+
+async def test_only_an_ephemeral_key_waits_for_a_holder_that_has_written_it_and_neither_takes_a_plain_key(other):
+    async with other.ephemeral_key("a"):
+        await other.kv.put("a", "ready")
+        with pytest.raises(pyconsul.NotAcquired):
+            await other.ephemeral_key("a", timeout_s=1).__aenter__()
+        with pytest.raises(pyconsul.ConflictError):
+            await other.lock("a").acquire(1)
+    await other.kv.put("a", "somebody's data")
+    with pytest.raises(pyconsul.ConflictError):
+        await other.ephemeral_key("a").__aenter__()
 
 
 async def test_the_keys_of_a_session_end_with_it(other):

@@ -1,0 +1,176 @@
+"""Locks and recipes under cancellation, by asyncio and by AnyIO, and their cleanup in an outage."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+from contextlib import AsyncExitStack
+
+import anyio
+import pytest
+
+import pyconsul
+from pyconsul.client import txn
+from pyconsul.client.requests import CLEANUP_S, HURRIED_S
+from tests.kit.memory import MemoryAgent
+from tests.kit.virtual_time import elapsed, until
+from tests.unit.client.memory_transport import MemoryTransport, in_background
+from tests.unit.client.scripted_responses import REFUSED
+
+pytestmark = pytest.mark.virtual_time
+
+BLOCKS = {
+    "lock": lambda client: client.lock("a"),
+    "semaphore": lambda client: client.semaphore("a", 1),
+    "session": lambda client: client.session(),
+    "ephemeral key": lambda client: client.ephemeral_key("a"),
+    "registration": lambda client: client.services.registered("a"),
+}
+
+
+@pytest.fixture
+async def link():
+    return MemoryTransport(MemoryAgent())
+
+
+@pytest.fixture
+def other(link):
+    return MemoryTransport(link.agent).client
+
+
+async def use(client, kind, entered):
+    async def stay(*_):
+        entered.set()
+        await asyncio.Event().wait()
+
+    if kind == "campaign":
+        await client.election("a").campaign(stay)
+    async with BLOCKS[kind](client):
+        await stay()
+
+
+async def assert_nothing_is_left(client, kind):
+    assert (await client.request("GET", "/v1/session/list")).json() == []
+    assert (await client.request("GET", "/v1/agent/services")).json() == {}
+    if kind in ("lock", "campaign"):
+        assert await client.lock("a").acquire(0), "a lock-delay is running"
+
+
+@pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
+async def test_a_task_that_is_cancelled_again_and_again_cleans_up(link, other, kind):
+    entered = asyncio.Event()
+    task = asyncio.create_task(use(link.client, kind, entered))
+    await entered.wait()
+    link.delay_seconds = 0.2
+    while task.cancel():
+        await asyncio.sleep(0.01)
+    assert task.cancelled()
+    await assert_nothing_is_left(other, kind)
+
+
+@pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
+async def test_a_cancelled_scope_of_anyio_cleans_up_without_spinning(link, other, kind):
+    entered = asyncio.Event()
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(use, link.client, kind, entered)
+        await entered.wait()
+        link.delay_seconds = 0.2  # virtual time would stand still while AnyIO cancels in every turn
+        tasks.cancel_scope.cancel()
+    await assert_nothing_is_left(other, kind)
+
+
+@pytest.mark.parametrize("kind", ["lock", "campaign", "registration"])
+async def test_a_cancellation_during_the_write_that_enters_a_block_leaves_nothing(link, other, kind):
+    link.delay_seconds = 1
+    async with in_background(use(link.client, kind, asyncio.Event())):
+        while not (await other.request("GET", "/v1/agent/services")).json() and not await other.kv.entry("a"):
+            await asyncio.sleep(0.1)
+    await assert_nothing_is_left(other, kind)
+
+
+async def test_a_cancellation_waits_only_a_bounded_time_for_a_cleanup(link, caplog):
+    lock = link.client.lock("a")
+    await lock.acquire()
+    link.fault = REFUSED
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(lock.release(), 1)
+    assert elapsed() == pytest.approx(1 + CLEANUP_S)
+    assert "The cleanup of a cancelled task is left to a TTL" in caplog.text
+    assert not lock.held and not lock.session
+
+
+async def test_many_recipes_stop_in_about_one_timeout_when_requests_hang(link, monkeypatch):
+    async def hang(call):
+        await asyncio.sleep(call.timeout_s)
+        raise pyconsul.RequestError("no answer", sent=True)
+
+    async with AsyncExitStack() as stack:
+        for name in "ab":
+            await stack.enter_async_context(link.client.ephemeral_key(name))
+            await stack.enter_async_context(link.client.services.registered(name))
+        monkeypatch.setattr(link, "request", hang)
+    assert elapsed() == pytest.approx(CLEANUP_S + 3 * HURRIED_S)
+
+
+@pytest.mark.parametrize("stranger", [None, KeyError("of the work"), pyconsul.PermissionDenied(403, b"of the work")])
+async def test_an_exception_group_ends_only_the_term_if_all_its_members_would(other, stranger, caplog):
+    terms = []
+
+    async def work(leadership):
+        terms.append(leadership)
+        if len(terms) > 1:
+            await leadership.sleep()
+        await other.kv.put("a", "a write that outdates the token", flags=(await other.kv.entry("a")).flags)
+        with pytest.raises(pyconsul.TransactionError) as fenced:
+            await other.transaction([txn.check("a", leadership.token)])
+        raise ExceptionGroup("", [REFUSED, ExceptionGroup("", [fenced.value, *filter(None, [stranger])])])
+
+    if stranger is None:
+        async with in_background(other.election("a").campaign(work)):
+            await until(lambda: len(terms) == 2)
+    else:
+        with pytest.raises(ExceptionGroup):
+            await other.election("a").campaign(work)
+        assert "The campaign for a has failed for good" in caplog.text and "of the work" in caplog.text
+
+
+async def test_recipes_log_a_cancellation_and_the_end_of_their_block(other, caplog):
+    caplog.set_level(logging.INFO, "pyconsul")
+    async with in_background(other.election("a").campaign(pyconsul.AsyncLeadership.sleep)), other.kv_view("a"):
+        pass
+    assert (
+        "The campaign for a is cancelled" in caplog.text and "The view of /v1/kv/a ends with its block" in caplog.text
+    )
+
+
+@pytest.mark.parametrize("cancels_all", [False, True], ids=["its task", "all tasks, as asyncio.run does"])
+async def test_a_cancelled_leader_keeps_its_session_until_its_thread_has_ended(
+    link, other, cancels_all, monkeypatch, caplog
+):
+    loop, before = asyncio.get_running_loop(), asyncio.all_tasks()
+    thread = loop.create_future()  # a real one would stop the virtual time
+    monkeypatch.setattr(loop, "run_in_executor", lambda *_: thread)
+    campaign = asyncio.create_task(link.client.election("a", "first").campaign(lambda term: term.to_thread(print)))
+    await asyncio.sleep(1)
+    for task in asyncio.all_tasks() - before if cancels_all else [campaign]:
+        task.cancel()
+    for _ in range(60):
+        await asyncio.sleep(10)
+        assert campaign.cancel() and (await other.election("a").leader()).name == "first"
+    thread.set_exception(KeyError("of the thread"))
+    await asyncio.wait([campaign])
+    assert campaign.cancelled() and "KeyError('of the thread')" in caplog.text
+    await assert_nothing_is_left(other, "campaign")
+
+
+async def test_blocking_work_of_a_leader_gets_its_arguments_in_another_thread(other):
+    def step(leadership, *, name):
+        return leadership.token > 0, name, threading.current_thread() is threading.main_thread()
+
+    async def work(leadership):
+        raise LookupError(*await leadership.to_thread(step, leadership, name="a"))
+
+    with pytest.raises(LookupError) as raised:
+        await other.election("a").campaign(work)
+    assert raised.value.args == (True, "a", False)
