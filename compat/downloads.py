@@ -114,6 +114,11 @@ def python_consul2() -> Path:
     return fetching.python_packages("python_consul2", HERE / "python_consul2/requirements.txt")
 
 
+def python_servers() -> Path:
+    """gunicorn, and uvicorn with Starlette."""
+    return fetching.python_packages("python_servers", HERE / "python_servers/requirements.txt")
+
+
 def npm_consul() -> Path:
     return fetching.npm_packages(HERE / "npm_consul")
 
@@ -191,7 +196,7 @@ OTHERS: Jobs = {
     **{f"the {age} Docker Engine": partial(docker_engine, age) for age in ENGINES},
     **{f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS},
     **_by_name(debian_with_systemd, small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
-    **_by_name(py_consul, python_consul2, npm_consul, strict_node),
+    **_by_name(py_consul, python_consul2, python_servers, npm_consul, strict_node),
     "Consul's source": consul_release.source,
 }
 ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)

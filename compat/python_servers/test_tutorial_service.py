@@ -1,0 +1,139 @@
+"""The service of docs/tutorial/python-deployment.md, with the page's policy, through reloads and deaths of workers."""
+
+import http.client
+import os
+import re
+import signal
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+import pyconsul
+from compat import downloads
+from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, new_token, request, running, wait_for
+from tests.support.paths import ROOT
+
+PAGE = ROOT / "docs/tutorial/python-deployment.md"
+FILES = dict(re.findall(r'^```\w+ title="(.+?)"\n(.*?)^```', PAGE.read_text(), re.DOTALL | re.MULTILINE))
+GUNICORN = ["-m", "gunicorn", "shop:app"]
+SERVERS = {
+    "gunicorn": GUNICORN,
+    "gunicorn --preload --max-requests": [*GUNICORN, "--preload", "--max-requests=40"],
+    "uvicorn": ["serve.py"],
+}
+MORE_SERVERS = {
+    "gunicorn --preload": [*GUNICORN, "--preload"],
+    "gunicorn --max-requests": [*GUNICORN, "--max-requests=200"],
+}
+SETTING = "shop/settings/round"
+
+
+@pytest.fixture
+def agent(tmp_path):
+    with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
+        cluster.start()
+        yield cluster.agents[0]
+
+
+class Observers:
+    """Users who ask for pages, and a stream that sees every change of the service."""
+
+    def __init__(self, stack, client, address):
+        self.pages, self.statuses = [], []
+        self._ended = threading.Event()
+        pool = stack.enter_context(ThreadPoolExecutor(3))
+        stack.callback(client.close)
+        stack.callback(self._ended.set)
+        events = client.follow(services="shop")
+        self.tasks = [pool.submit(self._follow, events), *(pool.submit(self._ask, address) for _ in range(2))]
+
+    def _follow(self, events):
+        for event in events:
+            self.statuses += [each.instance and each.instance.status for each in event.instances]
+
+    def _ask(self, address):
+        while not self._ended.wait(0.02):
+            asked = time.monotonic()
+            with suppress(OSError, http.client.HTTPException):  # a worker that is killed drops its request
+                page = request(address, "GET", "/", port=8000).json()
+                self.pages.append((asked, page["worker"], int(page["settings"][SETTING])))
+
+    def workers(self, since, number):
+        """Those that have answered the last requests, if all of them have the setting of this round."""
+        last = [page for page in self.pages[-10:] if page[0] > since and page[2] == number]
+        return {worker for _, worker, _ in last} if len(last) == 10 else None
+
+
+def survive(agent, arguments, rounds, kills_leaders):
+    """Returns for how many seconds an outdated setting was served at most."""
+    folder, written = agent.folder, []
+    for name, text in FILES.items():
+        (folder / name).write_text(text)
+    variables = {"SHOP_ADDRESS": agent.address, "CONSUL_HTTP_ADDR": agent.http_url, "HOME": folder, "TMPDIR": folder}
+    variables |= {"CONSUL_HTTP_TOKEN": new_token(agent, "shop", FILES["policy.hcl"])}
+    variables |= {"PYTHONPATH": downloads.python_servers()}
+    command = ["env", "-C", folder, *(f"{name}={value}" for name, value in variables.items()), sys.executable]
+
+    def terms():
+        return [int(token) for token in re.findall(r"reporting in term (\d+)", (folder / "shop.log").read_text())]
+
+    with ExitStack() as stack:
+        client = stack.enter_context(pyconsul.Client(agent.http_url, MANAGEMENT))
+        client.kv[SETTING] = "-1"
+        election = client.election("shop/leader")
+        observers = Observers(stack, client, agent.address)
+        parent = stack.enter_context(running([*command, *arguments], folder / "shop.log"))
+        wait_for("one leads", terms)
+        workers = wait_for("the workers answer", lambda: observers.workers(0, -1))
+        for number in range(rounds):
+            if number % 2 == 0:
+                parent.send_signal(signal.SIGHUP)
+            else:
+                leader = None if kills_leaders else wait_for("one leads", election.leader).name.split()[-1]
+                for worker in [each for each in workers if str(each) != leader][:1]:
+                    with suppress(ProcessLookupError):  # it has served its last request
+                        os.kill(worker, signal.SIGKILL)
+            client.kv[SETTING] = str(number)
+            written.append(time.monotonic())
+            if number % 2 == 0:
+                wait_for("the workers are replaced", lambda old=workers: not any(map(is_running, old)))
+            since = time.monotonic()
+            workers = wait_for("all have the setting", lambda at=(since, number): observers.workers(*at))
+
+        reports = len(terms())
+        wait_for("one leads", lambda: len(terms()) > reports, 60)
+        assert set(observers.statuses) == {"passing"}
+        parent.terminate()
+        assert parent.wait(60) == 0
+        wait_for("it is deregistered", lambda: observers.statuses[-1] is None)
+        assert election.leader() is None
+    assert [task.result() for task in observers.tasks] == [None] * 3
+    assert terms() == sorted(terms())
+    assert len(set(terms())) == 1 or "--preload" not in arguments
+    assert not re.search("Traceback|for good|was forked", (folder / "shop.log").read_text())
+    lag = max([0, *(asked - written[seen + 1] for asked, _, seen in observers.pages if seen + 1 < rounds)])
+    pages, count = observers.pages, len({worker for _, worker, _ in observers.pages})
+    print(f"{len(pages)} pages of {count} workers, {len(set(terms()))} terms, settings outdated for {lag:.3f} s")
+    return lag
+
+
+def is_running(process):
+    return Path(f"/proc/{process}").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", SERVERS)
+def test_the_service_survives_a_reload_and_the_death_of_a_worker(agent, server):
+    survive(agent, SERVERS[server], rounds=2, kills_leaders=False)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("server", SERVERS | MORE_SERVERS)
+def test_the_service_survives_twenty_reloads_and_twenty_deaths_with_current_settings(agent, server):
+    assert survive(agent, (SERVERS | MORE_SERVERS)[server], rounds=40, kills_leaders=True) < 2
