@@ -189,7 +189,8 @@ def use():
         return
     raise AssertionError("the child has moved the clock")
 
-with pyconsul.Server(sys.argv[2], bind=sys.argv[3]) as server, testing.server() as memory, testing.cluster(1) as cluster:
+server = pyconsul.Server(sys.argv[2], bind=sys.argv[3])
+with server, testing.server() as memory, testing.cluster(1) as cluster:
     in_child(use)
     assert not server.wait(0) and cluster.servers[0].log
     for each in (server, memory, cluster):

@@ -247,7 +247,7 @@ class AsyncElection:
             others = [each for each in _members(error) if not (isinstance(each, ClientError) and is_outage(each))]
             if campaigner.is_inherited or not all(isinstance(each, TransactionError) for each in others):
                 raise
-            if others and await waits.retry(candidacy.is_current, is_outage, math.inf):
+            if len(others) > 0 and await waits.retry(candidacy.is_current, is_outage, math.inf):
                 raise
             waits.warn([f"The work of the leader of {self._key} failed: {_causes(error)}. Campaigning again"])
         finally:
