@@ -29,6 +29,17 @@ BLOCKS = {
 }
 
 
+def delay_sending(link):
+    """As while connecting, a cancellation keeps a request from being executed."""
+    request = link.request
+
+    async def delayed(call):
+        await asyncio.sleep(0.2)
+        return await request(call)
+
+    link.request = delayed
+
+
 @pytest.fixture
 async def link():
     return MemoryTransport(MemoryAgent())
@@ -62,7 +73,7 @@ async def test_a_task_that_is_cancelled_again_and_again_cleans_up(link, other, k
     entered = asyncio.Event()
     task = asyncio.create_task(use(link.client, kind, entered))
     await entered.wait()
-    link.delay_seconds = 0.2
+    delay_sending(link)
     while task.cancel():
         await asyncio.sleep(0.01)
     assert task.cancelled()
@@ -75,7 +86,7 @@ async def test_a_cancelled_scope_of_anyio_cleans_up_without_spinning(link, other
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(use, link.client, kind, entered)
         await entered.wait()
-        link.delay_seconds = 0.2  # virtual time would stand still while AnyIO cancels in every turn
+        delay_sending(link)  # virtual time would stand still while AnyIO cancels in every turn
         tasks.cancel_scope.cancel()
     await assert_nothing_is_left(other, kind)
 
