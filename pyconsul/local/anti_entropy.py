@@ -64,7 +64,8 @@ READING = ("catalog", "")
 class AntiEntropy:
     """``node()`` returns the desired node record. ``due_at``: when the next full sync is due.
 
-    ``cluster_size()``: the number of agents. ``wake`` is set when ``due_at``, or another deadline, has changed.
+    ``cluster_size()``: the number of agents. ``wake`` is set when a sync leaves changes behind, or ``due_at`` or a
+    check's deadline has moved before ``sleeps_until``, the time at which its waiter wakes anyway.
     ``rivals()``: host:port of other agents with this node name. ``read()`` makes a default read, and returns
     where it was made. ``may_write(secret, name)``: whether a token may write a service; None where writes need none.
     ``holds_name()``: whether the servers' gossip has this agent's address for its name; None without gossip.
@@ -83,6 +84,7 @@ class AntiEntropy:
         wake: asyncio.Event,
     ) -> None:
         self.due_at = 0.0
+        self.sleeps_until = math.inf
         self.cluster_size: Callable[[], int] = lambda: 1
         self.rivals: Callable[[], Sequence[str]] = tuple
         self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
@@ -141,14 +143,21 @@ class AntiEntropy:
 
     async def sync_changes(self) -> bool:
         """A partial sync: writes all pending changes to the catalog. Returns False if some must be retried."""
-        self._wake.set()  # deadlines may have changed
+        try:
+            return await self._sync_changes()
+        finally:  # also if the caller has hung up
+            deadline = self._state.next_deadline()
+            due = self.due_at if deadline is None else min(self.due_at, deadline)
+            if self._state.has_changes or due < self.sleeps_until:
+                self._wake.set()
+
+    async def _sync_changes(self) -> bool:
         async with self.editing:
             await self._follow_aliases()
         self._has_later_changes = True
         async with self._syncing:
             self._is_postponed = self._clock.monotonic() < self._paused_until
             if self._is_postponed:
-                self._wake.set()
                 return False
             try:
                 is_done = await self._write_changes()

@@ -453,6 +453,7 @@ class LocalServices:
             self._wake.clear()
             deadline = self.state.next_deadline()
             due = min(self.sync.next_deadline(), self._reap_at, math.inf if deadline is None else deadline)
+            self.sync.sleeps_until = due
             pause = max(0.01, due - self._clock.monotonic())
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):

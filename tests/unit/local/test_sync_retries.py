@@ -14,7 +14,7 @@ from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_plan import SyncPlan
 from pyconsul.model.catalog import CRITICAL, PASSING
 from pyconsul.server.rpc_methods import error_of, failure_of, rpc_error
-from tests.unit.local.harness import Replicated, local, passing, service
+from tests.unit.local.harness import Replicated, local, passing, service, ttl
 
 pytestmark = pytest.mark.virtual_time
 
@@ -46,6 +46,24 @@ async def test_a_result_reaches_the_catalog_soon_after_an_outage(
         await asyncio.sleep(10)
     await asyncio.sleep(STAGGER_SECONDS)
     assert catalog.statuses() == {"c": CRITICAL}
+
+
+async def test_a_sync_whose_caller_hangs_up_is_finished(here: LocalServices, catalog: Replicated) -> None:
+    async def never_replies(command: object) -> None:
+        await asyncio.Event().wait()
+
+    with mock.patch.object(catalog, "write", never_replies):
+        request = asyncio.ensure_future(here.update_ttl("c", CRITICAL, ""))
+        await asyncio.sleep(1)
+    request.cancel()
+    await asyncio.sleep(1)
+    assert catalog.statuses() == {"c": CRITICAL}
+
+
+async def test_a_new_ttl_expires_before_the_next_periodic_work(here: LocalServices, catalog: Replicated) -> None:
+    await here.register_check(ttl("short", 1, status=PASSING))
+    await asyncio.sleep(1.1)
+    assert catalog.statuses()["short"] == CRITICAL
 
 
 @pytest.mark.parametrize("error", [LeaderRateLimitError(), OverloadedError("busy")], ids=repr)
