@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from functools import partial
 
 from pyconsul.errors import StorageError
 from pyconsul.local.persistence import FileChanges, LocalFiles
-from pyconsul.storage.file_queue import run_in_file_queue
+from pyconsul.storage.file_queue import FILE_QUEUE
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
@@ -95,7 +94,7 @@ class FileWriter:
 
     async def _apply(self, files: LocalFiles, changes: FileChanges) -> StorageError | None:
         try:
-            await run_in_file_queue(partial(files.apply, changes))
+            await FILE_QUEUE.run(files.apply, changes)  # no caller cancels this task, so it needs no shield
         except StorageError as error:
             if not changes.keys() <= self._failed.keys():
                 self._logger.error("failed to save services or checks, which is retried", extra=pairs(error=error))

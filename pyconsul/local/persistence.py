@@ -17,10 +17,12 @@ from __future__ import annotations
 import hashlib
 import math
 import re
-from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, wait
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from time import monotonic
 from typing import TypeVar
 
 import msgspec
@@ -30,11 +32,17 @@ from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.saved import FORMAT, SavedCheck, SavedReport, SavedService
 from pyconsul.model.catalog import PASSING, Service
 from pyconsul.storage.files import DAMAGED, Files, Guard, amend_file, move_aside, read_all, replace_file
+from pyconsul.system.work_thread import WorkThread
+
+T = TypeVar("T")
 
 OURS = ".json"
 RESERVE, RESERVE_BYTES = "reserve", 32 << 10
-MANY_CHECKS, PARALLEL_WRITES = 64, 16
-"""The files of so many checks are written in parallel, because concurrent syncs share a flush of the disk."""
+MANY_CHECKS, SLOW_SYNC_SECONDS = 64, 0.001
+"""From either on, syncs whose order does not matter run concurrently, and so share a flush of the disk. Below both, the
+handover to other threads costs more than it saves.
+"""
+_threads = WorkThread("check_files", 16)
 _is_consuls = re.compile("[0-9a-f]{32}|[0-9a-f]{64}").fullmatch
 
 
@@ -73,6 +81,10 @@ class LocalFiles:
         self._has_reserve = False
         self._unsynced: set[Path] = set()
         """Folders with renames or removals that may not be on the disk yet."""
+        self._sync_seconds = 0.0
+        """A moving average of the syncs of folders."""
+        self._has_consuls: dict[Path, bool] = {}
+        """By folder: whether loading has found a file of Consul there."""
 
     def load(self) -> tuple[list[Service], list[SavedCheck]]:
         """All stored services and checks."""
@@ -93,13 +105,16 @@ class LocalFiles:
         def removed(kind: type) -> list[str]:
             return [id_ for (of, id_), each in changes.items() if of is kind and each is None]
 
+        def sync_checks() -> None:
+            wait_for_checks()
+            self._sync_folders(self._checks, self._owners)
+
         for service_id in removed(SavedService):
             self.remove_service(service_id)
         self._sync_folders()
-        self._save_checks(saved(SavedCheck))
-        self._sync_folders()
-        for service in saved(SavedService):
-            self.save_service(service.service, service.secret)
+        with self._meanwhile(self.save_check, saved(SavedCheck)) as wait_for_checks:
+            for service in saved(SavedService):
+                self.save_service(service.service, service.secret, sync_checks)
         self._sync_folders()
         for check_id in removed(SavedCheck):
             self.remove_check(check_id)
@@ -138,27 +153,17 @@ class LocalFiles:
         """The secrets of the tokens that registered services, by service ID."""
         return {each.service.id: each.secret for each in self._read_all(self._services, SavedService) if each.secret}
 
-    def save_service(self, service: Service, secret: str = "") -> None:
-        self._write(self._services, service.id, msgspec.json.encode(SavedService(service, secret=secret)))
+    def save_service(self, service: Service, secret: str = "", after: Callable[[], None] | None = None) -> None:
+        self._write(self._services, service.id, msgspec.json.encode(SavedService(service, secret=secret)), after)
 
     def save_check(self, check: SavedCheck) -> None:
         try:
-            self._save_owners([check.definition])
+            self._save_owner(check.definition)
             self._write(self._checks, check.id, msgspec.json.encode(check))
         except DiskFullError:
             if check.kind == "maintenance":  # other checks are refused without space
                 self._mark_lost(self._checks / _name(check.id))
             raise
-
-    def _save_checks(self, checks: list[SavedCheck]) -> None:
-        if len(checks) > 1:
-            self._save_owners(check.definition for check in checks)  # with one sync
-        if len(checks) < MANY_CHECKS:
-            for check in checks:
-                self.save_check(check)
-            return
-        with ThreadPoolExecutor(PARALLEL_WRITES, "check_files") as threads:
-            list(threads.map(self.save_check, checks))  # the first error cancels the rest
 
     def remove_service(self, service_id: str) -> None:
         self._remove(self._services, service_id)
@@ -182,7 +187,9 @@ class LocalFiles:
     def update_owners(self, checks: Iterable[SavedCheck]) -> None:
         """Makes ``checks/owners/`` match the loaded checks. Consul and earlier versions do not maintain it."""
         definitions = [check.definition for check in checks]
-        self._save_owners(definitions)
+        for definition in definitions:
+            self._save_owner(definition)
+        self._sync_folders()
         kept = {hashes_of(each.check_id)[0] for each in definitions} | {path.stem for path in self.damaged}
         for stale in self._owner_of.keys() - kept:
             self._remove_owner(stale)
@@ -194,7 +201,8 @@ class LocalFiles:
             if path.suffix == OURS:
                 moved.append(move_aside(self._files, Guard(), path))
             else:
-                self._create_empty([path.with_name(path.name + DAMAGED)])
+                self._create_empty(path.with_name(path.name + DAMAGED))
+                self._sync_folder(path.parent)
             del self.damaged[path]
         return moved
 
@@ -205,21 +213,22 @@ class LocalFiles:
     def _mark_lost(self, path: Path) -> None:
         """An empty file needs no space, and counts as damaged: a restart then does not bring back a better status."""
         try:
-            self._create_empty([path])
+            self._create_empty(path)
+            self._sync_folder(path.parent)
         except DiskFullError:
             self._has_reserve = False
             self._remove_file(self._reports / RESERVE)
-            self._unsynced.add(self._reports)
-            self._sync_folders()  # ext4 frees the blocks only then
-            self._create_empty([path])
+            self._sync_folder(self._reports)  # ext4 frees the blocks only then
+            self._create_empty(path)
+            self._sync_folder(path.parent)
 
-    def _save_owners(self, checks: Iterable[CheckDefinition]) -> None:
-        owners = ((hashes_of(each.check_id)[0], hashes_of(each.service_id)[0]) for each in checks)
-        new = {check: owner for check, owner in owners if self._owner_of.get(check) != owner}
-        for check in new:
+    def _save_owner(self, definition: CheckDefinition) -> None:
+        """It may reach the disk after the check's file: that is intact then, and ``update_owners`` reads it."""
+        check, owner = hashes_of(definition.check_id)[0], hashes_of(definition.service_id)[0]
+        if self._owner_of.get(check) != owner:
             self._remove_owner(check)
-        self._create_empty([self._owners / f"{check}.{owner}" for check, owner in new.items()])
-        self._owner_of.update(new)
+            self._create_empty(self._owners / f"{check}.{owner}")
+            self._owner_of[check] = owner
 
     def _remove_owner(self, check: str) -> None:
         if check in self._owner_of:
@@ -239,6 +248,7 @@ class LocalFiles:
         found = []
         names = dict.fromkeys(self._names(folder))
         lost = {name.partition(".")[0] for name in names if name.endswith(DAMAGED)}
+        self._has_consuls[folder] = any(map(_is_consuls, names))
 
         def is_replaced(ours: str) -> bool:
             return ours in names or ours + DAMAGED in names
@@ -278,22 +288,19 @@ class LocalFiles:
         remedy = "start the newer version that wrote it, or remove it and register again"
         raise StorageError(f"{path} has the unknown format {number}: {remedy}")
 
-    def _write(self, folder: Path, id_: str, data: bytes) -> None:
+    def _write(self, folder: Path, id_: str, data: bytes, after: Callable[[], None] | None = None) -> None:
         path = folder / _name(id_)
-        replace_file(self._files, Guard(), path, data, sync_dir=False)
+        replace_file(self._files, Guard(), path, data, sync_dir=False, after=after)
         self._unsynced.add(folder)
         self.damaged.pop(path, None)
 
-    def _create_empty(self, paths: list[Path]) -> None:
-        """``paths``: in one folder. Those that exist stay as they are."""
-        if not paths:
-            return
-        with Guard().change("write", paths[0]):
-            self._files.make_dir(paths[0].parent)
-            for path in paths:
-                with suppress(FileExistsError):
-                    self._files.close(self._files.create(path))
-            self._files.sync_dir(paths[0].parent)
+    def _create_empty(self, path: Path) -> None:
+        """A file that exists stays as it is."""
+        with Guard().change("write", path):
+            self._files.make_dir(path.parent)
+            with suppress(FileExistsError):
+                self._files.close(self._files.create(path))
+        self._unsynced.add(path.parent)
 
     def _empty(self, path: Path) -> None:
         with Guard().change("write", path), suppress(FileNotFoundError):
@@ -305,15 +312,45 @@ class LocalFiles:
                 self._files.close(handle)
 
     def _remove(self, folder: Path, id_: str) -> None:
-        for name in (_name(id_), *hashes_of(id_)):
+        for name in (_name(id_), *(hashes_of(id_) if self._has_consuls.get(folder, True) else ())):
             if self._remove_file(folder / name):
                 self._unsynced.add(folder)
 
-    def _sync_folders(self) -> None:
-        for folder in sorted(self._unsynced):
-            with Guard().change("sync", folder), suppress(FileNotFoundError):
-                self._files.sync_dir(folder)
-            self._unsynced.remove(folder)
+    def _sync_folders(self, *only: Path) -> None:
+        if folders := sorted(self._unsynced.intersection(only or self._unsynced)):
+            with self._meanwhile(self._sync_folder, folders[1:]):
+                self._sync_folder(folders[0])
+            self._unsynced.difference_update(folders)
+
+    def _sync_folder(self, folder: Path) -> None:
+        began = monotonic()
+        with Guard().change("sync", folder), suppress(FileNotFoundError):
+            self._files.sync_dir(folder)
+        self._sync_seconds += (monotonic() - began - self._sync_seconds) / 8
+
+    @contextmanager
+    def _meanwhile(self, work: Callable[[T], None], items: list[T]) -> Iterator[Callable[[], None]]:
+        """Works on the items before the block, or in other threads during it. The given function waits for them, as
+        does the block's end. The first error cancels what has not begun, and is raised when the rest has ended.
+        """
+        jobs: deque[Future[None]] = deque()
+        if len(items) >= MANY_CHECKS or self._sync_seconds >= SLOW_SYNC_SECONDS:
+            jobs.extend(_threads.submit(work, item) for item in items)
+        else:
+            for item in items:
+                work(item)
+
+        def finish() -> None:
+            while jobs:
+                if jobs[0].exception() is not None:
+                    wait([each for each in jobs if not each.cancel()])
+                jobs[0].result()
+                jobs.popleft()
+
+        try:
+            yield finish
+        finally:
+            finish()
 
     def _remove_file(self, path: Path) -> bool:
         with Guard().change("remove", path):

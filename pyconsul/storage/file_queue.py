@@ -10,7 +10,7 @@ from pyconsul.system.work_thread import WorkThread
 
 T = TypeVar("T")
 
-_thread = WorkThread("small_files")
+FILE_QUEUE = WorkThread("small_files")
 
 
 async def run_in_file_queue(work: Callable[[], T]) -> T:
@@ -18,4 +18,4 @@ async def run_in_file_queue(work: Callable[[], T]) -> T:
 
     It completes even if the caller is cancelled because a client has disconnected.
     """
-    return await asyncio.shield(_thread.run(work))
+    return await asyncio.shield(FILE_QUEUE.run(work))

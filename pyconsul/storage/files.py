@@ -243,11 +243,14 @@ def _current_user() -> str:
         return f"user {number}"
 
 
-def replace_file(files: Files, guard: Guard, path: Path, data: bytes, sync_dir: bool = True) -> None:
+def replace_file(
+    files: Files, guard: Guard, path: Path, data: bytes, sync_dir: bool = True, after: Callable[[], None] | None = None
+) -> None:
     """Replaces a file atomically through a temporary one, so that a crash leaves the old or the new content.
 
     Creates the directory if necessary. Raises StorageError or DiskFullError; the old content is kept then.
-    Without ``sync_dir``, the caller syncs the directory, once for many files.
+    Without ``sync_dir``, the caller syncs the directory, once for many files. ``after`` waits for what has to be on the
+    disk before the new content takes effect, and may raise StorageError.
     """
     temporary = path.with_name(path.name + ".tmp")
     with guard.change("write", path):
@@ -263,7 +266,9 @@ def replace_file(files: Files, guard: Guard, path: Path, data: bytes, sync_dir: 
                 files.sync(handle)
             finally:
                 files.close(handle)
-        except OSError:
+            if after is not None:
+                after()
+        except (OSError, StorageError):
             with suppress(OSError):  # the first error is more useful
                 files.remove(temporary)
             raise

@@ -73,5 +73,9 @@ class WorkThread:
         """A forked process does not have the threads of its parent, but the executor would wait for them."""
         self._executor = ThreadPool(self._name, self._size)
 
+    def submit(self, work: Callable[[*Values], T], *arguments: *Values) -> Future[T]:
+        """For callers that are in a thread themselves."""
+        return self._executor.submit(work, *arguments)
+
     async def run(self, work: Callable[[*Values], T], *arguments: *Values) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work, *arguments)
