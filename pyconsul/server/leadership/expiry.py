@@ -64,7 +64,7 @@ class Expiry:
         self.active = True
         self._invalidating.clear()
         store = self._store()
-        self.timers.restart(store.sessions.list(), now)
+        self.timers.restart(store.sessions.table.unsorted_values(), now)
         self._tombstones.clear()
         if store.kv.tombstones.newest:
             self._tombstones.append((self._tombstone_due(now), store.kv.tombstones.newest))

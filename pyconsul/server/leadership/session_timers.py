@@ -19,6 +19,8 @@ TTL_MULTIPLIER = 2
 
 EXPIRED_AT_ONCE = 500
 """Sessions per tick: after an outage of many clients, all of theirs may expire at the same moment."""
+RESTARTED_AT_ONCE = 2500
+"""Timers that a new leader sets per tick. Each counts from the start of its leadership all the same."""
 
 
 @lru_cache
@@ -36,12 +38,21 @@ class SessionTimers:
     def __init__(self) -> None:
         self._heap: list[tuple[float, str]] = []
         self._deadlines: dict[str, float] = {}
+        self._waiting: list[Session] = []
+        """Those of the last ``restart`` that have no timer yet. ``_changed``: the IDs started or stopped meanwhile."""
+        self._changed: set[str] = set()
+        self._restarted_at = 0.0
 
     def __len__(self) -> int:
         return len(self._deadlines)
 
     def start(self, session: Session, now_seconds: float) -> None:
         """A session was created or renewed at ``now_seconds`` (monotonic)."""
+        if self._waiting:
+            self._changed.add(session.id)
+        self._set(session, now_seconds)
+
+    def _set(self, session: Session, now_seconds: float) -> None:
         ttl = ttl_seconds(session.ttl)
         if ttl <= 0:
             return
@@ -53,39 +64,57 @@ class SessionTimers:
 
     def restart(self, sessions: Iterable[Session], now_seconds: float) -> None:
         """This server became the leader: every session gets its full time."""
-        times = ((session.id, ttl_seconds(session.ttl)) for session in sessions)
-        self._deadlines = {session_id: now_seconds + ttl * TTL_MULTIPLIER for session_id, ttl in times if ttl > 0}
-        self._rebuild()
+        self.clear()
+        self._waiting, self._restarted_at = list(sessions), now_seconds
+        self._set_waiting(RESTARTED_AT_ONCE)
+
+    def _set_waiting(self, count: int) -> None:
+        for _ in range(min(count, len(self._waiting))):
+            if (session := self._waiting.pop()).id not in self._changed:
+                self._set(session, self._restarted_at)
+        if not self._waiting:
+            self._changed.clear()
 
     def resume(self, remaining: dict[str, float], now_seconds: float) -> None:
         """After ``restart``: those of these sessions that still exist get only the seconds that they had left."""
+        self._set_waiting(len(self._waiting))
         self._deadlines |= {id_: now_seconds + left for id_, left in remaining.items() if id_ in self._deadlines}
         self._rebuild()
 
     def stop(self, session_id: str) -> None:
         """The session was destroyed."""
+        if self._waiting:
+            self._changed.add(session_id)
         self._deadlines.pop(session_id, None)
 
     def clear(self) -> None:
         """This server is not the leader any more."""
         self._heap.clear()
         self._deadlines.clear()
+        self._waiting.clear()
+        self._changed.clear()
 
     def remaining(self, now_seconds: float) -> dict[str, float]:
         """The seconds until each session expires."""
+        self._set_waiting(len(self._waiting))
         return {session_id: max(0.0, deadline - now_seconds) for session_id, deadline in self._deadlines.items()}
 
     def last_deadline(self) -> float:
         """When all sessions will have expired unless they are renewed; 0 if none has a TTL."""
-        return max(self._deadlines.values(), default=0.0)
+        longest = max(map(ttl_seconds, {session.ttl for session in self._waiting}), default=0.0)
+        waiting = self._restarted_at + longest * TTL_MULTIPLIER if longest else 0.0
+        return max(waiting, max(self._deadlines.values(), default=0.0))
 
     def next_deadline(self) -> float | None:
         """When to call ``expired`` next; None if no session has a TTL."""
+        if self._waiting:
+            return self._restarted_at
         self._drop_stale()
         return self._heap[0][0] if self._heap else None
 
     def expired(self, now_seconds: float) -> list[str]:
         """The expired sessions, in the order of their deadlines. Each is returned once; of many, the first ones."""
+        self._set_waiting(RESTARTED_AT_ONCE)
         ended: list[str] = []
         while len(ended) < EXPIRED_AT_ONCE:
             self._drop_stale()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -115,3 +116,32 @@ def test_the_longer_of_two_delays_holds() -> None:
     delays.start([b"a"], 10_000_000_000, 20.0)
     delays.clear()
     assert not delays.delayed(b"a", 20.0)
+
+
+@pytest.fixture
+def restarted(monkeypatch: pytest.MonkeyPatch) -> SessionTimers:
+    """Only the last two sessions have their timers yet."""
+    monkeypatch.setattr("pyconsul.server.leadership.session_timers.RESTARTED_AT_ONCE", 2)
+    timers = SessionTimers()
+    timers.restart([session("long", "50s"), session("forever", ""), *(session(id_, "10s") for id_ in "abcde")], 100.0)
+    return timers
+
+
+def test_a_new_leader_sets_many_timers_in_steps_that_all_count_from_its_start(restarted: SessionTimers) -> None:
+    assert (len(restarted), restarted.next_deadline(), restarted.last_deadline()) == (2, 100.0, 200.0)
+    assert [(restarted.expired(119.0), len(restarted)) for _ in range(3)] == [([], 4), ([], 5), ([], 6)]
+    assert restarted.expired(120.0) == list("abcde") and restarted.expired(200.0) == ["long"]
+
+
+def test_a_timer_that_is_set_late_undoes_no_renewal_and_revives_no_session(restarted: SessionTimers) -> None:
+    restarted.start(session("a", "10s"), 105.0)
+    restarted.stop("b")
+    assert restarted.remaining(110.0) == {"a": 15.0, "c": 10.0, "d": 10.0, "e": 10.0, "long": 90.0}
+
+
+def test_sessions_without_a_timer_yet_are_resumed_and_cleared(restarted: SessionTimers) -> None:
+    restarted.resume({"a": 1.0}, 100.0)
+    assert restarted.expired(101.0) == ["a"]
+    restarted.restart([session(id_, "10s") for id_ in "abcde"], 100.0)
+    restarted.clear()
+    assert restarted.expired(999.0) == []
