@@ -18,8 +18,8 @@ from compat.bench.results import Results, machine
 
 PROGRAM = "python -m compat.bench"
 BENCHMARKS = {
+    "deployed": ("deployed", "requests through a client agent, with TLS and ACLs, beside Consul or another build"),
     "requests": ("requests", "throughput, latency and CPU time, beside etcd, Consul or another build"),
-    "through-agent": ("through_agent", "requests through a client agent of Consul"),
     "fleet": ("fleet.scenarios", "thousands of client agents"),
     "stream": ("stream", "watching a prefix"),
     "pages": ("pages", "pages of keys"),
@@ -61,6 +61,7 @@ def parse_arguments(argv: list[str]) -> argparse.Namespace:
                 module.add_arguments(own)
             own.add_argument("--out", type=Path, metavar="FOLDER", help="also write results.md and results.json there")
             own.add_argument("--add", type=_earlier_results, metavar="FILE", help="also show an earlier results.json")
+            own.add_argument("--digits", type=int, default=0, help="round what is shown to so many significant digits")
     return parser.parse_args(argv)
 
 
@@ -71,7 +72,7 @@ def main(argv: list[str]) -> int:
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     if arguments.out:
         arguments.out.mkdir(parents=True, exist_ok=True)
-    results = Results(f"{PROGRAM} {shlex.join(argv)}", machine())
+    results = Results(f"{PROGRAM} {shlex.join(argv)}", machine(), digits=arguments.digits)
     try:
         with redirect_stdout(sys.stderr):  # the test kit prints the logs of its agents
             arguments.run(arguments, results)

@@ -30,7 +30,7 @@ def chart(results: Results) -> str:
     for title, cells in rows.items():
         parts.append(f'<text x="310" y="{y + 26}" text-anchor="end">{title}</text>')
         for name, colour in colours.items():
-            value = cells[name].median if name in cells else 0
+            value = cells[name].rounded(results.digits) if name in cells else 0
             if value:
                 width = 480 * value / most
                 parts.append(f'<rect x="320" y="{y}" width="{width:.1f}" height="14" fill="{colour}"/>')

@@ -11,10 +11,10 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from compat.bench.peers import Peer, PeerProcess, peer_makers
+from compat.bench.peers import Peer, PeerProcess, Pyconsul, peer_makers
 from compat.bench.results import Results
 
-MB = 1_048_576
+MIB = 1_048_576
 AGENTS = 5
 
 
@@ -29,11 +29,8 @@ def start_agents(single: Peer, cluster: Peer, stack: ExitStack) -> dict[str, Pee
     """Returns them by role."""
     (alone,) = stack.enter_context(single.running(1))
     stack.enter_context(cluster.running(3))
-    command = [word for word in cluster.commands(4)[3] if word not in ("-server", "-bootstrap-expect=4")]
-    client = PeerProcess(cluster.address(3), cluster.http_port, command, cluster.folder / "client.log")
-    stack.callback(client.kill)
-    client.start()
-    cluster.wait_for_write(client)
+    assert isinstance(cluster, Pyconsul)
+    client = stack.enter_context(cluster.client_agent())
     leader, follower = cluster.leader_and_follower()
     return {"single server": alone, "leader of three": leader, "follower": follower, "client agent": client}
 
@@ -63,4 +60,4 @@ def run(arguments: argparse.Namespace, results: Results) -> None:
                 seconds, cpu_ns, wake_ups = (now - then for now, then in zip(scheduled(agent), old, strict=True))
                 table.add(f"{role}: share of a core", name, cpu_ns / 1e7 / seconds, "%")
                 table.add(f"{role}: wake-ups", name, wake_ups / seconds, "/s")
-                table.add(f"{role}: memory", name, agent.rss_bytes() / MB, "MB")
+                table.add(f"{role}: memory", name, agent.rss_bytes() / MIB, "MiB")

@@ -36,6 +36,7 @@ Groups = X25519
 """OpenSSL's configuration for ``wrk``, so that all peers make the same key exchange, whatever the machine prefers."""
 
 PUT_SCRIPT = """
+math.randomseed(os.time())
 local n = 0
 local headers = {{ ["Content-Type"] = "application/x-www-form-urlencoded", {headers} }}
 request = function()
@@ -103,13 +104,13 @@ def handshake_rate(server: PeerProcess, path: str, connections: int, seconds: fl
     return http_rate(server, path, connections, seconds, 'wrk.headers["Connection"] = "close"', https=True)
 
 
-def dns_rate(server: PeerProcess, questions: list[str], seconds: float) -> float:
+def dns_rate(server: PeerProcess, questions: list[str], seconds: float, *options: str) -> float:
     """Answers per second over UDP by ``dnsperf``. ``questions``: texts such as ``web.service.consul SRV``, in turn."""
     with tempfile.NamedTemporaryFile("w", suffix=".txt") as file:
         file.write("\n".join(questions) + "\n")
         file.flush()
         command = ["dnsperf", "-s", server.address, "-p", str(DNS_PORT), "-d", file.name, "-l", f"{seconds:.0f}"]
-        text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+        text = subprocess.run([*command, *options], check=True, capture_output=True, text=True).stdout
     codes = re.findall(r"Response codes:\s+(.*)", text)
     if not codes or "NOERROR" not in codes[0] or "," in codes[0]:
         raise RuntimeError(f"not all questions were answered:\n{text}")
@@ -157,7 +158,7 @@ def wake(peer: Peer, server: PeerProcess, watchers: int, times: int = 1) -> Woke
             if _receive(selector, 0) and peer.name != "etcd":  # etcd sends the head of its response at once
                 raise RuntimeError(f"a blocking query has returned before the write; log: {server.log}")
             begin = time.perf_counter()
-            writer.sendall(_put_request(path, peer.put_body(b"after %d" % number)))
+            writer.sendall(_put_request(server, path, peer.put_body(b"after %d" % number)))
             answered: set[int] = set()
             while len(answered) < watchers:
                 if not (ready := _receive(selector, 60)):
@@ -174,8 +175,13 @@ def _receive(selector: selectors.BaseSelector, seconds_max: float) -> list[int]:
     return [key.fd for key, _ in selector.select(seconds_max) if os.read(key.fd, RESPONSE_BYTES_MAX)]
 
 
-def _put_request(path: str, body: bytes) -> bytes:
-    head = f"PUT {path} HTTP/1.1\r\nHost: bench\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+def _head(server: PeerProcess, method: str, path: str) -> str:
+    headers = "".join(f"{name}: {value}\r\n" for name, value in server.headers.items())
+    return f"{method} {path} HTTP/1.1\r\nHost: bench\r\n{headers}"
+
+
+def _put_request(server: PeerProcess, path: str, body: bytes) -> bytes:
+    head = _head(server, "PUT", path) + "Content-Type: application/x-www-form-urlencoded\r\n"
     return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
 
@@ -185,10 +191,10 @@ def _blocking_read(peer: Peer, server: PeerProcess, path: str) -> bytes:
         query = "?wait=true"
     else:
         connection = http.client.HTTPConnection(server.address, server.http_port, timeout=10)
-        connection.request("GET", path)
+        connection.request("GET", path, headers=server.headers)
         query = f"?index={connection.getresponse().headers['X-Consul-Index']}&wait=60s"
         connection.close()
-    return f"GET {path}{query} HTTP/1.1\r\nHost: bench\r\n\r\n".encode()
+    return _head(server, "GET", path + query).encode() + b"\r\n"
 
 
 async def fill(peer: Peer, server: PeerProcess, prefix: str, count: int, value: bytes) -> None:
@@ -211,7 +217,7 @@ async def put_all(
         for begin in range(numbers.start, numbers.stop, pipelined):
             window = range(begin, min(begin + pipelined, numbers.stop))
             for path, body in map(request, window):
-                writer.write(_put_request(path, body))
+                writer.write(_put_request(server, path, body))
             for _ in window:
                 answer = await reader.readuntil(b"\r\n\r\n")
                 size = re.search(rb"(?i)content-length: (\d+)", answer)

@@ -7,18 +7,28 @@ import http.client
 import json
 import os
 import random
+import shutil
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import ClassVar
+from typing import Any, ClassVar
+
+from compat.real_consul.consul_release import require_inlining
 
 START_SECONDS_MAX = 40.0
 HTTPS_PORT = 8501
+
+
+def require(**packages: str) -> None:
+    """Raises SystemExit unless these programs are installed. The values are Debian's packages."""
+    for program, package in packages.items():
+        if shutil.which(program) is None:
+            raise SystemExit(f"{program} is not installed (Debian: {package})")
 
 
 def processor_seconds_of(pid: int) -> float:
@@ -74,6 +84,19 @@ class PeerProcess:
             return answer.status, answer.read()
         finally:
             connection.close()
+
+    def call(self, method: str, path: str, body: object = None, on: http.client.HTTPConnection | None = None) -> Any:
+        """JSON in and out, on a new connection unless one is given. Raises RuntimeError unless the status is 200."""
+        encoded = None if body is None else json.dumps(body).encode()
+        if on is None:
+            status, answer = self.request(method, path, encoded)
+        else:
+            on.request(method, path, encoded, self.headers)
+            response = on.getresponse()
+            status, answer = response.status, response.read()
+        if status != 200:
+            raise RuntimeError(f"{method} {path} at {self.address}: {status} {answer[:200]!r}")
+        return json.loads(answer or "null")
 
 
 class Peer:
@@ -156,6 +179,8 @@ class Pyconsul(Peer):
 
     name = "pyconsul"
     modes: ClassVar[dict[str, str]] = {"default": "", "consistent": "?consistent"}
+    flags: Sequence[str] = ()
+    """Further ones, for the agents that start from now on."""
 
     def program(self) -> list[str]:
         return [sys.executable, "-m", "pyconsul_cli"]
@@ -168,12 +193,26 @@ class Pyconsul(Peer):
                 [
                     *self.program(), "agent", "-server", f"-bootstrap-expect={count}", f"-node=bench{number}",
                     f"-data-dir={self.folder / str(number)}", f"-bind={address}", f"-client={address}",
-                    "-log-level=warn", "-hcl=limits { http_max_conns_per_client = 4000 }",
+                    "-log-level=warn", "-hcl=limits { http_max_conns_per_client = 4000 }", *self.flags,
                     *(self._https_flags() if self.with_https else []),
                     *([] if count == 1 else [f"-retry-join={self.address(0)}", f"-retry-join={self.address(1)}"]),
                 ]
             )  # fmt: skip
         return commands
+
+    @contextlib.contextmanager
+    def client_agent(self, token: str = "") -> Iterator[PeerProcess]:
+        """One that has joined the running servers and forwarded a write."""
+        count = len(self.servers)
+        words = self.commands(count + 1)[count]
+        command = [word for word in words if word != "-server" and not word.startswith("-bootstrap-expect")]
+        agent = PeerProcess(self.address(count), self.http_port, command, self.folder / "client.log", token)
+        try:
+            agent.start()
+            self.wait_for_write(agent)
+            yield agent
+        finally:
+            agent.kill()
 
     def _https_flags(self) -> list[str]:
         for arguments in (["ca", "create"], ["cert", "create", "-server"]):
@@ -283,5 +322,6 @@ def peer_makers(extra: list[str]) -> dict[str, PeerMaker]:
         name, _, path = text.partition("=")
         if name in makers or not os.access(path, os.X_OK):
             raise SystemExit(f"--peer {text}: give a new name and the path of a program, as in consul=/usr/bin/consul")
+        require_inlining(path)
         makers[name] = partial(Consul if name == "consul" else Release, path=path)
     return makers

@@ -14,7 +14,7 @@ from contextlib import ExitStack, closing
 from itertools import zip_longest
 from pathlib import Path
 
-from compat.bench.peers import Peer, PeerMaker, peer_makers
+from compat.bench.peers import Peer, PeerMaker, peer_makers, require
 from compat.bench.results import Results, Table
 from compat.bench.rows import GROUPS, ROWS, Row, Settings, Values, folder_of
 
@@ -78,9 +78,7 @@ def run(arguments: argparse.Namespace, results: Results) -> None:
     Peer.first_address = arguments.first_address
     wanted = [*arguments.peers.split(","), *(text.partition("=")[0] for text in arguments.peer)]
     makers = {name: make for name, make in peer_makers(arguments.peer).items() if name in wanted}
-    for program in ["wrk", "dnsperf", *(["etcd"] if "etcd" in makers else [])]:
-        if shutil.which(program) is None:
-            raise SystemExit(f"{program} is not installed (Debian: wrk, dnsperf, etcd-server)")
+    require(wrk="wrk", dnsperf="dnsperf", **({"etcd": "etcd-server"} if "etcd" in makers else {}))
     with tempfile.TemporaryDirectory(dir=arguments.folder) as root:
         settings = Settings(arguments.tiny, arguments.seconds)
         measure(arguments.groups.split(","), makers, arguments.rounds, settings, Path(root), results.table("work"))

@@ -21,9 +21,14 @@ class Cell(msgspec.Struct):
     def median(self) -> float:
         return statistics.median(self.values)
 
-    def __str__(self) -> str:
-        value = self.median
-        number = f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+    def rounded(self, digits: int) -> float:
+        """The median with so many significant digits; with 0, all of them."""
+        return float(f"{self.median:.{digits}g}") if digits else self.median
+
+    def text(self, digits: int = 0) -> str:
+        value = self.rounded(digits)
+        small = f"{value:#.{digits}g}".rstrip(".") if digits and abs(value) < 10**digits else f"{value:.3g}"
+        number = f"{value:,.0f}" if abs(value) >= 100 else small
         return number + self.unit if self.unit in ("", "/s") else f"{number} {self.unit}"
 
 
@@ -36,25 +41,27 @@ class Table(msgspec.Struct):
     def add(self, row: str, column: str, value: float, unit: str = "") -> None:
         """Records one measurement, and shows it as progress."""
         self.rows.setdefault(row, {}).setdefault(column, Cell(unit)).values.append(value)
-        print(f"  {row}, {column}: {Cell(unit, [value])}", file=sys.stderr, flush=True)
+        print(f"  {row}, {column}: {Cell(unit, [value]).text()}", file=sys.stderr, flush=True)
 
-    def markdown(self, title: str) -> str:
+    def markdown(self, title: str, digits: int = 0) -> str:
         widest_first = sorted(self.rows.values(), key=len, reverse=True)
         columns = list(dict.fromkeys(column for cells in widest_first for column in cells))
         lines = [[title, *columns], ["---", *["--:"] * len(columns)]]
-        lines += [[row, *(str(cells.get(column, "–")) for column in columns)] for row, cells in self.rows.items()]
+        for row, cells in self.rows.items():
+            lines.append([row, *(cells[column].text(digits) if column in cells else "–" for column in columns)])
         rounds = max(len(cell.values) for cells in self.rows.values() for cell in cells.values())
         notes = [*([f"Medians of up to {rounds} measurements."] if rounds > 1 else []), *self.notes]
         return "\n\n".join(["\n".join(f"| {' | '.join(line)} |" for line in lines), *notes])
 
 
 class Results(msgspec.Struct):
-    """Of one run. ``failures``: what did not finish, or broke a limit."""
+    """Of one run. ``failures``: what did not finish, or broke a limit. ``digits``: see ``Cell.rounded``."""
 
     command: str
     machine: str
     tables: dict[str, Table] = {}
     failures: list[str] = []
+    digits: int = 0
 
     def table(self, title: str) -> Table:
         return self.tables.setdefault(title, Table())
@@ -67,7 +74,7 @@ class Results(msgspec.Struct):
                 rows[row] = cells | rows.get(row, {})
 
     def markdown(self) -> str:
-        tables = [table.markdown(title) for title, table in self.tables.items() if table.rows]
+        tables = [table.markdown(title, self.digits) for title, table in self.tables.items() if table.rows]
         failures = [f"Failed: {each}" for each in self.failures]
         return "\n\n".join([f"`{self.command}` on {self.machine}", *tables, *failures]) + "\n"
 

@@ -10,6 +10,7 @@ import re
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from compat.bench import load
@@ -40,11 +41,11 @@ class Sizes:
     def registration(self, number: int, status: str = "passing") -> tuple[str, bytes]:
         """The request that registers an instance with its node and its check."""
         node, name = number // self.each, f"app{number % self.services}"
-        id_ = f"{name}-{number}"
+        id_, tags = f"{name}-{number}", ["http", f"v{node % 2}"]
         body = {
             "Node": f"node{node}",
             "Address": f"10.{node // 62500}.{node // 250 % 250}.{node % 250 + 1}",
-            "Service": {"ID": id_, "Service": name, "Port": 8000 + number % self.each, "Tags": ["http", "v1"]},
+            "Service": {"ID": id_, "Service": name, "Port": 8000 + number % self.each, "Tags": tags},
             "Check": {"CheckID": id_, "Name": name, "ServiceID": id_, "Status": status},
         }
         return "/v1/catalog/register", json.dumps(body).encode()
@@ -53,26 +54,28 @@ class Sizes:
         asyncio.run(load.put_all(server, self.nodes * self.each, self.registration))
 
     @contextlib.contextmanager
-    def changing(self, server: PeerProcess) -> Iterator[None]:
-        """Meanwhile, one check after the other changes its status."""
+    def changing(
+        self, server: PeerProcess, per_second: int = CHANGES_PER_SECOND, statuses: tuple[str, ...] = ("warning",)
+    ) -> Iterator[None]:
+        """Meanwhile, one check after the other goes through these statuses."""
         over = threading.Event()
 
         def change() -> None:
             connection = http.client.HTTPConnection(server.address, server.http_port)
             begin, count = time.monotonic(), 0
-            while not over.wait(max(0.0, begin + count / CHANGES_PER_SECOND - time.monotonic())):
+            while not over.wait(max(0.0, begin + count / per_second - time.monotonic())):
+                check, step = divmod(count, len(statuses))
+                path, body = self.registration(check * 7919 % (self.nodes * self.each), statuses[step])
+                server.call("PUT", path, json.loads(body), on=connection)
                 count += 1
-                path, body = self.registration(count * 7919 % (self.nodes * self.each), "warning")
-                connection.request("PUT", path, body, server.headers)
-                connection.getresponse().read()
 
-        thread = threading.Thread(target=change)
-        thread.start()
-        try:
-            yield
-        finally:
-            over.set()
-            thread.join()
+        with ThreadPoolExecutor(1) as thread:
+            changes = thread.submit(change)
+            try:
+                yield
+            finally:
+                over.set()
+            changes.result()
 
 
 def few_nodes(peer: Peer, settings: Settings) -> Values:

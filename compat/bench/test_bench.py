@@ -5,14 +5,18 @@ from __future__ import annotations
 import shutil
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from compat.bench import deployed
 from compat.bench.__main__ import BENCHMARKS, main
+from compat.bench.peers import peer_makers
 from compat.bench.requests import full_title
-from compat.bench.results import Results
+from compat.bench.results import Cell, Results
 from compat.bench.rows import ROWS
+from compat.fetching import QUICK_BUILD
 from tests.support.browser_settings import CHROMIUM
 from tests.support.paths import ROOT
 
@@ -51,6 +55,25 @@ def test_results_show_medians_and_are_completed_by_an_earlier_run():
     ]
 
 
+@pytest.mark.parametrize(
+    ("value", "text"), [(34_614, "35,000"), (99.7, "100"), (12.4, "12"), (2, "2.0"), (0.704, "0.70")]
+)
+def test_a_figure_is_rounded_to_significant_digits(value, text):
+    assert Cell("", [value]).text(digits=2) == text
+
+
+@pytest.mark.parametrize(
+    ("setting", "is_refused"),
+    [(QUICK_BUILD[0].replace("=", '="', 1) + '"', True), ("-gcflags=-l", True), ("-gcflags=all=-N", True),
+     ("-gcflags=-lang=go1.20", False), ('-ldflags="-s -w"', False)],
+)  # fmt: skip
+def test_a_consul_without_inlining_is_refused(setting, is_refused, tmp_path):
+    (program := tmp_path / "consul").write_text(f"\nbuild\t-compiler=gc\nbuild\t{setting}\nbuild\tGOOS=linux\n")
+    program.chmod(0o755)
+    with pytest.raises(SystemExit, match="--for-benchmarks") if is_refused else nullcontext():
+        assert "consul" in peer_makers([f"consul={program}"])
+
+
 def test_no_two_measurements_share_a_row():
     assert len(set(map(full_title, ROWS))) == len(ROWS)
 
@@ -80,6 +103,15 @@ def test_all_groups_of_requests_are_measured(bench, tmp_path):
     ):
         assert any(title in row for row in rows)
     assert (tmp_path / "chart.svg").read_text().startswith("<svg")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not all(map(shutil.which, ("wrk", "dnsperf", "ss"))), reason="wrk, dnsperf or ss is not installed")
+@pytest.mark.timeout(300)
+def test_a_deployment_is_measured_at_the_leader_and_at_a_follower(bench):
+    rows = bench("deployed", "--tiny", "--rounds=1", "--seconds=1")
+    assert rows["GET, 1 at a time"]["leader: pyconsul"] > 0 and rows["GET, 32 at a time"]["follower: pyconsul"] > 0
+    assert set(deployed.ROWS) < set(rows)
 
 
 @pytest.mark.slow

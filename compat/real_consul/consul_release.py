@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import argparse
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -51,9 +53,26 @@ def program() -> str:
     return str(go_program("consul", HERE, "build", *QUICK_BUILD, MODULE))
 
 
+def for_benchmarks() -> str:
+    """Built once with Go's default flags. No test needs it."""
+    return str(go_program("consul", HERE, "build", MODULE))
+
+
+def require_inlining(program: str) -> None:
+    """Raises SystemExit if the build flags that Go records in a program turn off inlining or optimization."""
+    flags = re.search(rb"\nbuild\t(-gcflags=[^\n]*)", Path(program).read_bytes())
+    if flags and re.search(rb'[="\s]-[lN]["\s]', flags[1] + b" "):
+        raise SystemExit(
+            f"{program} was built with {flags[1].decode()}, which slows it down. Measure a release, or the program"
+            " that `python -m compat.real_consul.consul_release --for-benchmarks` builds"
+        )
+
+
 def source() -> Path:
     return go_source(f"{MODULE}@{VERSION}")
 
 
 if __name__ == "__main__":
-    print(program())
+    parser = argparse.ArgumentParser(description="Prints the path of Consul's program, and builds it if necessary.")
+    parser.add_argument("--for-benchmarks", action="store_true", help="with Go's default flags, which takes longer")
+    print(for_benchmarks() if parser.parse_args().for_benchmarks else program())

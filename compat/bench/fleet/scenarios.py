@@ -17,7 +17,7 @@ from compat.bench.fleet.measure import LONG_STEPS, measure
 from compat.bench.fleet.plan import FLEET_PHASES, GOSSIP_PHASES, LEADER_KILLED, OWN_PROTOCOLS, Plan
 from compat.bench.fleet.servers import Servers
 from compat.bench.results import Results
-from compat.real_consul.consul_release import VERSION, is_the_release
+from compat.real_consul.consul_release import VERSION, is_the_release, require_inlining
 
 SCENARIOS = ("streaming", "blocking", *OWN_PROTOCOLS, "gossip", "one-change")
 CONSUL = "consul"
@@ -46,6 +46,7 @@ def programs_of(arguments: argparse.Namespace) -> dict[str, str]:
             raise SystemExit(
                 f"--peer {name}={path}: give consul=PATH for Consul {VERSION}, or NAME=PATH for a pyconsul"
             )
+        require_inlining(found)
         programs[name] = found
     names = arguments.only.split(",") if arguments.only else list(programs)
     if not set(names) <= set(programs):

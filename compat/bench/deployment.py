@@ -1,0 +1,118 @@
+"""Three servers and a client agent as deployed: with mutual TLS, gossip encryption, ACLs and a limited token."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import re
+import subprocess
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from compat.bench.peers import Guarded, PeerProcess, Pyconsul
+
+SERVERS = 3
+RPC_PORT = 8300
+PLACES = ("leader", "follower")
+"""What the server is that the agent has chosen."""
+TOKEN = "21111111-2222-3333-4444-555555555555"
+RULES = """
+key_prefix "bench/" { policy = "write" }
+key "watched" { policy = "write" }
+key "ready" { policy = "write" }
+service_prefix "" { policy = "write" }
+node_prefix "" { policy = "read" }
+session_prefix "" { policy = "write" }
+"""
+PROBE_BYTES = 8000
+"""Far more than an idle agent sends to a server."""
+MOVE_SECONDS_MAX = 60.0
+SETTLE_SECONDS = 1.0
+"""A new leader reconciles the members and restores the timers of sessions."""
+
+
+class Deployment:
+    """``agent`` sends the limited token with its requests, and the servers the management token."""
+
+    agent: PeerProcess
+
+    def __init__(self, peer: Pyconsul) -> None:
+        self.peer = peer
+
+    @contextmanager
+    def running(self) -> Iterator[Deployment]:
+        peer = self.peer
+        peer.folder.mkdir(parents=True)
+        for arguments in (["ca", "create"], ["cert", "create", "-server"], ["cert", "create", "-client"]):
+            subprocess.run([*peer.program(), "tls", *arguments], cwd=peer.folder, check=True, stdout=subprocess.DEVNULL)
+        key = base64.b64encode(os.urandom(32)).decode()
+        peer.token = Guarded.token
+        peer.flags = [self._configuration("server", key, initial_management=peer.token)]
+        with peer.running(SERVERS) as (server, *_):
+            server.call("PUT", "/v1/acl/policy", {"Name": "bench", "Rules": RULES})
+            server.call("PUT", "/v1/acl/token", {"SecretID": TOKEN, "Policies": [{"Name": "bench"}]})
+            peer.flags = [self._configuration("client", key, default=TOKEN)]  # DNS has no other token
+            with peer.client_agent(TOKEN) as self.agent:
+                yield self
+
+    def _configuration(self, kind: str, gossip_key: str, **tokens: str) -> str:
+        """Writes the file, and returns the flag that names it."""
+        folder = self.peer.folder
+        tls = {
+            "ca_file": f"{folder}/consul-agent-ca.pem",
+            "cert_file": f"{folder}/dc1-{kind}-consul-0.pem",
+            "key_file": f"{folder}/dc1-{kind}-consul-0-key.pem",
+            **dict.fromkeys(("verify_incoming", "verify_outgoing", "verify_server_hostname"), True),
+        }
+        acl = {"enabled": True, "default_policy": "deny", "tokens": {"agent": self.peer.token, **tokens}}
+        settings = {"encrypt": gossip_key, "retry_interval": "1s", "tls": {"internal_rpc": tls}, "acl": acl}
+        (file := folder / f"{kind}.json").write_text(json.dumps(settings))
+        return f"-config-file={file}"
+
+    def chosen_server(self) -> PeerProcess:
+        """The one to which the kernel has sent the agent's stale read of a very long key."""
+        before = self._bytes_sent()
+        self.agent.request("GET", f"/v1/kv/bench/{'x' * PROBE_BYTES}?stale")
+        sent = self._bytes_sent() - before
+        found = [server for server in self.peer.servers if sent[server.address] >= PROBE_BYTES]
+        if len(found) != 1:
+            raise RuntimeError(f"the agent of {self.peer.name} has not asked exactly one server: {dict(sent)}")
+        return found[0]
+
+    def _bytes_sent(self) -> Counter[str]:
+        """On the agent's RPC connections, by the address of the server."""
+        assert self.agent.process is not None
+        command = ["ss", "--tcp", "--info", "--numeric", "--processes", "--oneline", f"dport = :{RPC_PORT}"]
+        text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+        sent: Counter[str] = Counter()
+        for address, count in re.findall(
+            rf"([\d.]+):{RPC_PORT} .*pid={self.agent.process.pid},.* bytes_sent:(\d+)", text
+        ):
+            sent[address] += int(count)
+        return sent
+
+    def place(self) -> tuple[str, str, str]:
+        """One of ``PLACES``, and the addresses of the agent's server and of the leader."""
+        chosen = self.chosen_server()
+        leader = chosen.call("GET", "/v1/status/leader").partition(":")[0]
+        return PLACES[leader != chosen.address] if leader else "", chosen.address, leader
+
+    def move_to(self, place: str) -> tuple[str, str, str]:
+        """An agent cannot be told which server to use, so the leadership moves. Returns what ``place`` does."""
+        deadline, answer = time.monotonic() + MOVE_SECONDS_MAX, b""
+        while (found := self.place())[0] != place:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"the agent of {self.peer.name} does not get to a {place}: {found}, {answer!r}")
+            server = self.peer.servers[0]
+            self.peer.wait_for_write(server)
+            members: list[dict[str, Any]] = server.call("GET", "/v1/operator/raft/configuration")["Servers"]
+            to = next(each for each in members if each["Address"].startswith(f"{found[1]}:") == (place == "leader"))
+            # A transfer is refused until the server is a voter.
+            _, answer = server.request("POST", f"/v1/operator/raft/transfer-leader?id={to['ID']}", timeout=30.0)
+            time.sleep(SETTLE_SECONDS)
+            self.peer.wait_for_write(self.agent)
+        return found
