@@ -123,5 +123,5 @@ class Lookups:
 
     def _keep(self, wanted: ParsedName, found: LookupResult) -> None:
         if wanted.kind != QUERY and len(found.instances) > 1:
-            found = found._replace(instances=Shuffled(found.instances, self._random))
+            found = LookupResult(Shuffled(found.instances, self._random), *found[1:])  # _replace is slow
         self._found[wanted] = found

@@ -35,6 +35,7 @@ def is_host_name(name: str) -> bool:
     return len(name) <= HOST_NAME_MAX and all(map(_is_host_label, labels)) and not all(map(str.isdigit, labels))
 
 
+@lru_cache(1024)
 def parse_name(name: str, is_srv: bool) -> ParsedName | None:
     """``name``: in lower case, without the domain. None if it is not a valid name in the zone.
 

@@ -71,9 +71,9 @@ class Question(NamedTuple):
 
     id: int
     flags: int
-    raw: bytes
-    name: str
-    type: int
+    raw: bytes = b""
+    name: str = ""
+    type: int = 0
     payload: int | None = None
     subnet: ClientSubnet | None = None
 
@@ -107,20 +107,19 @@ def read_question(data: bytes) -> Question:
     message_id, flags, questions, answers, authorities, additionals = _header.unpack_from(data)
     if flags & RESPONSE:
         raise DecodeError("an answer where questions are expected")
-    nothing = Question(message_id, flags, b"", "", 0)
     if flags & OPCODE:
-        raise RcodeError("not a standard query", NOTIMP, nothing)
+        raise RcodeError("not a standard query", NOTIMP, Question(message_id, flags))
     try:
         if questions != 1:
             raise DecodeError("not one question")
         name, at = _read_labels(data, HEADER_BYTES)
         kind, family = struct.unpack_from(">HH", data, at)
         at += 4
-        question, version = nothing._replace(raw=data[HEADER_BYTES:at], name=name, type=kind), 0
+        question, version = Question(message_id, flags, data[HEADER_BYTES:at], name, kind), 0
         if answers or authorities or additionals:
             question, version = _with_options(data, at, answers + authorities + additionals, question)
     except (DecodeError, struct.error, IndexError) as error:
-        raise RcodeError(f"unreadable question: {error}", FORMERR, nothing) from None
+        raise RcodeError(f"unreadable question: {error}", FORMERR, Question(message_id, flags)) from None
     if version:
         raise RcodeError(f"version {version} of EDNS", BADVERS, question)
     if family not in (CLASS_IN, CLASS_ANY):
@@ -162,7 +161,7 @@ def _with_options(data: bytes, at: int, records: int, question: Question) -> tup
         if at + length > len(data):
             raise DecodeError("record without an end")
         if kind == OPT:
-            return question._replace(payload=size, subnet=_subnet(data[at : at + length])), more >> 16 & 0xFF
+            return Question(*question[:5], size, _subnet(data[at : at + length])), more >> 16 & 0xFF
         at += length
     return question, 0
 

@@ -28,7 +28,10 @@ ADDRESS_DIGITS = (8, 32)
 RAW_METADATA = "rfc1035-"
 NODE_TYPES = frozenset((wire.A, wire.AAAA, wire.ANY, wire.TXT))
 ADDRESS_TYPES = frozenset((wire.A, wire.AAAA))
-FAMILIES = {wire.A: (IPV4,), wire.AAAA: (IPV6,)}
+FAMILIES = {wire.A: [(IPV4,)], wire.AAAA: [(IPV6,)]}
+BOTH_FAMILIES = [(IPV4,), (IPV6,)]
+WANTED_TYPES = {wire.A: (wire.A,), wire.AAAA: (wire.AAAA,), wire.ANY: ADDRESS_TYPES, wire.TXT: ADDRESS_TYPES}
+"""The address records that answer a question, by its type."""
 LOOKED_UP = frozenset((names.NODE, names.SERVICE, names.CONNECT, names.INGRESS, names.QUERY))
 
 
@@ -222,13 +225,11 @@ class Zone:
 
     def _addresses(self, found: LookupResult, name: str, kind: int, ttl: int, depth: int) -> list[Item]:
         owner, wan = name if depth else "", self._translates(found)
-        wanted = {wire.A: {wire.A}, wire.AAAA: {wire.AAAA}, wire.ANY: ADDRESS_TYPES, wire.TXT: ADDRESS_TYPES}.get(
-            kind, frozenset()
-        )
+        wanted, families = WANTED_TYPES.get(kind, ()), FAMILIES.get(kind, BOTH_FAMILIES)
         limit = min(self._most, self._settings.a_record_limit or self._most)
         records: dict[Record, None] = {}
-        aliases, seen = [], set[str]()
-        families = [FAMILIES[each] for each in wanted or ADDRESS_TYPES]
+        seen: set[str] = set()
+        aliases = []
         for address in (_address(each, name, family, wan) for each in found.instances for family in families):
             if address in seen:  # many instances may be on the same nodes
                 continue
