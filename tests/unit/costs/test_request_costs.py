@@ -5,6 +5,7 @@ three run in pyconsul/ counts. Work in C, in the standard library and on real so
 """
 
 import asyncio
+import json
 import logging
 import os
 import re
@@ -37,6 +38,8 @@ WARM_UP_ROUNDS = 12
 """Until caches are filled, and the key history coalesces the writes."""
 ROUNDS = 9
 """The cheapest counts. Timers, such as Raft's tick, fall into some of the others."""
+INSTANCES = 100
+"""Of a service. Its health has more than 64 KiB."""
 QUIET_SECONDS = 0.004
 """Until requests have arrived, or the followers have applied a write."""
 
@@ -87,6 +90,21 @@ class Clients:
         await blocked
         assert self.index > index
 
+    async def register(self, number, output=""):
+        service = {"Service": "web", "Port": 80, "Tags": ["http", "v1"]}
+        check = {"Name": "alive", "ServiceID": "web", "Status": "passing", "Output": output}
+        body = {"Node": f"web{number}", "Address": f"10.0.0.{number + 1}", "Service": service, "Check": check}
+        await self.ask(self.writer, "PUT", "/v1/catalog/register", json.dumps(body))
+
+    async def health(self):
+        """From the cache of responses."""
+        await asyncio.gather(*(self.ask(each, "GET", "/v1/health/service/web?passing") for each in self.connections))
+
+    async def changed_health(self):
+        """With its share of a check's change, and of encoding the service again."""
+        await self.register(0, self.new_value())
+        await self.health()
+
 
 @pytest.fixture
 async def clients(tmp_path, monkeypatch, caplog):
@@ -128,8 +146,10 @@ async def cost_of(run_round):
     return min(costs, key=lambda each: (each.calls.total(), each.instructions.total())).per_request(CONNECTIONS)
 
 
-@pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query"])
+@pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query", "health", "changed_health"])
 async def test_a_request_costs_what_its_budget_says(clients, kind):
+    for number in range(INSTANCES if kind.endswith("health") else 0):
+        await clients.register(number)
     cost, path = await cost_of(getattr(clients, kind)), BUDGETS / f"{kind}.tsv"
     if os.environ.get(RECORD):
         assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
