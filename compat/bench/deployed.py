@@ -57,13 +57,13 @@ class Work:
     def read(self, path: str, count: int, connections: int) -> float:
         """``path`` has a place for a random number below ``count``."""
         script = ANY_PATH.replace("PATHS", ",".join(json.dumps(path.format(number)) for number in range(count)))
-        return self._checked(load.http_rate(self.agent, "/", connections, self.seconds, script))
+        return load.http_rate(self.agent, "/", connections, self.seconds, script).checked()
 
     def get(self, connections: int) -> float:
         return self.read("/v1/kv/bench/{}", self.keys, connections)
 
     def put(self, connections: int) -> float:
-        return self._checked(load.put_rate(self.deployment.peer, self.agent, connections, self.seconds, self.keys))
+        return load.put_rate(self.deployment.peer, self.agent, connections, self.seconds, self.keys).checked()
 
     def health(self, query: str, connections: int) -> float:
         return self.read("/v1/health/service/app{}?" + query, self.catalog.services, connections)
@@ -83,11 +83,6 @@ class Work:
                 step(call)
                 count += 1
         return count / taken
-
-    def _checked(self, rate: load.Rate) -> float:
-        if rate.errors or not rate.requests:
-            raise RuntimeError(f"{rate.errors} of {rate.requests} requests failed at {self.agent.address}")
-        return rate.per_second
 
 
 def lock(call: Call) -> None:

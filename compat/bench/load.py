@@ -58,6 +58,12 @@ class Rate:
         self.p99 = p99
         self.errors = errors
 
+    def checked(self) -> float:
+        """Requests per second. Raises RuntimeError unless all have succeeded."""
+        if self.errors or not self.requests:
+            raise RuntimeError(f"{self.errors} of {self.requests} requests failed")
+        return self.per_second
+
 
 def http_rate(
     server: PeerProcess, path: str, connections: int, seconds: float, script: str | None = None, https: bool = False

@@ -19,6 +19,8 @@ from compat.bench.results import Results, Table
 from compat.bench.rows import GROUPS, ROWS, Row, Settings, Values, folder_of
 
 SERVERS_MAX = 3
+DETAILS = [group for group in GROUPS if group != "overview"]
+"""The overview repeats some of their rows."""
 _SCALE = {"µs": 1e6, "ms": 1e3, "MB": 1e-6}
 
 
@@ -65,7 +67,7 @@ def _in_turn(group: str, peers: dict[str, Peer], settings: Settings) -> Iterator
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=4, help="of each load")
-    parser.add_argument("--groups", default=",".join(GROUPS), help="of " + ", ".join(GROUPS))
+    parser.add_argument("--groups", default=",".join(DETAILS), help="of " + ", ".join(GROUPS))
     parser.add_argument("--peers", default="pyconsul,etcd")
     others = "consul; release, to measure the cost of a change; or a pyconsul by any other name"
     parser.add_argument("--peer", action="append", default=[], metavar="NAME=PATH", help=others)

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from compat.bench import load
 from compat.bench.fairness import FLOODS, fairness
 from compat.bench.frequent import frequent
+from compat.bench.overview import overview
 from compat.bench.peers import Guarded, Peer, Pyconsul
 from compat.bench.services import few_nodes, many_nodes
 
@@ -165,6 +166,7 @@ def growth(peer: Peer, settings: Settings) -> Values:
 
 
 GROUPS: dict[str, Callable[[Peer, Settings], Values | Iterator[Values]]] = {
+    "overview": overview,
     "frequent": frequent,
     "one": one_server,
     "three": three_servers,

@@ -90,7 +90,7 @@ def test_each_benchmark_loads_and_has_help(name, capsys):
 @pytest.mark.skipif(not (shutil.which("wrk") and shutil.which("dnsperf")), reason="wrk or dnsperf is not installed")
 @pytest.mark.timeout(900)
 def test_all_groups_of_requests_are_measured(bench, tmp_path):
-    groups = "frequent,one,access,https,three,services,many-services,fairness,growth"
+    groups = "overview,frequent,one,access,https,three,services,many-services,fairness,growth"
     rows = bench("requests", "--tiny", "--rounds=1", "--peers=pyconsul", f"--groups={groups}")
     for title in (
         "renewal of a session",
