@@ -21,14 +21,14 @@ Loads = dict[str, Callable[[], float] | None]
 def overview(peer: Peer, settings: Settings) -> Iterator[Values]:
     """The peers run side by side, in turns of one second."""
     peer.with_https = True
-    begin = time.monotonic()
     with peer.running(1) as (server,):
-        yield {"start 1": time.monotonic() - begin}
+        yield {}  # the others start
         yield from _in_turns(_of_one_server(peer, server, settings), settings)
     peer.with_https = False
     peer.folder /= "three"
+    begin = time.monotonic()
     with peer.running(3):
-        yield {}  # the others start
+        yield {"start 3": time.monotonic() - begin}
         yield from _in_turns(_of_three_servers(peer, settings), settings)
 
 
