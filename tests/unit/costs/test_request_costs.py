@@ -51,6 +51,7 @@ class Clients:
         self.writer, *self.connections = connections
         self.writes = count()
         self.index = 0
+        self.unregistered = list(range(INSTANCES))
 
     async def ask(self, connection, method, target, body=""):
         reader, writer = connection
@@ -97,7 +98,9 @@ class Clients:
         await self.ask(self.writer, "PUT", "/v1/catalog/register", json.dumps(body))
 
     async def health(self):
-        """From the cache of responses."""
+        """From the cache of responses. The first round registers the service."""
+        while self.unregistered:
+            await self.register(self.unregistered.pop())
         await asyncio.gather(*(self.ask(each, "GET", "/v1/health/service/web?passing") for each in self.connections))
 
     async def changed_health(self):
@@ -148,8 +151,6 @@ async def cost_of(run_round):
 
 @pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query", "health", "changed_health"])
 async def test_a_request_costs_what_its_budget_says(clients, kind):
-    for number in range(INSTANCES if kind.endswith("health") else 0):
-        await clients.register(number)
     cost, path = await cost_of(getattr(clients, kind)), BUDGETS / f"{kind}.tsv"
     if os.environ.get(RECORD):
         assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
