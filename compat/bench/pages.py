@@ -1,4 +1,4 @@
-"""Shows the time for a page of 100 keys, under prefixes of different sizes (docs/performance.md, "Pages of keys").
+"""Shows the time for a page of 100 keys, under prefixes of different sizes (README.md, "Pages of keys").
 
 The keys are spread over 500 folders. Each size has the median time of a request on one connection, and the server's
 CPU time for it, in milliseconds.

@@ -1,4 +1,4 @@
-"""What one open tab of the web UI costs with a large catalog or large folders (docs/performance.md, "The web UI").
+"""What one open tab of the web UI costs with a large catalog or large folders (README.md, "The web UI").
 
 Needs Chromium and the extra ``ui-test``. The nodes are registered in the catalog; they are no members of the gossip
 pool.
