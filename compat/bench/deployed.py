@@ -12,6 +12,7 @@ import argparse
 import asyncio
 import http.client
 import json
+import sys
 import tempfile
 import time
 import uuid
@@ -30,7 +31,7 @@ CHANGES_PER_SECOND = 10
 FOLDER_KEYS = 50
 WATCHERS = 100
 ATTEMPTS_MAX = 3
-"""Of one measurement. Agents choose another server every two to three minutes."""
+"""Of one measurement. Agents choose another server every two to three minutes, and a busy machine causes elections."""
 ANY_PATH = """
 local paths = {PATHS}
 init = function() for i = 1, #paths do paths[i] = wrk.format("GET", paths[i]) end end
@@ -120,23 +121,31 @@ ROWS: dict[str, Callable[[Work], float]] = {
 
 
 def measure(work: Work, row: str, place: str) -> float:
-    """A measurement counts only if the agent's server and the leader are the same before and after it."""
+    """Raises RuntimeError if a request fails, or if the agent's server or the leader changes meanwhile."""
     deployment = work.deployment
-    for _ in range(ATTEMPTS_MAX):
-        before = deployment.move_to(place)
-        leader = next(server for server in deployment.peer.servers if server.address == before[2])
-        with work.catalog.changing(leader, CHANGES_PER_SECOND, ("critical", "passing")):
-            rate = ROWS[row](work)
-        if deployment.place() == before:
-            return rate
-    raise RuntimeError(f"{row}: the agent at {work.agent.address} does not stay at a {place}")
+    before = deployment.move_to(place)
+    leader = next(server for server in deployment.peer.servers if server.address == before.leader)
+    with work.catalog.changing(leader, CHANGES_PER_SECOND, ("critical", "passing")):
+        rate = ROWS[row](work)
+    if (after := deployment.position()) != before:
+        raise RuntimeError(f"{before} has become {after}")
+    return rate
+
+
+def measure_undisturbed(work: Work, row: str, place: str) -> float:
+    for _ in range(ATTEMPTS_MAX - 1):
+        try:
+            return measure(work, row, place)
+        except RuntimeError as error:
+            print(f"  {row}, at {work.agent.address}, is repeated: {error}", file=sys.stderr, flush=True)
+    return measure(work, row, place)
 
 
 def measure_at(place: str, works: dict[str, Work], rows: list[str], rounds: int, table: Table) -> None:
     for row in rows:
         for _ in range(rounds):
             for name, work in works.items():
-                table.add(row, f"{place}: {name}", measure(work, row, place), "/s")
+                table.add(row, f"{place}: {name}", measure_undisturbed(work, row, place), "/s")
         ours, *theirs = (table.rows[row][f"{place}: {name}"].median for name in works)
         for name, rate in zip(list(works)[1:], theirs, strict=True):
             table.add(row, f"{place}: ratio" + (f" to {name}" if len(theirs) > 1 else ""), ours / rate)

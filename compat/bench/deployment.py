@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NamedTuple
 
 from compat.bench.peers import Guarded, PeerProcess, Pyconsul
 
@@ -33,6 +33,16 @@ PROBE_BYTES = 8000
 MOVE_SECONDS_MAX = 60.0
 SETTLE_SECONDS = 1.0
 """A new leader reconciles the members and restores the timers of sessions."""
+
+
+class Position(NamedTuple):
+    """The addresses of the agent's server and of the leader, which is empty during an election."""
+
+    server: str
+    leader: str
+
+    def is_at(self, place: str) -> bool:
+        return bool(self.leader) and (self.server == self.leader) == (place == "leader")
 
 
 class Deployment:
@@ -95,22 +105,20 @@ class Deployment:
             sent[address] += int(count)
         return sent
 
-    def place(self) -> tuple[str, str, str]:
-        """One of ``PLACES``, and the addresses of the agent's server and of the leader."""
+    def position(self) -> Position:
         chosen = self.chosen_server()
-        leader = chosen.call("GET", "/v1/status/leader").partition(":")[0]
-        return PLACES[leader != chosen.address] if leader else "", chosen.address, leader
+        return Position(chosen.address, chosen.call("GET", "/v1/status/leader").partition(":")[0])
 
-    def move_to(self, place: str) -> tuple[str, str, str]:
-        """An agent cannot be told which server to use, so the leadership moves. Returns what ``place`` does."""
+    def move_to(self, place: str) -> Position:
+        """An agent cannot be told which server to use, so the leadership moves."""
         deadline, answer = time.monotonic() + MOVE_SECONDS_MAX, b""
-        while (found := self.place())[0] != place:
+        while not (found := self.position()).is_at(place):
             if time.monotonic() > deadline:
                 raise RuntimeError(f"the agent of {self.peer.name} does not get to a {place}: {found}, {answer!r}")
             server = self.peer.servers[0]
             self.peer.wait_for_write(server)
             members: list[dict[str, Any]] = server.call("GET", "/v1/operator/raft/configuration")["Servers"]
-            to = next(each for each in members if each["Address"].startswith(f"{found[1]}:") == (place == "leader"))
+            to = next(each for each in members if found._replace(leader=each["Address"].split(":")[0]).is_at(place))
             # A transfer is refused until the server is a voter.
             _, answer = server.request("POST", f"/v1/operator/raft/transfer-leader?id={to['ID']}", timeout=30.0)
             time.sleep(SETTLE_SECONDS)

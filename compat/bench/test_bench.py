@@ -16,7 +16,6 @@ from compat.bench.peers import peer_makers
 from compat.bench.requests import full_title
 from compat.bench.results import Cell, Results
 from compat.bench.rows import ROWS
-from compat.fetching import QUICK_BUILD
 from tests.support.browser_settings import CHROMIUM
 from tests.support.paths import ROOT
 
@@ -64,7 +63,7 @@ def test_a_figure_is_rounded_to_significant_digits(value, text):
 
 @pytest.mark.parametrize(
     ("setting", "is_refused"),
-    [(QUICK_BUILD[0].replace("=", '="', 1) + '"', True), ("-gcflags=-l", True), ("-gcflags=all=-N", True),
+    [('-gcflags="all=-l -dwarf=false"', True), ("-gcflags=-l", True), ("-gcflags=all=-N", True),
      ("-gcflags=-lang=go1.20", False), ('-ldflags="-s -w"', False)],
 )  # fmt: skip
 def test_a_consul_without_inlining_is_refused(setting, is_refused, tmp_path):
