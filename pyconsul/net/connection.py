@@ -1,4 +1,4 @@
-"""A connection with message frames. All frames of one event loop iteration are sent together."""
+"""A connection with message frames. The frames of one event loop iteration are sent together."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyconsul.net.admission import address_of, peer_of
 from pyconsul.net.frames import FrameReader
 from pyconsul.net.keepalive import set_user_timeout
 from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff, undelivered_bytes
-from pyconsul.system.failures import INTERNAL
+from pyconsul.system.failures import INTERNAL, report
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.time_slices import TimeSlices
 
@@ -24,6 +24,9 @@ LARGE_FRAME_BYTES = 4096
 
 FRAMES_PER_ITERATION = 64
 """Frames that one connection handles per event loop iteration; then other connections and timers run."""
+
+REPLIES_PER_WRITE = 16
+"""So many do not wait for the end of the iteration: the peer works on them while the next ones are made."""
 
 WRITE_BYTES = 256 * 1024
 """The most that is written at once: more would block the event loop."""
@@ -223,7 +226,30 @@ class FrameConnection(OutboundProtocol):
         self._flush_soon()
         if self._outgoing_bytes > WRITE_BYTES:
             self._fall_behind()
+        elif self.answers and len(self._outgoing) == 2 * REPLIES_PER_WRITE and not self._full:
+            data, self._outgoing_bytes = b"".join(self._outgoing), 0
+            self._outgoing.clear()
+            self._write_now(data)
         return True
+
+    def send_now(self, payload: bytes) -> None:
+        """As ``send``, without waiting for the next loop iteration: for a caller that makes its own batches."""
+        transport, size = self._transport, len(payload)
+        if self._outgoing or self._full or size > LARGE_FRAME_BYTES or self._closed or transport is None:
+            self.send(payload)
+            return
+        self.sent_bytes += size + 4
+        self._write_now(size.to_bytes(4, "big") + payload)
+
+    def _write_now(self, data: bytes) -> None:
+        """Does not raise: the caller may be the Raft loop, or have other peers to serve."""
+        transport = self._transport
+        try:
+            if transport is not None and not transport.is_closing():
+                transport.write(data)
+        except Exception as error:  # a part of the byte stream may be lost
+            report("writing to an agent", error)
+            self.close(INTERNAL)
 
     def _fall_behind(self) -> None:
         if not self.is_behind:

@@ -51,6 +51,12 @@ class FrameReader:
     def feed(self, data: bytes) -> list[bytes]:
         """The payloads that ``data`` completes. Raises DecodeError for a frame over the limit."""
         buffer = self._buffer
+        if (
+            not buffer
+            and int.from_bytes(data[:HEADER_BYTES], "big") == len(data) - HEADER_BYTES <= self._frame_bytes_max
+        ):
+            self.complete += 1
+            return [data[HEADER_BYTES:]]  # the common case: one whole frame
         buffer += data
         if len(buffer) < self._needed:
             return []

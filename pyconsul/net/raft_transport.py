@@ -55,7 +55,7 @@ class _Peer:
 
     def send(self, payload: bytes) -> None:
         if self._connection is not None:
-            self._connection.send(payload)
+            self._connection.send_now(payload)
         else:
             if not self._dials:
                 self._add_dial()

@@ -130,12 +130,14 @@ def on_append_request(raft: RaftState, message: AppendRequest) -> None:
         # server's earlier acknowledgements lies before this commit index.
         raft.forgotten = message.term, message.commit
     commit = min(message.commit, last)
-    if commit > log.commit:
+    commits = commit > log.commit
+    if commits:
         log.commit = commit
     if message.entries:
         reply = AppendReply(raft.id, message.sender, raft.term, True, last, 0, 0, message.read_round)
         raft.messages_after_sync.append(reply)
-    else:
+    elif not commits or raft.answered_round != (raft.term, message.read_round):  # else it would tell nothing new
+        raft.answered_round = raft.term, message.read_round
         reply = AppendReply(raft.id, message.sender, raft.term, True, min(last, log.stable), 0, 0, message.read_round)
         _reply_now(raft, reply)
 

@@ -117,6 +117,8 @@ class RaftState:
         self.leaving = False
         # As follower.
         self.follower_reads = FollowerReads(random)
+        self.answered_round = (0, 0)
+        """The term and round of the last append without entries that this server has acknowledged."""
         self.incoming: Incoming | None = None
         self.retry = Backoff()
 

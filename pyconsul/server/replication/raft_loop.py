@@ -433,6 +433,8 @@ class RaftLoop:
         deadline = self._clock.monotonic() + APPLY_SECONDS_MAX
         while (ready := core.ready()) is not None:
             self._handle(ready)
+            if not ready.committed and ready.soft is None and ready.snapshot_chunk is None and not ready.chunk_requests:
+                break  # sending, saving and answering reads leave the core as it is
             if self._clock.monotonic() > deadline:  # after a restart, the whole log may be committed
                 self.wake()
                 break
@@ -499,8 +501,10 @@ class RaftLoop:
                 self.peers.send(message)
             if last is not None and not self._stopped:
                 self.core.persisted(last.index, last.term)
-                # Now, not at the end of the iteration: the writes that this commits complete at once.
-                self._pump()
+                if (
+                    self.is_leader
+                ):  # now, not at the end of the iteration: the writes that this commits complete at once
+                    self._pump()
 
         self.writer.save(PendingSave(ready.hard_state, ready.entries, saved))
 
@@ -535,7 +539,7 @@ class RaftLoop:
             call_back(proposal.done, NotLeaderError())
 
     def _apply(self) -> None:
-        self._apply_scheduled = False
+        is_outside_pump, self._apply_scheduled = self._apply_scheduled, False
         if not self._committed or self._snapshots.installing:
             return
         core = self.core
@@ -574,7 +578,9 @@ class RaftLoop:
         self._finished = []
         for proposal in finished:
             call_back(proposal.done, proposal.outcome)
-        self.resume_applying()
+        self.reads.applied()
+        if is_outside_pump or self._committed or self._cascades.waiting:
+            self.resume_applying()
 
     def resume_applying(self) -> None:
         """Completes the reads that have waited for the state, and goes on with the committed entries."""

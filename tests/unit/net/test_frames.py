@@ -13,3 +13,11 @@ def test_a_frame_over_the_limit_is_refused_by_its_header() -> None:
     assert reader.feed(frame(b"0123456789")) == [b"0123456789"]
     with pytest.raises(DecodeError, match="frame of 11 bytes, limit 10"):
         reader.feed((11).to_bytes(4, "big"))
+    with pytest.raises(DecodeError, match="frame of 11 bytes, limit 10"):
+        FrameReader(frame_bytes_max=10).feed(frame(bytes(11)))
+
+
+def test_the_rest_of_a_frame_is_not_taken_for_a_frame() -> None:
+    reader, inner = FrameReader(), frame(b"inner")
+    assert reader.feed(frame(inner)[:4]) == []
+    assert reader.feed(inner) == [inner]

@@ -80,7 +80,7 @@ def test_a_slow_dial_is_joined_by_a_bounded_number_of_others_and_the_first_conne
     assert len(link.pending) == 2
     link.wait(4)
     assert len(link.pending) == DIALS_MAX
-    link.connect().send.assert_called_once_with(b"first")
+    link.connect().send_now.assert_called_once_with(b"first")
     assert not link.pending and not link.lost
 
 
@@ -114,11 +114,11 @@ def test_a_stalled_connection_is_used_until_a_new_one_replaces_it(link):
     old = link.connect()
     link.stall(old)
     link.send(b"meanwhile")
-    old.send.assert_called_with(b"meanwhile")
+    old.send_now.assert_called_with(b"meanwhile")
     assert not old.close.called and not link.lost
     new = link.connect()
     link.send(b"afterwards")
-    new.send.assert_called_once_with(b"afterwards")
+    new.send_now.assert_called_once_with(b"afterwards")
     assert old.close.called and link.lost == [PEER]
 
 

@@ -102,7 +102,7 @@ async def test_a_connection_that_has_lost_bytes_is_closed() -> None:
 async def test_a_raft_peer_is_dialed_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyconsul.net.raft_transport.REDIAL", RetryPolicy(0.0))
     delivered = asyncio.Event()
-    dialer = Mock(dial=AsyncMock(side_effect=[MemoryError, Mock(send=lambda _: delivered.set())]))
+    dialer = Mock(dial=AsyncMock(side_effect=[MemoryError, Mock(in_flight=None, send_now=lambda _: delivered.set())]))
     transport = RaftTransport(logging.getLogger("test"), Mock(), dialer)
     transport.on_lost = lambda address: transport.send(address, b"again")
     transport.send("peer:8300", b"first")

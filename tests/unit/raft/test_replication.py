@@ -263,6 +263,24 @@ def test_3_5_a_follower_appends_after_a_matching_entry_and_answers_after_its_syn
     assert ready.messages_after_sync == [AppendReply("a", "b", 1, True, 3, 0, 0, 7)]
 
 
+def test_a_new_commit_index_alone_is_acknowledged_once_in_a_round() -> None:
+    """The reply to the entries does not count for that: it waits for the disk."""
+    bench = Bench()
+    bench.raft.step(AppendRequest("b", "a", 1, 1, 1, 0, [entry(1, index) for index in range(2, 7)], 7))
+    bench.drain().forget()
+
+    def is_acknowledged(commit: int, read_round: int, term: int = 1) -> bool:
+        bench.raft.step(AppendRequest("b", "a", term, 6, 1, commit, [], read_round))
+        assert bench.drain().raft.commit_index == commit
+        return bool(bench.take(AppendReply))
+
+    assert is_acknowledged(2, 7)
+    assert not is_acknowledged(3, 7)
+    assert is_acknowledged(3, 7)  # a probe
+    assert is_acknowledged(4, 8)
+    assert is_acknowledged(5, 8, term=2)
+
+
 @pytest.mark.parametrize(
     ("own", "prev", "conflict"),
     [

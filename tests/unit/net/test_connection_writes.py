@@ -1,0 +1,61 @@
+"""When a framed connection writes: early writes keep the order of frames, and their failure closes only it."""
+
+from unittest.mock import Mock
+
+from pyconsul.net.connection import REPLIES_PER_WRITE, FrameConnection
+from pyconsul.net.frames import frame
+from pyconsul.system.failures import INTERNAL
+
+
+def connected(on_close=None, **methods):
+    written = []
+    defaults = {"get_extra_info": lambda name: None, "get_write_buffer_size": int, "is_closing": bool}
+    connection = FrameConnection(Mock(), on_close or Mock())
+    connection.connection_made(Mock(**{**defaults, "write": written.append, **methods}))
+    return connection, written
+
+
+async def test_a_frame_is_written_at_once_unless_others_wait():
+    connection, written = connected()
+    connection.send_now(b"first")
+    assert written == [frame(b"first")]
+    connection.send(b"second")
+    connection.send_now(b"third")
+    connection._flush()
+    assert written[1:] == [frame(b"second") + frame(b"third")]
+    assert connection.sent_bytes == len(b"".join(written))
+
+
+async def test_many_replies_do_not_wait_for_the_last():
+    connection, written = connected()
+    connection.answers = True
+    replies = [b"%d" % number for number in range(2 * REPLIES_PER_WRITE + 1)]
+    for reply in replies:
+        connection.send(reply)
+    assert len(written) == 2
+    connection._flush()
+    assert b"".join(written) == b"".join(map(frame, replies))
+    assert connection.unsent_bytes == 0
+
+
+async def test_nothing_is_written_early_while_the_socket_is_full():
+    connection, written = connected()
+    connection.answers = True
+    connection.pause_writing()
+    for _ in range(REPLIES_PER_WRITE):
+        connection.send_now(b"waits")
+    assert written == []
+
+
+async def test_nothing_is_written_to_a_closing_transport():
+    connection, written = connected(is_closing=lambda: True)
+    connection.send_now(b"lost")
+    assert written == []
+
+
+async def test_a_failed_early_write_is_logged_and_closes_the_connection(caplog):
+    on_close = Mock()
+    connection, _ = connected(on_close, write=Mock(side_effect=MemoryError))
+    connection.send_now(b"frame")
+    on_close.assert_called_once_with(connection, INTERNAL)
+    assert any(record.exc_info for record in caplog.records)
