@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -11,6 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
 from typing import Any
+
+import pytest
 
 BUDGET_PYTHON = (3, 11)
 """That of CI. Each version has other bytecode, so the others only count calls."""
@@ -21,6 +24,11 @@ GENERATED = "pyconsul.generated"
 """Stands for the module of the serializers that are compiled from field tables, which have none."""
 INLINED = ("<listcomp>", "<dictcomp>", "<setcomp>")
 """These are calls only before Python 3.12."""
+
+BUDGETS = Path(__file__).with_name("budgets")
+RECORD = "PYCONSUL_RECORD_BUDGETS"
+PYTHON = "Python {}.{}".format(*BUDGET_PYTHON)
+REMEDY = f"If that is intended, record it with {PYTHON}: {RECORD}=1 python3 dev.py test tests/unit/costs"
 
 
 @dataclass
@@ -64,6 +72,16 @@ def deviation(cost: Cost, budget: Cost) -> str:
             changes.sort(key=lambda each: -abs(each[0]))
             lines += [f"{change:+10.2f}  {name}" for change, name in changes[:FUNCTIONS_SHOWN]]
     return "\n".join(lines)
+
+
+def check_budget(name: str, cost: Cost) -> None:
+    """Fails the test if the cost deviates from the budget of this name, unless budgets are being recorded."""
+    path = BUDGETS / f"{name}.tsv"
+    if os.environ.get(RECORD):
+        assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
+        cost.write(path)
+    if found := deviation(cost, Cost.read(path)):
+        pytest.fail(f"{name}: {found}\n{REMEDY}", pytrace=False)
 
 
 @contextmanager

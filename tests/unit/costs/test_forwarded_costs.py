@@ -6,20 +6,21 @@ others, so its budget is mostly that of Raft and of the connections.
 
 import asyncio
 import logging
-import os
 from functools import partial
 
 import pytest
 
 from tests.kit.deployment import AGENT, deployed
-from tests.unit.costs.budget import COUNTS_INSTRUCTIONS, Cost, counting, deviation
-from tests.unit.costs.test_request_costs import BUDGETS, PYTHON, QUIET_SECONDS, RECORD, REMEDY, WARM_UP_ROUNDS
+from tests.unit.costs.budget import check_budget, counting
 
 pytestmark = pytest.mark.virtual_time
 
 WATCHERS = 32
+WARM_UP_ROUNDS = 12
 ROUNDS = 25
 """The cheapest counts. Timers, such as Raft's tick, fall into many of the others."""
+QUIET_SECONDS = 0.004
+"""Until the followers have applied a write."""
 
 
 @pytest.fixture
@@ -57,9 +58,4 @@ async def test_a_forwarded_request_costs_what_its_budget_says(deployment, kind, 
             await asyncio.sleep(QUIET_SECONDS)
         costs.append(cost)
     cost = min(costs, key=lambda each: (each.calls.total(), each.instructions.total())).per_request(len(watchers) or 1)
-    path = BUDGETS / f"forwarded_{kind}_{role}.tsv"
-    if os.environ.get(RECORD):
-        assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
-        cost.write(path)
-    if found := deviation(cost, Cost.read(path)):
-        pytest.fail(f"{kind} at the {role}: {found}\n{REMEDY}", pytrace=False)
+    check_budget(f"forwarded_{kind}_{role}", cost)

@@ -7,11 +7,9 @@ three run in pyconsul/ counts. Work in C, in the standard library and on real so
 import asyncio
 import json
 import logging
-import os
 import re
 from contextlib import AsyncExitStack
 from itertools import count
-from pathlib import Path
 
 import pytest
 
@@ -22,14 +20,9 @@ from pyconsul.config.build import load
 from pyconsul.system.clock import seeded_random
 from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import until
-from tests.unit.costs.budget import BUDGET_PYTHON, COUNTS_INSTRUCTIONS, Cost, counting, deviation
+from tests.unit.costs.budget import check_budget, counting, deviation
 
 pytestmark = pytest.mark.virtual_time
-
-BUDGETS = Path(__file__).with_name("budgets")
-RECORD = "PYCONSUL_RECORD_BUDGETS"
-PYTHON = "Python {}.{}".format(*BUDGET_PYTHON)
-REMEDY = f"If that is intended, record it with {PYTHON}: {RECORD}=1 python3 dev.py test tests/unit/costs"
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 SETTINGS = "ports { dns = -1, serf_wan = -1 } connect { enabled = false }"
@@ -151,12 +144,7 @@ async def cost_of(run_round):
 
 @pytest.mark.parametrize("kind", ["get", "consistent_get", "put", "woken_query", "health", "changed_health"])
 async def test_a_request_costs_what_its_budget_says(clients, kind):
-    cost, path = await cost_of(getattr(clients, kind)), BUDGETS / f"{kind}.tsv"
-    if os.environ.get(RECORD):
-        assert COUNTS_INSTRUCTIONS, f"budgets are recorded with {PYTHON}"
-        cost.write(path)
-    if found := deviation(cost, Cost.read(path)):
-        pytest.fail(f"{kind}: {found}\n{REMEDY}", pytrace=False)
+    check_budget(kind, await cost_of(getattr(clients, kind)))
 
 
 async def test_one_more_call_in_a_get_exceeds_the_budget_and_is_named(clients, monkeypatch):
