@@ -9,7 +9,7 @@ from pyconsul.net.http.date import DateLine
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.http.response_info import NO_INFO
-from pyconsul.net.http.streaming import GZIP_LEVEL, compressed, in_pieces, join_json
+from pyconsul.net.http.streaming import GZIP_LEVEL, PIECE_BYTES, compressed, in_pieces, join_json
 from pyconsul.system.clock import Clock
 
 GZIP_BODY_MIN = 1400
@@ -67,6 +67,12 @@ class ResponseEncoder:
             start = start.replace(b"HTTP/1.1", b"HTTP/1.0", 1)
             connection = connection or b"Connection: keep-alive\r\n"
         return b"".join((start, headers, connection, self._date.line()))
+
+
+def is_one_piece(request: Request, response: Response) -> bool:
+    """Whether a large response is ready to be sent, and a stream of it would have only one chunk."""
+    is_ready = type(response) is Response and not request.style.indents and not _may_compress(request, response)
+    return is_ready and len(response.body) <= PIECE_BYTES
 
 
 def as_stream(request: Request, response: Response) -> StreamedResponse:

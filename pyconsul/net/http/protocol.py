@@ -12,7 +12,7 @@ from pyconsul.net.admission import RefusalLog
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.direct_write import DirectWriter
 from pyconsul.net.http.connection import BODY, CLOSED, HEAD, RESPOND, UPLOAD, ConnectionSettings, ServerConnection
-from pyconsul.net.http.encoder import as_stream
+from pyconsul.net.http.encoder import as_stream, is_one_piece
 from pyconsul.net.http.outbox import FinishedRequests, Outbox
 from pyconsul.net.http.request import READ_METHODS, Request, without_token
 from pyconsul.net.http.response import Deferred, Response, StreamedResponse
@@ -364,13 +364,17 @@ class HttpProtocol(asyncio.Protocol):
             return
         http = self._http
         try:
-            if type(response) is not Response or (len(response.body) > LARGE_BYTES and http.request.method != b"HEAD"):
+            if type(response) is Response and (len(response.body) <= LARGE_BYTES or http.request.method == b"HEAD"):
+                self._out.append(http.respond(response))
+            elif is_one_piece(http.request, response):
+                self._out.append(http.respond(response))
+                self.write_out()  # backpressure: a full buffer stops the next request
+            else:
                 response = self._stream = as_stream(http.request, response)
                 self._out.append(http.begin_response(response))
                 self._outbox.add(self)  # the first chunk may take long
                 self._task = self._loop.create_task(self._own_slices.charged(self._send_pieces(response)))
                 return
-            self._out.append(http.respond(response))
             self._finished()
             if not self._serving:
                 self._serve_next()

@@ -49,12 +49,13 @@ async def test_unfinished_requests_of_all_clients_are_bounded() -> None:
         await until(lambda: server.unfinished.bytes == 400_000, "a whole request is not held")
 
 
-async def test_responses_that_nobody_reads_are_bounded() -> None:
+@pytest.mark.parametrize("size", [200_000, 500_000], ids=["one piece", "streamed"])
+async def test_responses_that_nobody_reads_are_bounded(size: int) -> None:
     async with http_port() as here:
         server = here.server
         server.unread = BufferBudget("responses", server.unread.drop, 1_000_000)
-        here.backend.consensus.apply(KVSet(b"big", b"x" * 500_000))
-        for _ in range(10):
+        here.backend.consensus.apply(KVSet(b"big", b"x" * size))
+        for _ in range(5_000_000 // size):
             peer = await here.connect()
             peer.writer.transport.pause_reading()  # type: ignore[attr-defined]
             peer.writer.write(b"GET /v1/kv/big?raw HTTP/1.1\r\nHost: x\r\n\r\n" * 200)
