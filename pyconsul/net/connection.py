@@ -25,9 +25,6 @@ LARGE_FRAME_BYTES = 4096
 FRAMES_PER_ITERATION = 64
 """Frames that one connection handles per event loop iteration; then other connections and timers run."""
 
-REPLIES_PER_WRITE = 16
-"""So many do not wait for the end of the iteration: the peer works on them while the next ones are made."""
-
 WRITE_BYTES = 256 * 1024
 """The most that is written at once: more would block the event loop."""
 
@@ -226,10 +223,6 @@ class FrameConnection(OutboundProtocol):
         self._flush_soon()
         if self._outgoing_bytes > WRITE_BYTES:
             self._fall_behind()
-        elif self.answers and len(self._outgoing) == 2 * REPLIES_PER_WRITE and not self._full:
-            data, self._outgoing_bytes = b"".join(self._outgoing), 0
-            self._outgoing.clear()
-            self._write_now(data)
         return True
 
     def send_now(self, payload: bytes) -> None:
@@ -239,15 +232,10 @@ class FrameConnection(OutboundProtocol):
             self.send(payload)
             return
         self.sent_bytes += size + 4
-        self._write_now(size.to_bytes(4, "big") + payload)
-
-    def _write_now(self, data: bytes) -> None:
-        """Does not raise: the caller may be the Raft loop, or have other peers to serve."""
-        transport = self._transport
         try:
-            if transport is not None and not transport.is_closing():
-                transport.write(data)
-        except Exception as error:  # a part of the byte stream may be lost
+            if not transport.is_closing():
+                transport.write(size.to_bytes(4, "big") + payload)
+        except Exception as error:  # a part of the byte stream may be lost; the caller has other peers to serve
             report("writing to an agent", error)
             self.close(INTERNAL)
 

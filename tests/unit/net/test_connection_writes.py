@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from pyconsul.net.connection import REPLIES_PER_WRITE, FrameConnection
+from pyconsul.net.connection import FrameConnection
 from pyconsul.net.frames import frame
 from pyconsul.system.failures import INTERNAL
 
@@ -26,24 +26,10 @@ async def test_a_frame_is_written_at_once_unless_others_wait():
     assert connection.sent_bytes == len(b"".join(written))
 
 
-async def test_many_replies_do_not_wait_for_the_last():
-    connection, written = connected()
-    connection.answers = True
-    replies = [b"%d" % number for number in range(2 * REPLIES_PER_WRITE + 1)]
-    for reply in replies:
-        connection.send(reply)
-    assert len(written) == 2
-    connection._flush()
-    assert b"".join(written) == b"".join(map(frame, replies))
-    assert connection.unsent_bytes == 0
-
-
 async def test_nothing_is_written_early_while_the_socket_is_full():
     connection, written = connected()
-    connection.answers = True
     connection.pause_writing()
-    for _ in range(REPLIES_PER_WRITE):
-        connection.send_now(b"waits")
+    connection.send_now(b"waits")
     assert written == []
 
 
