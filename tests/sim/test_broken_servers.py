@@ -467,7 +467,7 @@ SHOWN_BY = {
     "a_damaged_snapshot_ends_its_receiver": 9,
     "a_follower_answers_before_it_has_applied": 1,
     "a_full_disk_is_ignored": 7,
-    "a_leader_answers_for_its_followers_without_a_lease": 29,
+    "a_leader_answers_for_its_followers_without_a_lease": 112,
     "a_lost_log_is_not_noticed": 2,
     "a_refused_snapshot_is_sent_again_and_again": 3,
     "a_repair_replaces_nothing": 40,
