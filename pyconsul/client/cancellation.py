@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import AbstractContextManager, nullcontext
@@ -13,35 +14,37 @@ from pyconsul.client.threads import ThreadTransport
 if TYPE_CHECKING:
     import asyncio
 
-_cleanups: set[asyncio.Task[None]] = set()
 
+async def shielded(requests: Requests, step: Callable[[], Coroutine[Any, Any, object]]) -> None:
+    """Runs a step of a cleanup. A cancellation is raised when that has ended, and interrupts it after ``CLEANUP_S``.
 
-async def shielded(requests: Requests, cleanup: Callable[[], Coroutine[Any, Any, None]]) -> None:
-    """Runs ``cleanup``. A cancellation is raised when that has ended, and interrupts it only after ``CLEANUP_S``."""
-    if isinstance(requests.transport, ThreadTransport) or (current := _current_task()) is None or current in _cleanups:
-        return await cleanup()
+    The step must be idempotent: it begins again if its own task is cancelled, as all are when ``asyncio.run`` ends.
+    """
+    if isinstance(requests.transport, ThreadTransport) or (loop := _running_loop()) is None:
+        await step()
+        return
     import asyncio  # takes long to import, and blocking programs never get here
 
-    task = asyncio.create_task(cleanup())
-    _cleanups.add(task)
-    task.add_done_callback(_cleanups.discard)
-    try:
-        await asyncio.wait([task])
-    except asyncio.CancelledError:
-
-        def interrupt() -> None:
-            if task.cancel():
-                task.get_loop().call_soon(interrupt)  # also its ``finally`` clauses
-
-        timer = task.get_loop().call_later(CLEANUP_S, interrupt)
+    task, cancellation, deadline = loop.create_task(step()), None, math.inf
+    while (not task.done() or task.cancelled()) and (left_s := deadline - loop.time()) > 0:
+        if task.cancelled():
+            task = loop.create_task(step())
         try:
-            await outlast([task])
-        finally:
-            timer.cancel()
-            if task.done() and (error := "it was interrupted" if task.cancelled() else task.exception()):
-                requests.warn([f"The cleanup of a cancelled task is left to a TTL: {error}"])
-        raise
-    return task.result()
+            with anyio_shield() if cancellation else nullcontext():
+                if (await asyncio.wait([task], timeout=left_s if cancellation else None))[1]:
+                    break
+        except asyncio.CancelledError as error:
+            cancellation, deadline = error, min(deadline, loop.time() + CLEANUP_S)
+    if cancellation is None:
+        task.result()
+        return
+    task.cancel()
+    try:
+        await outlast([task])
+    finally:
+        if task.done() and (failure := f"it took over {CLEANUP_S:g} s" if task.cancelled() else task.exception()):
+            requests.warn([f"The cleanup of a cancelled task is left to a TTL: {failure}"])
+    raise cancellation
 
 
 async def outlast(futures: Collection[asyncio.Future[Any]]) -> None:
@@ -66,11 +69,11 @@ def anyio_shield() -> AbstractContextManager[object]:
     return shield
 
 
-def _current_task() -> object:
-    """None without a running event loop, as in a forked child."""
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    """There is none in a forked child."""
     import asyncio
 
     try:
-        return asyncio.current_task()
+        return asyncio.get_running_loop()
     except RuntimeError:
         return None

@@ -11,7 +11,6 @@ import math
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 from pyconsul.client.cancellation import shielded
@@ -19,7 +18,7 @@ from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.kv import Value, encoded, entry_of
-from pyconsul.client.requests import WAIT_S, Requests, is_outage, objects
+from pyconsul.client.requests import LOGGER, WAIT_S, Requests, is_outage, objects
 from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, end_session, hidden_behind
 from pyconsul.client.threads import Stopped, ThreadTransport, run
 from pyconsul.client.transport import Helper, Query, Transport
@@ -65,6 +64,8 @@ class AsyncLock:
     KIND = "lock"
     DELETES = False
     """Whether the session's behavior is ``delete``."""
+    ENDS_WITH_SESSION = False
+    """Whether the key is still held after ``_release_key``."""
 
     def __init__(
         self, requests: Requests, key: str, value: Value = b"", *, timeout_s: float | None = None,
@@ -167,7 +168,7 @@ class AsyncLock:
             self._mark_released()
             with suppress(ClientError):  # its TTL will expire then
                 # An interrupted write may have acquired the key, and the session's end alone would start a lock-delay.
-                await shielded(self._requests, partial(self._give_up, self._is_writing))
+                await self._give_up(releases_key=self._is_writing)
             raise
         return self._holds
 
@@ -211,9 +212,11 @@ class AsyncLock:
         return is_acquired and self._session.alive
 
     async def _drop_session(self) -> None:
-        """Of a session that has ended, or will by its TTL. Its agent may be gone, so this is not retried."""
-        with suppress(ClientError):
+        """For a session that may as well end by its TTL. Its agent may be gone, so this is not retried."""
+        try:
             await end_session(self._session, self._requests.for_cleanup() if self._ttl_s else self._requests)
+        except ClientError as error:
+            LOGGER.info("A session for %s could not be destroyed: %s", self.key, error)
 
     async def release(self) -> None:
         """Releases the lock and destroys its session. If the lock was lost, its next holder is not affected."""
@@ -222,19 +225,29 @@ class AsyncLock:
         self._releasing = True  # the next ``acquire`` must not reuse this session
         try:
             self._mark_released()
-            await shielded(self._requests, partial(self._give_up, True))
+            await self._give_up(releases_key=True)
         finally:
             self._releasing = False
 
     async def _give_up(self, releases_key: bool) -> None:
         self._is_writing = False
-        try:
+        releases_key = releases_key and self._session.alive
+
+        async def let_go() -> None:
             if self._watcher is not None:
                 await self._watcher.stop()
-            if releases_key and self._session.alive:
+            if releases_key:
                 await self._release_key(self._releases)
+
+        is_brief = True  # after an interruption
+        try:
+            await shielded(self._requests, let_go)
+            is_brief = releases_key and not self.ENDS_WITH_SESSION
+        except ClientError:
+            is_brief = False
+            raise
         finally:
-            await end_session(self._session, self._releases)
+            await (self._drop_session() if is_brief else end_session(self._session, self._releases))
 
     async def remove(self) -> None:
         """Deletes the lock's key from the KV store, if it exists. Raises InUseError if somebody holds the lock."""

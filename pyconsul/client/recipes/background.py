@@ -64,7 +64,8 @@ class AsyncRecipe(ABC):
         """Sets ``_ready`` when the block may begin, and goes on until it is stopped."""
 
     @abstractmethod
-    async def _clean_up(self) -> None: ...
+    async def _clean_up(self) -> None:
+        """Shields its requests from cancellation."""
 
     async def __aenter__(self) -> Self:
         if self._helper is not None:
@@ -83,14 +84,14 @@ class AsyncRecipe(ABC):
         self._end()
         if not self._owner.is_inherited:
             LOGGER.info("%s ends with its block%s", self._subject, f", by {kind.__name__}" if kind else "")
-            await shielded(self._requests, self._stop)
+            await self._stop()
         if kind is None:
             self._raise_if_failed()
 
     async def _stop(self) -> None:
         try:
             if self._helper is not None:
-                await self._helper.stop()
+                await shielded(self._requests, self._helper.stop)
         finally:
             with best_effort(self._requests, self._subject):
                 await self._clean_up()

@@ -15,7 +15,7 @@ CHECK_INTERVAL_S = 0.5
 
 class _BoundKey(RecipeLock):
     KIND = "ephemeral key"
-    DELETES = True
+    DELETES = ENDS_WITH_SESSION = True
     _was_held = False
 
     def _holders(self, response: Answer) -> tuple[int, set[str]]:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Literal, get_args
 
+from pyconsul.client.cancellation import shielded
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.recipes.background import AsyncRecipe
@@ -100,6 +101,7 @@ class AsyncRegistration(AsyncRecipe):
         try:
             if self._file.leave(vacates=self._health["Status"] != "passing") and self._is_registered:
                 path = f"/v1/agent/service/deregister/{self._definition['ID']}"
-                await self._requests.local().for_cleanup().send("PUT", path, refused=MISSING)
+                agent = self._requests.local().for_cleanup()
+                await shielded(agent, partial(agent.send, "PUT", path, refused=MISSING))
         finally:
             self._file.close()

@@ -501,9 +501,8 @@ class RaftLoop:
                 self.peers.send(message)
             if last is not None and not self._stopped:
                 self.core.persisted(last.index, last.term)
-                if (
-                    self.is_leader
-                ):  # now, not at the end of the iteration: the writes that this commits complete at once
+                if self.is_leader:
+                    # Now, not at the end of the iteration: the writes that this commits complete at once.
                     self._pump()
 
         self.writer.save(PendingSave(ready.hard_state, ready.entries, saved))

@@ -80,6 +80,24 @@ async def test_a_task_that_is_cancelled_again_and_again_cleans_up(link, other, k
     await assert_nothing_is_left(other, kind)
 
 
+@pytest.mark.parametrize("turns", [0, 1, 2, 3, 5, 8, 0.1, 0.3], ids="{} turns or seconds later".format)
+@pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
+async def test_a_cleanup_survives_that_asyncio_run_cancels_all_tasks(link, other, kind, turns, caplog):
+    entered, before = asyncio.Event(), asyncio.all_tasks()
+    task = asyncio.create_task(use(link.client, kind, entered))
+    await entered.wait()
+    await asyncio.sleep(1)
+    delay_sending(link)
+    task.cancel()
+    for seconds in [0] * turns if isinstance(turns, int) else [turns]:
+        await asyncio.sleep(seconds)
+    for each in asyncio.all_tasks() - before:
+        each.cancel()
+    await asyncio.wait([task])
+    await assert_nothing_is_left(other, kind)
+    assert "TTL" not in caplog.text
+
+
 @pytest.mark.parametrize("kind", [*BLOCKS, "campaign"])
 async def test_a_cancelled_scope_of_anyio_cleans_up_without_spinning(link, other, kind):
     entered = asyncio.Event()

@@ -11,7 +11,7 @@ from pyconsul import Answer, AsyncClient
 from pyconsul.client.threads import run
 from pyconsul.testing import server
 from tests.kit.memory import MemoryAgent
-from tests.kit.virtual_time import until
+from tests.kit.virtual_time import elapsed, until
 from tests.unit.client.memory_transport import MemoryTransport, in_background
 from tests.unit.client.scripted_responses import REFUSED, Script
 
@@ -76,6 +76,14 @@ async def test_a_session_stays_where_it_was_created_and_the_next_tries_the_first
     assert agents.session_calls[2:] == [("create", "third"), ("renew", "third"), ("destroy", "third")]
     async with lock:
         assert agents.session_calls[5:] == [("create", "own")]
+
+
+@pytest.mark.virtual_time
+async def test_a_lock_is_released_at_once_although_the_agent_of_its_session_has_died():
+    agents = SeveralAgents(own=REFUSED)
+    async with agents.client.lock("a"):
+        agents.faults = {"second": REFUSED}
+    assert await agents.client.lock("a").acquire(0) and elapsed() < 1
 
 
 @pytest.mark.virtual_time
