@@ -81,7 +81,7 @@ def closed(agent: CannedAgent) -> CannedAgent:
     agent.says("GET /v1/agent/self", own)
     agent.says("GET /v1/agent/members", [])
     agent.says("GET /v1/health/state/critical", [])
-    agent.says("GET /v1/operator/autopilot/health", {"Servers": None}, 429)
+    agent.says("GET /v1/operator/autopilot/health", {"Servers": []}, 429)
     return agent
 
 
