@@ -303,7 +303,6 @@ class ServerAgent(MemberAgent):
         app.serve = self._forwarder.serve
         api.meter.buffers["raft-log"] = lambda: data_bytes(self._server.raft.core.log.entries)
         api.subscribe = publisher.subscribe
-        api.submit_tentatively = self._server.consensus.submit_tentatively
         api.forward_dc = DatacenterForwarder(self.wan_router)
         api.remote_datacenters = self.remote_datacenters
         api.leader_resolver = resolver = RemoteResolver(

@@ -118,8 +118,6 @@ class Api:
         """Queries remote datacenters, for failover, the keyring and usage."""
         self.subscribe: Callable[..., Any] | None = None
         """``Publisher.subscribe``; None in a client agent."""
-        self.submit_tentatively: Callable[[Any, Callable[[Any], None], bytes], bool] | None = None
-        """``Consensus.submit_tentatively``; None except in a server."""
         self.ui_handler: Callable[[Request, bytes], Response] | None = None
         self.ui_path = b"/ui/"
 

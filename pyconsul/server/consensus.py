@@ -24,8 +24,7 @@ from pyconsul.errors import (
 )
 from pyconsul.model.session import Session
 from pyconsul.net.method import Method
-from pyconsul.net.rpc import UNKNOWN, RpcFailure
-from pyconsul.net.rpc_client import LARGE_CALL_BYTES
+from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.role import LEADER
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
@@ -47,9 +46,6 @@ T = TypeVar("T")
 
 AUDIT_CACHE_SECONDS = 0.05
 """The precision of a write's timestamp in the key history."""
-
-SILENT_TICKS = 2
-"""After so many without a message, a leader has missed a heartbeat."""
 
 DEFAULT = ReadMode.DEFAULT
 STALE = ReadMode.STALE
@@ -185,35 +181,6 @@ class Consensus:
                 self._loop.call_soon(done, error)
                 return
         _Write(self, command, data, done).route()
-
-    def submit_tentatively(
-        self, command: Command[bool], done: Callable[[bool | PyconsulError | None], None], by: bytes
-    ) -> bool:
-        """``submit`` at a follower, for a write of a key that was authorized by a state that may be stale.
-
-        The leader takes it if its ACLs are still those of this state. Otherwise ``done`` gets None: nothing was done.
-        Returns False if it is not sent. A silent leader may be dead, which would leave the outcome unknown.
-        """
-
-        def forwarded(failure: RpcFailure | RpcError | None, result: bytes) -> None:
-            if failure is None:
-                done(commands.decode_result(command, result))
-            elif isinstance(failure, RpcError):
-                done(rpc_methods.rpc_error(failure) if failure.sent else None)
-            else:
-                error = rpc_methods.error_of(failure)
-                is_refused = failure.kind == UNKNOWN or isinstance(error, NotLeaderError | LeaderRateLimitError)
-                done(None if is_refused else error)
-
-        raft, address, method = self.raft, self.leader_address(), rpc_methods.APPLY_IF_ACLS_UNCHANGED
-        is_silent = self._clock.monotonic() - raft.last_contact > SILENT_TICKS * raft.tick_seconds
-        if not (address and raft.heard_from_leader) or is_silent or type(command) not in self.format_gate.plain:
-            return False
-        data = self._encoded(command, by)
-        if len(data) > LARGE_CALL_BYTES or (client := self.pool.client(address)).format < method.since:
-            return False  # a large one would lose more by a refusal than it gains
-        client.call(method, (data, self.store.applied_index), forwarded)
-        return True
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
         """The encoded command, with an audit header if the key history or the status history needs one."""

@@ -12,7 +12,6 @@ from pyconsul.server.command_checks import KEY_WRITES, check_command
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.rpc_replies import send_reply
-from pyconsul.state.acl import ACL
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
 
@@ -23,12 +22,9 @@ class ConsensusHandlers:
     def __init__(self, consensus: Consensus, expiry: Expiry) -> None:
         self._consensus = consensus
         self._expiry = expiry
-        self._watched_epoch: object = None
-        self._acls_index = 0
 
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.APPLY, self._on_apply)
-        server.register(rpc_methods.APPLY_IF_ACLS_UNCHANGED, self._on_apply_if_acls_unchanged)
         server.register(rpc_methods.RENEW_SESSION, self._on_renew)
         server.register(rpc_methods.SESSION_TIMES, self._on_session_times)
         server.register(rpc_methods.STATUS_PEERS, self._on_status_peers)
@@ -52,28 +48,6 @@ class ConsensusHandlers:
         # An older server that is not a Raft peer may encode it in another layout.
         data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
         consensus.propose_for(command, data, done)
-
-    def _on_apply_if_acls_unchanged(self, argument: tuple[bytes, int], reply: Reply) -> None:
-        data, authorized_at = argument
-
-        def confirmed(leads: bool) -> None:
-            if leads and authorized_at >= self._acls_unchanged_since():
-                self._on_apply(data, reply)
-            else:
-                send_reply(reply, NotLeaderError())
-
-        self._consensus.raft.confirm_leadership(confirmed)
-
-    def _acls_unchanged_since(self) -> int:
-        """An applied index after which no entry has changed an ACL record or replaced the state."""
-        store = self._consensus.store
-        if self._watched_epoch is not store.epoch:
-            self._watched_epoch, self._acls_index = store.epoch, store.applied_index
-            store.watches.table(ACL, self._acls_changed)
-        return self._acls_index
-
-    def _acls_changed(self) -> None:
-        self._watched_epoch = None
 
     def _on_renew(self, session_id: bytes, reply: Reply) -> None:
         self._consensus.renew_here(session_id.decode(errors="replace"), partial(send_reply, reply))

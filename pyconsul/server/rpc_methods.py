@@ -46,10 +46,6 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
 APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 """Argument: an encoded command. Result: its result (state/fsm/commands.py)."""
 
-APPLY_IF_ACLS_UNCHANGED = Method[tuple[bytes, int], bytes]("apply.if-acls-unchanged", FORMAT_6)
-"""As ``APPLY``, with the applied index of the state that authorized the command. If ACLs may have changed since, it
-fails with NotLeaderError, and nothing was done."""
-
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
 """Argument: the session's id."""
 

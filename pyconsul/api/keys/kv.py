@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 
 from pyconsul.acl.authorizer import Authorizer
@@ -166,28 +165,27 @@ def check_put(call: Call) -> None:
 
 def put(call: Call) -> Answer:
     """Writes a key: unconditionally, with check-and-set, or while acquiring or releasing its lock."""
-    return _write(call, put_command(call))
-
-
-def put_command(call: Call) -> Command[bool]:
     query, key = call.query, call.argument
     if key and query is NO_QUERY:
-        return KVSet(key, value_of(call))
+        return _write(call, KVSet(key, value_of(call)))
     check_put(call)
     flags = parse_number(query.get("flags")) if "flags" in query else 0
     cas = parse_number(query.get("cas")) if "cas" in query else None
     value = value_of(call)
+    command: Command[bool]
     if cas is not None:
-        return KVCas(key, value, flags, cas)
-    if "acquire" in query:
+        command = KVCas(key, value, flags, cas)
+    elif "acquire" in query:
         session = query.get("acquire")
         refused = call.api.consensus.store.locks.refusal(key, session)
         if refused:
             raise CallerError(refused)
-        return KVLock(key, value, flags, session)
-    if "release" in query:
-        return KVUnlock(key, value, flags, query.get("release"))
-    return KVSet(key, value, flags)
+        command = KVLock(key, value, flags, session)
+    elif "release" in query:
+        command = KVUnlock(key, value, flags, query.get("release"))
+    else:
+        command = KVSet(key, value, flags)
+    return _write(call, command)
 
 
 def check_delete(call: Call) -> None:
@@ -232,54 +230,6 @@ def _write(call: Call, command: Command[bool]) -> Deferred:
     return answer
 
 
-class TentativeWrite(DeferredWrite):
-    """A write that a follower has sent to the leader before it knew that its state is fresh."""
-
-    __slots__ = ("begin_again",)
-    begin_again: Callable[[], Answer]
-
-    def ended(self, result: bool | PyconsulError | None) -> None:
-        if result is not None:
-            self.done(result)
-            return
-        try:
-            answer = self.begin_again()
-        except Exception as error:
-            answer = error_response(error)
-        self.follow(answer)
-
-    @property
-    def is_unstarted(self) -> bool:
-        return self._followed is not None and self._followed.is_unstarted
-
-
-class KVPut(KeyWrite):
-    """A follower authorizes a write by the state that it has, which saves a round trip to the leader.
-
-    If it finds an error, or the leader has other ACLs, the call begins again with a fresh state.
-    """
-
-    command_of = staticmethod(put_command)
-
-    def _prepare_and_authorize(self, call: Call) -> Answer:
-        api, with_fresh_state = call.api, super()._prepare_and_authorize
-        submit, resolver = api.submit_tentatively, api.resolver
-        if api.consensus.is_leader or not (submit and resolver) or resolver.prefetch or api.is_primary_unknown:
-            return with_fresh_state(call)
-        try:
-            self.authorize(call)
-            command = self.command_of(call)
-        except PyconsulError:
-            return with_fresh_state(call)
-        answer = TentativeWrite()
-        answer.caller, answer.begin_again = call.caller, partial(with_fresh_state, call)
-        return answer if submit(command, answer.ended, audit_header(call, BY_KEY)) else with_fresh_state(call)
-
-
-class KVRemove(KVPut):
-    command_of = staticmethod(delete_command)
-
-
 def value_of(call: Call) -> bytes:
     """The request body. Raises CallerError (413) if it is too large."""
     limit = call.caller.settings.kv_max_value_size
@@ -312,8 +262,8 @@ ROUTES = (
             statuses={404: "There is no such key"},
             text=True,
         ),
-        PUT=KVPut(put, "Writes a key", "key:write", "flags cas acquire release", DONE, BYTES, resource=argument),
-        DELETE=KVRemove(
+        PUT=KeyWrite(put, "Writes a key", "key:write", "flags cas acquire release", DONE, BYTES, resource=argument),
+        DELETE=KeyWrite(
             delete, "Removes a key, or all with a prefix", "key:write", "recurse cas", DONE, guard=may_change
         ),
     ),

@@ -17,7 +17,7 @@ import msgspec
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Endpoint
 from pyconsul.api.errors import error_response
-from pyconsul.api.keys.kv import DeferredRead, TentativeWrite
+from pyconsul.api.keys.kv import DeferredRead
 from pyconsul.api.query import Query, with_less_wait
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.dns.backend import DnsBackend, DnsRequest, OnLookup
@@ -117,7 +117,7 @@ class LeaderForwarder:
                 reads.popleft()
             reads.append((answer, endpoint, caller, request, query))
             return answer
-        if not (request.method in READ_METHODS or answer.is_unstarted or type(answer) is TentativeWrite):
+        if not (request.method in READ_METHODS or answer.is_unstarted):
             return answer
         return _WaitingRequest(self, endpoint, caller, request, argument, query, answer, via)
 
