@@ -99,7 +99,7 @@ def an_agent_joins_nobody(patch: Patch) -> None:
 SHOWN_BY = {
     "a_failure_is_told_twice": 1,
     "accusers_raise_the_incarnation": 1,
-    "failed_members_are_not_tried_again": 6,
+    "failed_members_are_not_tried_again": 105,
     "that_we_leave_is_not_contradicted": 2,
     "what_is_said_of_us_is_not_refuted": 2,
 }
