@@ -115,17 +115,21 @@ class Bootstrapper:
         """Whether the leader sees an alive server of another cluster, because two clusters were joined.
 
         Until one of them is gone, no server is added: one that both leaders know would take entries from either. A
-        server that knows our peers is not foreign: it was removed while it was down.
+        server that knows our peers is not foreign: it was removed while it was down. Nor is one that knows such a
+        server.
         """
         membership = self._membership()
         if membership is None:
             return False
         # By ID, not address: a server with a new disk has its old address, which the old cluster still knows.
         ids = {server.id for server in self._raft.core.configuration.servers}
-        for server in membership.servers():
-            if server.id in ids or server.status != ALIVE:
-                continue
-            peers = await self._query_peers(server.rpc_address, rpc_methods.PEER_IDS)
+        others = [
+            (server, await self._query_peers(server.rpc_address, rpc_methods.PEER_IDS))
+            for server in membership.servers()
+            if server.id not in ids and server.status == ALIVE
+        ]
+        ids |= {server.id for server, peers in others if ids & peers}
+        for server, peers in others:
             both_bootstrapped = server.bootstrap and self._config.bootstrap  # also if the other one does not reply
             if not ids & peers and (peers or both_bootstrapped):
                 self._logger.error(TWO_CLUSTERS if both_bootstrapped else OTHER_CLUSTER, extra=pairs(other=server.name))

@@ -84,3 +84,15 @@ async def test_a_server_of_another_cluster_is_recognized_by_its_peers(
 ) -> None:
     other = ServerInfo("s2", "s2-id", "dc1", "10.0.0.2", 8300, 0, bootstrap, False, "3", "1.16.1", status)
     assert await work({"10.0.0.2:8300": peers}, other).sees_foreign_server() is is_another
+
+
+@pytest.mark.parametrize(("peer_of_s3", "is_another"), [("s1-id", False), ("s2-id", True)])
+async def test_a_server_is_ours_if_it_knows_a_removed_server_that_knows_us(peer_of_s3: str, is_another: bool) -> None:
+    s2, s3 = (
+        ServerInfo(
+            f"s{number}", f"s{number}-id", "dc1", f"10.0.0.{number}", 8300, 0, False, False, "3", "1.16.1", ALIVE
+        )
+        for number in (2, 3)
+    )
+    peers = {"10.0.0.2:8300": ["s2-id", "s3-id"], "10.0.0.3:8300": [peer_of_s3]}
+    assert await work(peers, s2, s3).sees_foreign_server() is is_another
