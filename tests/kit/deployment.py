@@ -15,7 +15,7 @@ from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import until
 
 HOSTS, AGENT = ("127.0.0.1", "127.0.0.2", "127.0.0.3"), "127.0.0.4"
-ROOT, TOKEN, ACCESSOR = (f"{number}1111111-2222-3333-4444-555555555555" for number in (1, 2, 3))
+ROOT, TOKEN = (f"{number}1111111-2222-3333-4444-555555555555" for number in (1, 2))
 SETTINGS = "ports { dns = -1, serf_wan = -1 } connect { enabled = false }"
 ACL = f'acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{ROOT}", agent = "{ROOT}" }} }}'
 
@@ -25,7 +25,7 @@ class Deployment:
 
     def __init__(self, agent, servers, stack):
         self.agent, self.servers = agent, servers
-        self.connection = self.policy = None
+        self.connection = None
         self.writes = count()
         self._stack = stack
 
@@ -43,14 +43,14 @@ class Deployment:
         self.agent.servers.prefer(f"{host}:8300")
         return self.servers[host]
 
-    async def ask(self, method, target, body="", token=TOKEN, connection=None, status=200):
+    async def ask(self, method, target, body="", token=TOKEN, connection=None):
         reader, writer = connection or self.connection
         head = f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {token}\r\n"
         writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
         head = (await reader.readuntil(b"\r\n\r\n")).decode()
         body = await reader.readexactly(int(re.search(r"Content-Length: (\d+)", head)[1]))
-        assert head.startswith(f"HTTP/1.1 {status} "), (head, body)
-        return json.loads(body) if status == 200 else body
+        assert head.startswith("HTTP/1.1 200 "), (head, body)
+        return json.loads(body)
 
     async def get(self):
         (entry,) = await self.ask("GET", "/v1/kv/app/0")
@@ -80,11 +80,11 @@ async def deployed(tmp_path, monkeypatch):
         made = Deployment(client, agents, stack)
         made.connection = await made.connect(AGENT)
         policy = {"Name": "app", "Rules": 'key_prefix "app/" { policy = "write" }'}
-        made.policy = await made.ask("PUT", "/v1/acl/policy", json.dumps(policy), ROOT)
+        await made.ask("PUT", "/v1/acl/policy", json.dumps(policy), ROOT)
         await made.ask(
             "PUT",
             "/v1/acl/token",
-            json.dumps({"AccessorID": ACCESSOR, "SecretID": TOKEN, "Policies": [{"Name": "app"}]}),
+            json.dumps({"SecretID": TOKEN, "Policies": [{"Name": "app"}]}),
             ROOT,
         )
         await made.put()
