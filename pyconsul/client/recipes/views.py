@@ -106,7 +106,9 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._changing = PerProcess(lambda: threading.Lock())
         self._applying: Changes = ()
         """Those of the current transaction, for a child that is forked in its middle."""
-        self._reloaded: ForkSafeEvent | None = None
+        self._reloaded = ForkSafeEvent()
+        """Reads wait for it. It is unset only while a forked child loads the current state."""
+        self._reloaded.set()
         self._changed = Latch(requests.transport)
         self._current_at = -math.inf
         self.rollbacks = 0
@@ -140,11 +142,12 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
             with self._changing.get():
                 if self._owner.is_inherited:
                     _apply(self._applying, self._rows)
+                    self._applying = ()
                     self._notify()
                     self._reloaded = ForkSafeEvent()
                     self._helper = self._requests.transport.beside(self._run)
                     self._owner = Owner()
-        if self._reloaded is not None and not self._reloaded.wait(RELOAD_S):
+        if not self._reloaded.wait(RELOAD_S):
             self._reloaded.set()
 
     async def watch(self) -> AsyncIterator[T_co]:
@@ -225,14 +228,13 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
             self.rollbacks += 1
             self._requests.warn([f"{self._subject} may go back in time: the cluster was restored or rebuilt"])
         with self._changing.get():
-            self._rows, self._applying = rows, ()
+            self._rows = rows
             self._notify()
 
     def _confirm(self, current_at: float) -> None:
         self._current_at = max(self._current_at, current_at)
         self._ready.set()
-        if self._reloaded is not None:
-            self._reloaded.set()
+        self._reloaded.set()
 
     def _notify(self) -> None:
         self._frozen = None
@@ -242,8 +244,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
     def _end(self) -> None:
         super()._end()
         self._changed.set()
-        if self._reloaded is not None:
-            self._reloaded.set()
+        self._reloaded.set()
 
     async def _clean_up(self) -> None:
         """A view leaves nothing at the agent."""
