@@ -115,8 +115,8 @@ class Bootstrapper:
         """Whether the leader sees an alive server of another cluster, because two clusters were joined.
 
         Until one of them is gone, no server is added: one that both leaders know would take entries from either. A
-        server that knows our peers is not foreign: it was removed while it was down. Nor is one that knows such a
-        server.
+        server outside the Raft configuration is a former member, and not foreign, if its peers include a current member
+        or a former member that lists a current one.
         """
         membership = self._membership()
         if membership is None:

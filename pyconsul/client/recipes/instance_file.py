@@ -44,7 +44,7 @@ class InstanceFile:
         self._file: FileIO | None = None
 
     def join(self) -> bool:
-        """Takes the shared lock, also anew if the file was removed. False while the last process deregisters."""
+        """Holds a shared lock on the file at the path, creating it if need be. False while the last one deregisters."""
         try:
             while self._is_usable and not self._is_current():
                 self._lock_anew()
