@@ -36,18 +36,23 @@ UNANSWERED = (b"call: EOF", b"Connection reset by peer", b"Broken pipe", b"No kn
 """What a client agent says if the server in use has gone with a write, whether it had read it or not, and until it has
 joined after its own start."""
 
+LEADERSHIP_LOST = b"leadership lost while committing log"
+FIRST_FORMAT_WITH_CLEAN_TRANSFER = 5
+"""A leader of an earlier release transfers leadership before its log is committed, and so may fail the last writes."""
+
 
 class Noted:
-    """An agent that keeps its answers of 500 and more in ``errors``, except UNANSWERED."""
+    """An agent that keeps its answers of 500 and more in ``errors``, except those that end as one of ``excused``."""
 
-    def __init__(self, agent: AgentProcess, errors: list[str]) -> None:
+    def __init__(self, agent: AgentProcess, errors: list[str], excused: tuple[bytes, ...]) -> None:
         self.agent = agent
         self.name = agent.name
         self.errors = errors
+        self.excused = excused
 
     def request(self, method: str, path: str, body: bytes = b"", timeout_s: float = 15.0) -> Response:
         answer = self.agent.request(method, path, body, timeout_s)
-        if answer.status >= 500 and not answer.body.endswith(UNANSWERED):
+        if answer.status >= 500 and not answer.body.endswith(self.excused):
             self.errors.append(f"{self.name}: {method} {path}: {answer.status} {answer.body!r}")
         return answer
 
@@ -105,12 +110,13 @@ def test_a_rolling_upgrade_keeps_the_cluster_serving(tmp_path: Path, release: Re
     program = release.program(tmp_path / "release")
     book = history.Book()
     errors: list[str] = []
+    excused = UNANSWERED if release.format >= FIRST_FORMAT_WITH_CLEAN_TRANSFER else (*UNANSWERED, LEADERSHIP_LOST)
     with Cluster(tmp_path, extra=PATIENT) as cluster:
         upgrade = Upgrade(cluster, program)
         last = cluster.leader()
         first, second = cluster.followers()
-        servers = [Noted(agent, errors) for agent in cluster.agents]
-        places = [[*servers[begin:], *servers[:begin]] for begin in range(3)] + [[Noted(upgrade.client, errors)]]
+        *servers, client = [Noted(agent, errors, excused) for agent in upgrade.agents]
+        places = [[*servers[begin:], *servers[:begin]] for begin in range(3)] + [[client]]
         with under_load(servers, book, random.Random(1), CLIENTS, IMMORTAL), Programs(places) as programs:
 
             def everybody_works(known: int = release.format) -> None:
