@@ -9,7 +9,6 @@ import msgspec
 from pyconsul.agent.debug_definitions import render_check, render_service, render_watch
 from pyconsul.agent.debug_unsupported import UNLIMITED, UNSERVED, UNSERVED_CLOUD, UNSERVED_TELEMETRY, UNSERVED_UI
 from pyconsul.agent.settings import bootstrap_entries
-from pyconsul.api.mesh.config_kinds import serialize_config_entry as render_entry
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case
 from pyconsul.codec.join_entry import redact_entry
@@ -20,6 +19,7 @@ from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.sections import NOT_SERVED, REQUEST_LIMITS_MODES, AutoConfigAuthorization, TlsProtocolConfig
 from pyconsul.gossip.timings import Timings
+from pyconsul.mesh.config_kinds import serialize_config_entry as render_entry
 from pyconsul.server.config import ELECTION_TICKS, TICK_SECONDS
 from pyconsul.version import BUILD_DATE, CONSUL_API_VERSION
 

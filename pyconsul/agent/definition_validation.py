@@ -11,11 +11,11 @@ from typing import Any
 
 from pyconsul.agent.definitions import given_check, given_service
 from pyconsul.api.agent.service_definitions import defined_service, weights_error
-from pyconsul.api.catalog.service_kinds import error_list, kind_errors, sidecar_of
 from pyconsul.codec.quote import quote
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
 from pyconsul.local.definitions import CheckDefinition, InvalidCheckError, check_rules
+from pyconsul.mesh.service_kinds import error_list, kind_errors, sidecar_of
 from pyconsul.model.catalog import Service
 from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.metadata import service_meta_error

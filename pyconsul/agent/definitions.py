@@ -12,7 +12,6 @@ from typing import Any
 
 from pyconsul.api.agent.checks import read_check, runnable_check
 from pyconsul.api.agent.service_definitions import service_definitions
-from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.codec.fields import a_list, an_object
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, ConfigError, DecodeError
@@ -20,6 +19,7 @@ from pyconsul.local.check_runner import ScriptsDisabledError
 from pyconsul.local.definitions import CheckDefinition, InvalidCheckError
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import SIDECAR_SUFFIX
+from pyconsul.mesh.service_kinds import PROXIES
 from pyconsul.model.catalog import Service, read_service
 
 _LOCAL_SCRIPTS_ARE_OFF = (

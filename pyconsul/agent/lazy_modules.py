@@ -17,7 +17,7 @@ OF_ALL_AGENTS = (
     "html",
     "pwd",
     "pyconsul.agent.debug_config",
-    "pyconsul.api.mesh.config_rules.by_kind",
+    "pyconsul.mesh.config_rules.by_kind",
     "pyconsul.codec.filter_compiler",
     "pyconsul.config.getifaddrs",
     "pyconsul.config.templates.expand",

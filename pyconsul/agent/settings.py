@@ -9,7 +9,6 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.acl.agent_tokens import AgentTokens
-from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.join_entry import is_lookup
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -23,6 +22,7 @@ from pyconsul.gossip.pool.config import (
     wan_merge_check,
 )
 from pyconsul.gossip.pool.keyring_file import open_keyring, save_keyring
+from pyconsul.mesh.config_kinds import entry_of
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.config import ServerConfig
 from pyconsul.system.log import pairs

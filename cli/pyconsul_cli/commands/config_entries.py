@@ -87,10 +87,10 @@ def _cas(context: Context) -> list[tuple[str, str]]:
 
 def _entry(context: Context, file: str) -> tuple[dict[str, Any], str]:
     """The entry in a file of HCL or JSON, or on the standard input, and its kind and name. Raises CommandError."""
-    from pyconsul.api.mesh.config_kinds import decode
     from pyconsul.codec.hcl import parse_hcl, repair_comments
     from pyconsul.codec.json_text import parse_json, require_object
     from pyconsul.config.schema import plain
+    from pyconsul.mesh.config_kinds import decode
     from pyconsul.model.config_fields import ONLY_NAMES
 
     text = read_text(

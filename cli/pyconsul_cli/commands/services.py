@@ -123,7 +123,7 @@ def _check(definitions: Sequence[Mapping[str, Any]]) -> None:
 
 def api_form(definition: Mapping[str, Any]) -> dict[str, Any]:
     """Converts a service from a configuration file's names (``tls_server_name``) to the API's (``TLSServerName``)."""
-    from pyconsul.api.catalog.service_kinds import PROXIES
+    from pyconsul.mesh.service_kinds import PROXIES
     from pyconsul.model.catalog import AGENT_SERVICE
 
     found = _renamed(AGENT_SERVICE, definition)

@@ -9,13 +9,13 @@ import msgspec
 
 from pyconsul.api.agent.sidecar import sidecar_fields
 from pyconsul.api.catalog.as_json import WEIGHT_MAX, service_of
-from pyconsul.api.catalog.service_kinds import kind_errors, sidecar_of
 from pyconsul.codec.fields import a_map
 from pyconsul.codec.ip import parse_ip
 from pyconsul.errors import CallerError, InvalidError
 from pyconsul.local.check_runner import must_be_runnable
 from pyconsul.local.definitions import EMPTY_CHECK, CheckDefinition, InvalidCheckError, check_rules
 from pyconsul.local.state import valid_status
+from pyconsul.mesh.service_kinds import kind_errors, sidecar_of
 from pyconsul.model.catalog import Service
 from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.metadata import service_meta_error

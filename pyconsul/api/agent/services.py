@@ -19,7 +19,6 @@ from pyconsul.api.agent.service_definitions import service_definitions
 from pyconsul.api.blocking import BlockedRequest, Wake, WatchHandle, wait_seconds
 from pyconsul.api.bodies import Body, limit_repeated_name
 from pyconsul.api.call import UNCHECKED, Call
-from pyconsul.api.catalog.service_kinds import PROXIES, sidecar_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, Route, require_argument
 from pyconsul.api.guards import by_handler, filtered
@@ -31,6 +30,7 @@ from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.state import UNKNOWN_SERVICE
+from pyconsul.mesh.service_kinds import PROXIES, sidecar_of
 from pyconsul.model.catalog import LOCAL_SERVICE, SERVICE, Service, read_service
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import EMPTY, Answer, Response, json_response, text_response

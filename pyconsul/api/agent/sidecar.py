@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from pyconsul.api.catalog.service_kinds import LOCALHOST
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import CallerError
 from pyconsul.local.state import SIDECAR_SUFFIX
+from pyconsul.mesh.service_kinds import LOCALHOST
 from pyconsul.model.catalog import Service
 from pyconsul.model.proxy import NO_PROXY
 from pyconsul.state.catalog import CONNECT_PROXY

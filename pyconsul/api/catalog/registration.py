@@ -14,7 +14,6 @@ from pyconsul.api.catalog.as_json import (
     with_valid_weights,
 )
 from pyconsul.api.catalog.permissions import may_deregister, may_register
-from pyconsul.api.catalog.service_kinds import kind_errors, sidecar_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
@@ -24,6 +23,7 @@ from pyconsul.api.schemas import DONE
 from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.mesh.service_kinds import kind_errors, sidecar_of
 from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
 from pyconsul.model.common import NAMESPACE, READ_ONLY_INDEXES
 from pyconsul.model.txn import NodeOp

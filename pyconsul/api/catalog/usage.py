@@ -8,13 +8,13 @@ from typing import Any
 
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import watch_tables
-from pyconsul.api.catalog.service_kinds import PROXIES
 from pyconsul.api.chunked_json import Chunks, chunked_response
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.forwarding import OPERATOR
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.api.state_query import read_info
 from pyconsul.codec import json
+from pyconsul.mesh.service_kinds import PROXIES
 from pyconsul.model.catalog import CONSUL_SERVICE, Service
 from pyconsul.net.http.response import Response, json_response
 from pyconsul.server.backend import ReadMeta, ReadMode

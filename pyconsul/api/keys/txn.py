@@ -14,7 +14,6 @@ from pyconsul.api.blocking import in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.as_json import check_of, node_of, service_of, with_valid_weights
-from pyconsul.api.catalog.service_kinds import kind_errors
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
@@ -32,6 +31,7 @@ from pyconsul.codec.fields import TEXT as A_TEXT
 from pyconsul.codec.go_numbers import UINT64_MAX
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.mesh.service_kinds import kind_errors
 from pyconsul.model.catalog import CHECK, NODE, SERVICE
 from pyconsul.model.common import NAMESPACE, PARTITION
 from pyconsul.model.kv import serialize_entry

@@ -14,8 +14,8 @@ from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import Forms
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, WatchSet, records_query
-from pyconsul.api.mesh.lookup import Fields
-from pyconsul.api.mesh.resolved_config import TRANSPARENT, ProxyRequest, ResolvedConfig, Upstream, resolve_config
+from pyconsul.mesh.lookup import Fields
+from pyconsul.mesh.resolved_config import TRANSPARENT, ProxyRequest, ResolvedConfig, Upstream, resolve_config
 from pyconsul.model.catalog import Service
 from pyconsul.model.config_fields import whole
 from pyconsul.model.proxy import NO_PROXY, PROXY, in_order

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from pyconsul.api.call import Call
-from pyconsul.api.mesh.chain_compiler import RESOLVER, ROUTER, SPLITTER, ChainError, CompileRequest, compile_chain
-from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
-from pyconsul.api.mesh.lookup import Fields, Find
 from pyconsul.codec.quote import quote
+from pyconsul.mesh.chain_compiler import RESOLVER, ROUTER, SPLITTER, ChainError, CompileRequest, compile_chain
+from pyconsul.mesh.config_rules.parts import HTTP_PROTOCOLS
+from pyconsul.mesh.lookup import Fields, Find
 from pyconsul.model.config_entry import INGRESS, INTENTIONS
 from pyconsul.state.config_entries import ConfigEntries
 

@@ -11,8 +11,6 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
 from pyconsul.api.mesh.chain_validation import check_chains
-from pyconsul.api.mesh.config_kinds import entry_of, raise_first, serialize_config_entry, unvalidated_entry
-from pyconsul.api.mesh.config_rules.references import delete_conflicts, write_conflicts
 from pyconsul.api.schemas import ANY_OBJECT, DONE
 from pyconsul.api.warnings import logged_warnings
 from pyconsul.codec import json
@@ -20,6 +18,8 @@ from pyconsul.codec.fields import Reader, an_object
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.errors import CallerError, DecodeError
+from pyconsul.mesh.config_kinds import entry_of, raise_first, serialize_config_entry, unvalidated_entry
+from pyconsul.mesh.config_rules.references import delete_conflicts, write_conflicts
 from pyconsul.model.config_fields import check_kind, selectors
 from pyconsul.model.unsupported import entry_warnings
 from pyconsul.net.http.response import Response, json_response

@@ -10,13 +10,13 @@ from pyconsul.api.catalog.queries import CachedRead, CatalogQuery, watch_tables
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, require_argument
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
 from pyconsul.api.mesh.connect_ca import RootRead, check_enabled
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.codec.duration import parse_duration
 from pyconsul.codec.fields import OBJECT, TEXT, Field, Reader
 from pyconsul.errors import CallerError, DecodeError
+from pyconsul.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
 from pyconsul.model.config_fields import from_record
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store

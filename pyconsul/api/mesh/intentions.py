@@ -18,10 +18,6 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, PrimaryWrite, Route
 from pyconsul.api.guards import body_field
 from pyconsul.api.mesh.chain_validation import check_chains
-from pyconsul.api.mesh.config_kinds import raise_first, validated_entry
-from pyconsul.api.mesh.config_rules.intentions import ACTIONS, NO_PARTIAL_WILDCARD, partial_wildcard
-from pyconsul.api.mesh.config_rules.parts import Errors, multierror
-from pyconsul.api.mesh.config_rules.references import write_conflicts
 from pyconsul.api.mesh.connect_ca import check_enabled
 from pyconsul.api.mesh.intention_match import (
     Intention,
@@ -38,6 +34,10 @@ from pyconsul.codec.fields import ANY, INTEGER, TEXT, TEXT_MAP, Field, Reader
 from pyconsul.codec.filters import Filters, always_empty
 from pyconsul.codec.uuid import derived_uuid, is_uuid
 from pyconsul.errors import CallerError, DecodeError, NotFoundError, PyconsulError
+from pyconsul.mesh.config_kinds import raise_first, validated_entry
+from pyconsul.mesh.config_rules.intentions import ACTIONS, NO_PARTIAL_WILDCARD, partial_wildcard
+from pyconsul.mesh.config_rules.parts import Errors, multierror
+from pyconsul.mesh.config_rules.references import write_conflicts
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import from_record, read
 from pyconsul.net.http.response import Response, json_response

@@ -15,16 +15,16 @@ from pyconsul.api.chunked_json import Chunks, scan
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import BlockingRead, Route, require_argument
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
 from pyconsul.api.mesh.chain_validation import RULES, referenced_services
-from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
 from pyconsul.api.mesh.gateways import links_of
 from pyconsul.api.mesh.intention_match import decide, deciding_intention
-from pyconsul.api.mesh.resolved_config import TRANSPARENT
 from pyconsul.api.schemas import ANY_OBJECT
 from pyconsul.codec import json
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
+from pyconsul.mesh.chain_compiler import ChainError, CompileRequest, compile_chain
+from pyconsul.mesh.config_rules.parts import HTTP_PROTOCOLS
+from pyconsul.mesh.resolved_config import TRANSPARENT
 from pyconsul.model.catalog import CONSUL_SERVICE, Health, Service
 from pyconsul.model.config_entry import INGRESS, listed_services, protocol_of
 from pyconsul.state.catalog import CONNECT_PROXY

@@ -7,12 +7,12 @@ from typing import Any
 
 from pyconsul.api.catalog.as_json import serialize_check, serialize_instance, serialize_node, serialize_service
 from pyconsul.api.keys.txn import serialize_stored_check, serialize_stored_service
-from pyconsul.api.mesh.config_kinds import serialize_config_entry
 from pyconsul.codec.duration import format_duration
 from pyconsul.codec.field_table import msgpack_to_json
 from pyconsul.codec.fields import ANY, SparseMap
 from pyconsul.codec.json import encode
 from pyconsul.codec.utf8 import valid_text
+from pyconsul.mesh.config_kinds import serialize_config_entry
 from pyconsul.model import acl, autopilot, ca, catalog, replies
 from pyconsul.model.addresses import ANY_FAMILY, choose_address, wan_port
 from pyconsul.model.catalog import Health, Instance

@@ -9,8 +9,8 @@ from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.endpoint import BlockingRead, Route
 from pyconsul.api.guards import argument
-from pyconsul.api.mesh.resolved_config import ProxyRequest, Upstream, resolve_config
 from pyconsul.codec import json
+from pyconsul.mesh.resolved_config import ProxyRequest, Upstream, resolve_config
 from pyconsul.rpc.wire.argument import Argument
 from pyconsul.state.config_entries import CONFIG
 from pyconsul.state.store import Store

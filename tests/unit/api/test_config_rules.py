@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.errors import CallerError
+from pyconsul.mesh.config_kinds import entry_of
 from pyconsul.model.config_entry import ConfigEntry
 from pyconsul.server.certificates import new_key, new_root
 from pyconsul.state.fsm.commands import ConfigEntrySet

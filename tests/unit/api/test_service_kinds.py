@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from pyconsul.api.catalog.service_kinds import GATEWAYS, error_list, kind_errors
+from pyconsul.mesh.service_kinds import GATEWAYS, error_list, kind_errors
 from pyconsul.model.catalog import Service
 
 DB = {"DestinationType": "", "DestinationName": "db", "Datacenter": "", "LocalBindPort": 9}

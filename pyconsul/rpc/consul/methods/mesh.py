@@ -7,11 +7,11 @@ from typing import Any
 
 from pyconsul.api.call import Call
 from pyconsul.api.mesh.config_entries import check_named, parse_cas
-from pyconsul.api.mesh.config_kinds import entry_of
 from pyconsul.api.mesh.connect_ca import PEM_HEAD, wants_pem
 from pyconsul.api.mesh.intentions import NOT_FOUND, match_query, service_named
 from pyconsul.api.warnings import warned
 from pyconsul.errors import NotFoundError
+from pyconsul.mesh.config_kinds import entry_of
 from pyconsul.model.unsupported import entry_warnings
 from pyconsul.net.http.response import FALSE, TRUE, Response, json_response, text_response
 from pyconsul.rpc.consul import (

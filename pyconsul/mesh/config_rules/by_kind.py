@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyconsul.api.mesh.config_rules import api_gateways, chains, gateways, proxies
-from pyconsul.api.mesh.config_rules.intentions import service_intentions
-from pyconsul.api.mesh.config_rules.jwt_providers import jwt_provider
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields
+from pyconsul.mesh.config_rules import api_gateways, chains, gateways, proxies
+from pyconsul.mesh.config_rules.intentions import service_intentions
+from pyconsul.mesh.config_rules.jwt_providers import jwt_provider
+from pyconsul.mesh.config_rules.parts import Errors, Fields
 from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING
 
 RULES: dict[str, Callable[[str, Fields], Errors]] = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from ctypes import c_float
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, request_match, within
 from pyconsul.codec.expression import parse
 from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
+from pyconsul.mesh.config_rules.parts import Errors, Fields, request_match, within
 
 _RETRY_ON = (
     "5xx", "gateway-error", "reset", "connect-failure", "envoy-ratelimited", "retriable-4xx", "refused-stream",

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pyconsul.api.mesh.lookup import Fields, Find
+from pyconsul.mesh.lookup import Fields, Find
 
 TRANSPARENT = "transparent"
 ANY = "*"

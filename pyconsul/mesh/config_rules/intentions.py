@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, multierror, request_match, within
 from pyconsul.codec.quote import quote
+from pyconsul.mesh.config_rules.parts import Errors, Fields, multierror, request_match, within
 from pyconsul.model.config_entry import intention_precedence
 from pyconsul.model.config_fields import in_order
 from pyconsul.state.metadata import VALUE_BYTES_MAX

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, count, multierror
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError
+from pyconsul.mesh.config_rules.parts import Errors, Fields, count, multierror
 
 _CLOCK_SKEW_SECONDS = 30
 _URI = re.compile("/|[a-zA-Z][a-zA-Z0-9+.-]*:")

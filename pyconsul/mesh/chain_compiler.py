@@ -10,12 +10,12 @@ from math import floor
 from struct import Struct
 from typing import Any, NamedTuple
 
-from pyconsul.api.mesh.config_rules.parts import HTTP_PROTOCOLS
-from pyconsul.api.mesh.lookup import Fields, Find
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.go_hash import integer, structure, text
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError
+from pyconsul.mesh.config_rules.parts import HTTP_PROTOCOLS
+from pyconsul.mesh.lookup import Fields, Find
 from pyconsul.model.config_entry import protocol_of
 from pyconsul.model.config_fields import whole
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pyconsul.api.mesh.config_rules.parts import (
+from pyconsul.codec.quote import quote
+from pyconsul.mesh.config_rules.parts import (
     HTTP_PROTOCOLS,
     Errors,
     Fields,
@@ -10,7 +11,6 @@ from pyconsul.api.mesh.config_rules.parts import (
     is_domain,
     tls_range,
 )
-from pyconsul.codec.quote import quote
 
 _NO_LIMITS = {"MaxConnections": 0, "MaxPendingRequests": 0, "MaxConcurrentRequests": 0}
 """Clients read these fields of an ingress gateway's defaults without checking that they exist."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from pyconsul.api.catalog.service_kinds import socket_dir_errors
-from pyconsul.api.mesh.config_rules.chains import by_locality
-from pyconsul.api.mesh.config_rules.parts import (
+from pyconsul.codec import json
+from pyconsul.errors import DecodeError
+from pyconsul.mesh.config_rules.chains import by_locality
+from pyconsul.mesh.config_rules.parts import (
     Errors,
     Fields,
     extensions,
@@ -14,8 +15,7 @@ from pyconsul.api.mesh.config_rules.parts import (
     tls_range,
     within,
 )
-from pyconsul.codec import json
-from pyconsul.errors import DecodeError
+from pyconsul.mesh.service_kinds import socket_dir_errors
 
 _LIMITS = {
     "MaxConnections": "max connections",

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from pyconsul.api.catalog.service_kinds import error_list
 from pyconsul.codec.quote import quote
+from pyconsul.mesh.service_kinds import error_list
 from pyconsul.state.metadata import KEY_BYTES_MAX, PAIRS_MAX, VALUE_BYTES_MAX
 
 Fields = dict[str, Any]

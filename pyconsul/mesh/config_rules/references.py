@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyconsul.api.mesh.config_rules.parts import Errors, Fields, multierror
 from pyconsul.codec.quote import quote
+from pyconsul.mesh.config_rules.parts import Errors, Fields, multierror
 from pyconsul.model.config_entry import INGRESS, INTENTIONS, TERMINATING, ConfigEntry
 from pyconsul.state.config_entries import ConfigEntries
 

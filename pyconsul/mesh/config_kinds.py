@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.api.mesh.config_rules.parts import Errors, meta, multierror
 from pyconsul.errors import CallerError, DecodeError, InvalidError
+from pyconsul.mesh.config_rules.parts import Errors, meta, multierror
 from pyconsul.model.config_entry import INTENTIONS, ConfigEntry
 from pyconsul.model.config_fields import ONLY_NAMES, check_kind, read, whole
 
@@ -73,7 +73,7 @@ def unvalidated_entry(given: dict[str, Any]) -> ConfigEntry:
 
 def validated_entry(kind: str, name: str, fields: dict[str, Any]) -> ConfigEntry:
     """Normalizes and validates the fields, and returns the entry. Raises CallerError."""
-    from pyconsul.api.mesh.config_rules.by_kind import RULES  # large, and most agents never need it
+    from pyconsul.mesh.config_rules.by_kind import RULES  # large, and most agents never need it
 
     raise_first(RULES[kind](name, fields))
     return ConfigEntry(kind, name, fields)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from pyconsul.api.mesh.config_rules.parts import HTTP_METHODS, Errors, Fields, beyond_wildcard, is_domain, tls, within
 from pyconsul.codec.quote import quote
+from pyconsul.mesh.config_rules.parts import HTTP_METHODS, Errors, Fields, beyond_wildcard, is_domain, tls, within
 
 _LISTENER_NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*")
 _RSA_BITS_MIN = 2048
