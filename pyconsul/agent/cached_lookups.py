@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.api.agent_cache import AgentCache, CacheKey
-from pyconsul.api.cached import CacheControl
+from pyconsul.api.cache.agent_cache import AgentCache, CacheKey
+from pyconsul.api.cache.cached import CacheControl
 from pyconsul.codec.json import raw_items
 from pyconsul.codec.quote import quote
 from pyconsul.codec.utf8 import to_text

@@ -24,7 +24,7 @@ from pyconsul.agent.settings import gossip_config, server_config
 from pyconsul.agent.wan import Wan
 from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.dns_accounting import LimitedDnsBackend
-from pyconsul.api.publisher import Publisher
+from pyconsul.api.feed.publisher import Publisher
 from pyconsul.codec.base64 import decode_base64
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.dns.backend import CachedLookup, DnsBackend, LocalDnsBackend

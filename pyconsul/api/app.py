@@ -15,9 +15,9 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from pyconsul.api.agent_cache import AgentCache
 from pyconsul.api.blocking import respond_after
-from pyconsul.api.cached_requests import serve_cached
+from pyconsul.api.cache.agent_cache import AgentCache
+from pyconsul.api.cache.cached_requests import serve_cached
 from pyconsul.api.call import Call, token_of
 from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api

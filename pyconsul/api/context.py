@@ -8,7 +8,7 @@ from typing import Any, Protocol
 import msgspec
 
 from pyconsul.acl.resolver import ResolvedToken, Resolver
-from pyconsul.api.cached import ResponseCache, SeenRequests
+from pyconsul.api.cache.cached import ResponseCache, SeenRequests
 from pyconsul.api.history_queue import HistoryQueue
 from pyconsul.api.limits import OTHER_BODY_MAX
 from pyconsul.api.load_meter import LoadMeter

@@ -9,7 +9,7 @@ from collections.abc import Hashable
 
 import msgspec
 
-from pyconsul.api.cached import FILLS_CACHE, parse_cache_control
+from pyconsul.api.cache.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.query import DEFAULT_OPTIONS, Query, ReadOptions
 from pyconsul.codec import numbers

@@ -4,7 +4,7 @@ A version identifies the state that a value was derived from, for example the in
 everything that the value contains. Include ``Store.epoch``: after a restore, the same index may mean another state.
 
 Values that depend on ACLs are keyed by the token's authorizer (``Store.viewer``), which is resolved before each use.
-No local version changes with responses from remote datacenters: api/agent_cache.py is for those.
+No local version changes with responses from remote datacenters: api/cache/agent_cache.py is for those.
 """
 
 from __future__ import annotations

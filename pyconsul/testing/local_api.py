@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from pyconsul.api import blocking
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
-from pyconsul.api.publisher import Publisher
+from pyconsul.api.feed.publisher import Publisher
 from pyconsul.codec import json
 from pyconsul.local.events import EventBuffer
 from pyconsul.net.http.request import Request

@@ -19,8 +19,8 @@ import msgspec
 
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
+from pyconsul.api.feed.publisher import Publisher
 from pyconsul.api.limits import HttpSettings
-from pyconsul.api.publisher import Publisher
 from pyconsul.codec.duration import SECOND
 from pyconsul.config.keys import CONFIG
 from pyconsul.errors import ApplyError, CallerError, NoLeaderError, PyconsulError

@@ -12,7 +12,8 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from pyconsul.acl import binding, rules
-from pyconsul.api import app, cached, query
+from pyconsul.api import app, query
+from pyconsul.api.cache import cached
 from pyconsul.api.ui.headers import accepted_codings
 from pyconsul.client import sse
 from pyconsul.client.http import http1, urls

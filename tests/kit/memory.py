@@ -28,7 +28,7 @@ from pyconsul.api.app import App
 from pyconsul.api.blocking import buffered, response_of
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route
-from pyconsul.api.publisher import Publisher
+from pyconsul.api.feed.publisher import Publisher
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec import json
 from pyconsul.config.runtime_config import RuntimeConfig

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.api.subscription_health import SubscriptionHealth
+from pyconsul.api.feed.subscription_health import SubscriptionHealth
 from pyconsul.formats import FORMAT
 from pyconsul.raft import on_read
 from pyconsul.rpc.forwarding import client_side, to_leader

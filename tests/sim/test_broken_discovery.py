@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.api.agent_cache import AgentCache
+from pyconsul.api.cache.agent_cache import AgentCache
 from pyconsul.dns import search
 from pyconsul.local import anti_entropy
 from pyconsul.local.services import LocalServices

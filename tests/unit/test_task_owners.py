@@ -14,7 +14,7 @@ BARE = {
     "agent/remote_exec.py": (2, "awaited"),
     "agent/telemetry.py": (1, "catches and logs"),
     "api/agent/profiles.py": (1, "fails the request"),
-    "api/agent_cache.py": (1, "awaited"),
+    "api/cache/agent_cache.py": (1, "awaited"),
     "api/blocking.py": (1, "fails the request"),
     "api/shared_results.py": (1, "the event loop logs it; each request then reads for itself"),
     "docker_network/daemon.py": (7, "ends the plugin"),

@@ -23,7 +23,7 @@ from pyconsul.api.catalog.as_json import serialize_health
 from pyconsul.api.catalog.queries import CatalogQuery, has_tags, tag_filter
 from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.chunked_json import Chunks
-from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
+from pyconsul.api.feed.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec import json
 from pyconsul.errors import CallerError, DecodeError, NoLeaderError
 from pyconsul.model.catalog import Health

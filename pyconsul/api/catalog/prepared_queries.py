@@ -12,7 +12,7 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter, FilteredStore, redact_token
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.bodies import Body
-from pyconsul.api.cached import FILLS_CACHE, parse_cache_control
+from pyconsul.api.cache.cached import FILLS_CACHE, parse_cache_control
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import serialize_check, serialize_node
 from pyconsul.api.catalog.selectors import HEALTH_FILTERS

@@ -9,7 +9,7 @@ from pyconsul.acl.authorizer import Authorizer
 from pyconsul.api.acl_filter import FilteredStore
 from pyconsul.api.blocking import Wake, WatchHandle
 from pyconsul.api.body_format import JSON, BodyFormat, Forms
-from pyconsul.api.cached import FILLS_CACHE
+from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import Chunks, chunked_response, encode_rows, scan
 from pyconsul.api.context import CACHE_BYTES_MAX, Api, CachedBody

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyconsul.api.cached import parse_cache_control
+from pyconsul.api.cache.cached import parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import AgentEndpoint, GlobalEndpoint, Read, Route
 from pyconsul.api.forwarding import ALWAYS_SERVED

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 import msgspec
 
 from pyconsul.api.bodies import Body
-from pyconsul.api.cached import FILLS_CACHE
+from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.queries import CatalogQuery, watch_tables
 from pyconsul.api.context import Api

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import suppress
 
 from pyconsul.api.blocking import in_task
-from pyconsul.api.cached import FILLS_CACHE
+from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.call import Call
 from pyconsul.api.endpoint import Read
 from pyconsul.api.query import Query

@@ -9,13 +9,13 @@ from pyconsul.api.call import Call
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Read, Route
 from pyconsul.api.errors import error_response
+from pyconsul.api.feed.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.api.load_meter import RequestLabel
 from pyconsul.api.query import Query
 from pyconsul.api.schemas import NUMBER, TEXT, TEXTS
 from pyconsul.api.stream import events
 from pyconsul.api.stream.outages import for_client_later
 from pyconsul.api.stream.subscription import LogSubscription, SelectionSubject
-from pyconsul.api.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.errors import CallerError, DecodeError, PyconsulError

@@ -12,9 +12,9 @@ import msgspec
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.catalog.subjects import visible_instance
-from pyconsul.api.publisher import EVENTS_PER_STEP, PERMISSIONS_CHANGED, STATE_REPLACED, Publisher, Subscription
+from pyconsul.api.feed.publisher import EVENTS_PER_STEP, PERMISSIONS_CHANGED, STATE_REPLACED, Publisher, Subscription
+from pyconsul.api.feed.subscriber import ResetError, Subscriber
 from pyconsul.api.stream.events import HEARTBEAT, SSE, Item, heartbeat_at, position
-from pyconsul.api.subscriber import ResetError, Subscriber
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.streaming import in_parts

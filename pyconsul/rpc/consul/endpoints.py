@@ -12,7 +12,7 @@ import msgspec
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Read
-from pyconsul.api.publisher import Publisher
+from pyconsul.api.feed.publisher import Publisher
 from pyconsul.api.query import DEFAULT_OPTIONS, ReadOptions
 from pyconsul.api.routes import ROUTES
 from pyconsul.codec.duration import MILLISECOND

@@ -8,8 +8,8 @@ from contextlib import aclosing
 import msgspec
 
 from pyconsul.api.blocking import response_of
+from pyconsul.api.feed.subscriber import ResetError
 from pyconsul.api.query import ReadOptions
-from pyconsul.api.subscriber import ResetError
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError

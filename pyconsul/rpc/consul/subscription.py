@@ -10,9 +10,9 @@ from functools import partial
 
 from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.errors import error_response
+from pyconsul.api.feed.subscriber import ResetError, SentAwayError, Subscriber
 from pyconsul.api.load_meter import RPC, RequestLabel
 from pyconsul.api.request_limits import READ
-from pyconsul.api.subscriber import ResetError, SentAwayError, Subscriber
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import RateLimitError
 from pyconsul.model.top import SERVICE

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from pyconsul.api.catalog.as_json import serialize_health
-from pyconsul.api.subscriber import ResetError
+from pyconsul.api.feed.subscriber import ResetError
 from pyconsul.codec import protobuf
 from pyconsul.codec.json import encode
 from pyconsul.codec.protobuf import framed, integer, sized

@@ -22,7 +22,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from pyconsul.api.cached import FILLS_CACHE
+from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.forwarding import ORDINARY, Forwarding
 from pyconsul.api.query import wait_of, with_less_wait
 from pyconsul.errors import DecodeError, NoLeaderError, NoServersError, PyconsulError, RateLimitError, RpcError

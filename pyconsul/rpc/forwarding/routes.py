@@ -11,7 +11,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from pyconsul.api.blocking import buffered, in_task
-from pyconsul.api.cached_connect import FROM_CACHE
+from pyconsul.api.cache.cached_connect import FROM_CACHE
 from pyconsul.api.call import Call, token_of
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Endpoint, Route

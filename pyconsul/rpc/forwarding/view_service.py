@@ -15,11 +15,11 @@ from pyconsul.api.catalog.health import only_passing
 from pyconsul.api.catalog.health_stream import ROWS
 from pyconsul.api.catalog.queries import has_meta, has_tags, node_meta_filter, tag_filter
 from pyconsul.api.catalog.subjects import HealthSubject
+from pyconsul.api.feed.publisher import ItemSubscription, Publisher
+from pyconsul.api.feed.subscriber import StateReplacedError, Subscriber
 from pyconsul.api.load_meter import RPC, RequestLabel
-from pyconsul.api.publisher import ItemSubscription, Publisher
 from pyconsul.api.query import Query
 from pyconsul.api.request_limits import READ
-from pyconsul.api.subscriber import StateReplacedError, Subscriber
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.model.catalog import PASSING, Health

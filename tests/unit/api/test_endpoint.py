@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyconsul.api.app import App
-from pyconsul.api.cached_connect import FROM_CACHE
+from pyconsul.api.cache.cached_connect import FROM_CACHE
 from pyconsul.api.endpoint import Endpoint, LocalDatacenterRead
 from pyconsul.api.routes import ROUTES
 from pyconsul.net.http.request import Request

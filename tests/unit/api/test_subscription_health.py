@@ -7,8 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from pyconsul.api import publisher, subscription_health
 from pyconsul.api.blocking import response_of
+from pyconsul.api.feed import publisher, subscription_health
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.net.http.request import Request
 from pyconsul.rpc.wire.grpc_status import ABORTED, UNAVAILABLE, GrpcStatusError

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 
-from pyconsul.api import publisher
+from pyconsul.api.feed import publisher
 from pyconsul.api.stream import handler, subscription
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyconsul.acl.resolver import Resolver
-from pyconsul.api import event_encoder, publisher
+from pyconsul.api.feed import event_encoder, publisher
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.rpc.wire.grpc_status import ABORTED, UNKNOWN

@@ -14,7 +14,7 @@ import pytest
 
 from pyconsul.agent import cached_lookups
 from pyconsul.agent.cached_lookups import cached_lookup
-from pyconsul.api import agent_cache
+from pyconsul.api.cache import agent_cache
 from pyconsul.api.catalog.health_stream import read_stream
 from pyconsul.dns import wire
 from pyconsul.dns.backend import Answerer, CachingDnsBackend, DnsRequest, LocalDnsBackend

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.api.cached import FILLS_CACHE
+from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.errors import NoServersError, PyconsulError, RateLimitError, RpcError
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.http_messages import CHUNK_BYTES, HttpAnswer

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.api import agent_cache
+from pyconsul.api.cache import agent_cache
 from pyconsul.api.mesh import vital_reads
 from pyconsul.api.mesh.authorize import AUTHORIZE, DECISIONS
 from pyconsul.api.mesh.connect_ca import AGENT_ROOTS

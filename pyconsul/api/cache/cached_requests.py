@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from pyconsul.api.agent_cache import AgentCache, CachedResult, CacheKey, CacheWatch, Found
 from pyconsul.api.blocking import BlockedRequest, Wake, in_task, wait_seconds
-from pyconsul.api.cached import CacheControl, parse_cache_control
+from pyconsul.api.cache.agent_cache import AgentCache, CachedResult, CacheKey, CacheWatch, Found
+from pyconsul.api.cache.cached import CacheControl, parse_cache_control
 from pyconsul.api.call import Call
 from pyconsul.api.catalog.health import only_passing
 from pyconsul.api.catalog.prepared_queries import client_address

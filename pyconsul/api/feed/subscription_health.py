@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable
 
 from pyconsul.api.context import Api
-from pyconsul.api.subscriber import SentAwayError
+from pyconsul.api.feed.subscriber import SentAwayError
 from pyconsul.errors import NoLeaderError
 from pyconsul.server.backend import ReadMode
 

@@ -23,7 +23,7 @@ from urllib.parse import quote, urlencode
 from msgspec.structs import replace
 
 from pyconsul.api.blocking import Wake, buffered, response_of
-from pyconsul.api.cached import AGE_SECONDS_MAX, FILLS_CACHE, CacheControl
+from pyconsul.api.cache.cached import AGE_SECONDS_MAX, FILLS_CACHE, CacheControl
 from pyconsul.api.catalog.health_stream import SUBSCRIBE, read_stream
 from pyconsul.api.context import Api
 from pyconsul.api.errors import error_response

@@ -18,10 +18,10 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.call import UNCHECKED
 from pyconsul.api.caller import Caller
 from pyconsul.api.context import Api, AsyncStep
-from pyconsul.api.event_encoder import Encoded, EventEncoder
+from pyconsul.api.feed.event_encoder import Encoded, EventEncoder
+from pyconsul.api.feed.subscriber import ItemSubject, ResetError, StateReplacedError, Subscriber
+from pyconsul.api.feed.subscription_health import SubscriptionHealth
 from pyconsul.api.load_meter import RequestLabel
-from pyconsul.api.subscriber import ItemSubject, ResetError, StateReplacedError, Subscriber
-from pyconsul.api.subscription_health import SubscriptionHealth
 from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.formats import FORMAT_5
 from pyconsul.server.backend import ReadMode

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 import msgspec
 
-from pyconsul.api.agent_cache import AgentCache, CacheKey
 from pyconsul.api.blocking import in_task, respond_after
-from pyconsul.api.cached import CacheControl
-from pyconsul.api.cached_requests import cached_response
+from pyconsul.api.cache.agent_cache import AgentCache, CacheKey
+from pyconsul.api.cache.cached import CacheControl
+from pyconsul.api.cache.cached_requests import cached_response
 from pyconsul.api.call import Call
 from pyconsul.api.mesh.authorize import AUTHORIZE, AUTHORIZE_BODY, DECISIONS, Decisions, connection_of
 from pyconsul.api.mesh.connect_ca import AGENT_ROOTS

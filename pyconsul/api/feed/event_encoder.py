@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
-from pyconsul.api.subscriber import Subscriber, WireFormat
+from pyconsul.api.feed.subscriber import Subscriber, WireFormat
 from pyconsul.state.cache import Cache
 from pyconsul.state.feed import Event, FeedChange
 from pyconsul.system.time_slices import BATCH_ROWS

@@ -1,0 +1,1 @@
+"""Delivers the change feed to subscribers of any wire format. The interface: ``publisher`` and ``subscriber``."""
