@@ -29,7 +29,7 @@ import dns.message
 from compat.bench.results import Results, Table
 from pyconsul import Server
 from pyconsul.acl.rules import parse_rules
-from pyconsul.agent.gc_tuning import INTERVAL_SECONDS, GcPacer, tune_gc
+from pyconsul.agent.process.gc_tuning import INTERVAL_SECONDS, GcPacer, tune_gc
 from pyconsul.model.acl import Policy, Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.prepared_query import PreparedQuery, ServiceQuery

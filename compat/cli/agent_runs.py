@@ -17,7 +17,7 @@ from pathlib import Path
 
 from compat.cli.agents import Stage
 from compat.cli.recordings import RECORDED_VERSION, TIMESTAMP, UUID, Recording
-from pyconsul.agent.banner import PROGRAM
+from pyconsul.agent.process.banner import PROGRAM
 from pyconsul.version import CONSUL_API_VERSION
 from tests.kit.processes import HTTP_PORT, PYCONSUL, WaitedTooLong, request, wait_for
 from tests.kit.processes_forking import popen

@@ -20,14 +20,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pyconsul.agent.banner import banner
-from pyconsul.agent.crash_marker import CrashMarker
-from pyconsul.agent.file_watch import FileWatch
-from pyconsul.agent.forced_exit import ForcedExit, is_memory_short
-from pyconsul.agent.gc_tuning import tune_gc
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
-from pyconsul.agent.systemd import Systemd
+from pyconsul.agent.process.banner import banner
+from pyconsul.agent.process.crash_marker import CrashMarker
+from pyconsul.agent.process.file_watch import FileWatch
+from pyconsul.agent.process.forced_exit import ForcedExit, is_memory_short
+from pyconsul.agent.process.gc_tuning import tune_gc
+from pyconsul.agent.process.systemd import Systemd
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.build import load

@@ -15,20 +15,20 @@ from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.cached_lookups import cached_lookup
 from pyconsul.agent.certificate_expiry import leaf_expiry, warn_of_expiry
 from pyconsul.agent.coordinates import send_coordinates
-from pyconsul.agent.data_owner import warn_of_other_owner
 from pyconsul.agent.definitions import register_configured
 from pyconsul.agent.dns import AgentDns
 from pyconsul.agent.gauges import gossip_gauges
 from pyconsul.agent.http import AgentHttp
 from pyconsul.agent.inherited_settings import setting_tags
 from pyconsul.agent.joining import joins
-from pyconsul.agent.lazy_modules import lazy_modules
 from pyconsul.agent.local_node import own_node
 from pyconsul.agent.operations import AgentOperations
+from pyconsul.agent.process.data_owner import warn_of_other_owner
+from pyconsul.agent.process.lazy_modules import lazy_modules
 from pyconsul.agent.settings import agent_tokens, gossip_config
 from pyconsul.agent.telemetry import Telemetry
 from pyconsul.agent.user_events import UserEvents
-from pyconsul.agent.watches import AgentWatches
+from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.api.app import App
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route

@@ -8,9 +8,9 @@ from functools import cached_property
 from typing import Any, ClassVar
 
 from pyconsul.agent.coordinates import coordinates_of_servers
-from pyconsul.agent.info import Stats, agent_stats
+from pyconsul.agent.info.self_info import DebugConfigCache, member_info, self_info
+from pyconsul.agent.info.stats import Stats, agent_stats
 from pyconsul.agent.joining import join_once
-from pyconsul.agent.self_info import DebugConfigCache, member_info, self_info
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError
 from pyconsul.gossip.pool.keys import KeyOperation

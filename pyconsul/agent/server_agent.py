@@ -13,11 +13,11 @@ from functools import cached_property, partial
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.coordinates import nearest_datacenters
 from pyconsul.agent.gauges import ServerGauges
-from pyconsul.agent.info import Stats
+from pyconsul.agent.info.raft_info import raft_stats
+from pyconsul.agent.info.stats import Stats
 from pyconsul.agent.joining import discover_before_bootstrap
 from pyconsul.agent.leaderless_log import log_reasons
 from pyconsul.agent.member_agent import MemberAgent
-from pyconsul.agent.raft_info import raft_stats
 from pyconsul.agent.rpc_tls import configure_incoming_tls, configure_outgoing_tls, server_name
 from pyconsul.agent.server_port import ServerPort
 from pyconsul.agent.settings import gossip_config, server_config

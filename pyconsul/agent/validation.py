@@ -16,7 +16,7 @@ from pyconsul.agent.dns import dns_settings
 from pyconsul.agent.http_listeners import socket_owner
 from pyconsul.agent.node_id import check_node_id
 from pyconsul.agent.settings import bootstrap_entries
-from pyconsul.agent.watch_plans import plans_of
+from pyconsul.agent.watches.plans import plans_of
 from pyconsul.codec.redact import redacted_errors
 from pyconsul.config.checks import check_protection, check_setup, check_start
 from pyconsul.config.runtime_config import RuntimeConfig

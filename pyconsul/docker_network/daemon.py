@@ -13,7 +13,7 @@ from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from pyconsul.agent.systemd import Systemd
+from pyconsul.agent.process.systemd import Systemd
 from pyconsul.client.http.settings import Settings
 from pyconsul.docker_network import ping
 from pyconsul.docker_network.agent_store import SESSION_TTL_SECONDS, AgentStore

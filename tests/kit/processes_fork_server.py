@@ -13,7 +13,7 @@ import socket
 import sys
 from importlib.util import find_spec
 
-from pyconsul.agent.lazy_modules import OF_ALL_AGENTS, OF_SERVERS
+from pyconsul.agent.process.lazy_modules import OF_ALL_AGENTS, OF_SERVERS
 from pyconsul.system.lazy_import import preload
 
 AT_THE_START = (

@@ -19,7 +19,7 @@ import pyconsul
 import pyconsul.testing
 from pyconsul.agent import member_agent
 from pyconsul.agent.telemetry import Telemetry
-from pyconsul.agent.watches import AgentWatches
+from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.errors import ConfigError, InvariantError, PyconsulError, StorageError
 from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.storage.raft_storage import RaftStorage

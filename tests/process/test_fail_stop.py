@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.agent.crash_marker import FILE_NAME
+from pyconsul.agent.process.crash_marker import FILE_NAME
 from pyconsul.system.failures import UNEXPECTED
 from tests.kit.processes import AgentProcess, Cluster, wait_for, wait_for_log
 from tests.support import failing_agent

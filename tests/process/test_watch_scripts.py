@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.watches import AgentWatches
+from pyconsul.agent.watches.runner import AgentWatches
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.kit.virtual_time import until

@@ -11,7 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pyconsul.agent import forced_exit, main
+from pyconsul.agent import main
+from pyconsul.agent.process import forced_exit
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.errors import StorageError
 

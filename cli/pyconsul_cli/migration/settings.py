@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from pyconsul.agent.debug_unsupported import UNLIMITED
+from pyconsul.agent.info.debug_unsupported import UNLIMITED
 from pyconsul.codec.duration import format_duration, parse_duration
 from pyconsul.codec.redact import HIDDEN
 from pyconsul.config.deprecated import TLS_VERSIONS

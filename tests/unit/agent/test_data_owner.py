@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from pyconsul.agent.data_owner import warn_of_other_owner
+from pyconsul.agent.process.data_owner import warn_of_other_owner
 from pyconsul.logs.log_lines import text_line
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")

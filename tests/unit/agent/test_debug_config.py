@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.agent.debug_config import debug_config
+from pyconsul.agent.info.debug_config import debug_config
 from pyconsul.config.build import load, read
 
 DATA = Path(__file__).with_name("data")

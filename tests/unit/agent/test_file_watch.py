@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pyconsul.agent.file_watch import FileWatch
+from pyconsul.agent.process.file_watch import FileWatch
 
 
 def test_a_change_counts_once_when_the_file_has_settled(tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pyconsul.agent import gc_tuning
-from pyconsul.agent.gc_tuning import FULL, INTERVAL_SECONDS, PASS_SECONDS_MAX, YOUNG, GcPacer
+from pyconsul.agent.process import gc_tuning
+from pyconsul.agent.process.gc_tuning import FULL, INTERVAL_SECONDS, PASS_SECONDS_MAX, YOUNG, GcPacer
 
 
 class Collector:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyconsul.agent.systemd import Systemd
+from pyconsul.agent.process.systemd import Systemd
 
 LOGGER = logging.getLogger("agent")
 

@@ -7,8 +7,8 @@ import logging
 
 import pytest
 
-from pyconsul.agent.watch_handlers import handle
-from pyconsul.agent.watch_plans import HttpHandler
+from pyconsul.agent.watches.handlers import handle
+from pyconsul.agent.watches.plans import HttpHandler
 from tests.unit.local.listening import listening
 
 LOGGER = logging.getLogger("watch")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler, WatchPlan, plans_of
+from pyconsul.agent.watches.plans import HttpHandler, ScriptHandler, WatchPlan, plans_of
 from pyconsul.errors import ConfigError
 
 KEY: dict[str, Any] = {"type": "key", "key": "a"}

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyconsul.agent.debug_config import debug_config
+from pyconsul.agent.info.debug_config import debug_config
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.hcl import parse_hcl
 from pyconsul.config.build import read

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from pyconsul.agent.banner import LOG_FOLLOWS, banner
 from pyconsul.agent.definition_validation import validate_definitions
 from pyconsul.agent.node_id import setup_node_id
+from pyconsul.agent.process.banner import LOG_FOLLOWS, banner
 from pyconsul.codec.go_flags import FlagError
 from pyconsul.config.addresses import HostNetwork
 from pyconsul.config.build import load, validate_files

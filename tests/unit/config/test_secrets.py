@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import pyconsul
-from pyconsul.agent.debug_config import debug_config
+from pyconsul.agent.info.debug_config import debug_config
 from pyconsul.agent.validation import check_all
 from pyconsul.codec.redact import redact
 from pyconsul.config.build import load

@@ -16,7 +16,7 @@ OF_ALL_AGENTS = (
     "h2.connection",
     "html",
     "pwd",
-    "pyconsul.agent.debug_config",
+    "pyconsul.agent.info.debug_config",
     "pyconsul.mesh.config_rules.by_kind",
     "pyconsul.codec.filter_compiler",
     "pyconsul.config.getifaddrs",

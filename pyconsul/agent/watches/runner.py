@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from pyconsul.agent.watch_handlers import handle
-from pyconsul.agent.watch_plans import WatchPlan, plans_of
+from pyconsul.agent.watches.handlers import handle
+from pyconsul.agent.watches.plans import WatchPlan, plans_of
 from pyconsul.api.app import App
 from pyconsul.api.in_process import read
 from pyconsul.client.http.client import Answer

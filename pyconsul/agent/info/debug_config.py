@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
-from pyconsul.agent.debug_definitions import render_check, render_service, render_watch
-from pyconsul.agent.debug_unsupported import UNLIMITED, UNSERVED, UNSERVED_CLOUD, UNSERVED_TELEMETRY, UNSERVED_UI
+from pyconsul.agent.info.debug_definitions import render_check, render_service, render_watch
+from pyconsul.agent.info.debug_unsupported import UNLIMITED, UNSERVED, UNSERVED_CLOUD, UNSERVED_TELEMETRY, UNSERVED_UI
 from pyconsul.agent.settings import bootstrap_entries
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.fields import free, snake_case

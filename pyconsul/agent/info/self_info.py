@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from pyconsul.agent.info import Stats
+from pyconsul.agent.info.stats import Stats
 from pyconsul.agent.local_node import node_meta
 from pyconsul.codec.fields import a_map, free
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -37,7 +37,7 @@ class DebugConfigCache:
         """Rendered once, and in a thread: it is slow with many services."""
         if self._config is config:
             return self._rendered
-        from pyconsul.agent.debug_config import debug_config  # not needed at startup
+        from pyconsul.agent.info.debug_config import debug_config  # not needed at startup
 
         rendered = await asyncio.to_thread(debug_config, config, node_id)
         self._config, self._rendered = config, rendered

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 
-from pyconsul.agent.watch_plans import HttpHandler, ScriptHandler
+from pyconsul.agent.watches.plans import HttpHandler, ScriptHandler
 from pyconsul.codec.url import without_password
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.check_script import Output

@@ -1,0 +1,1 @@
+"""What concerns the agent's process rather than the cluster: its start, its memory, its files, systemd, its end."""
