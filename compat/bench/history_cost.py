@@ -25,7 +25,7 @@ from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import with_header
-from pyconsul.state.history_reader import HistoryReader
+from pyconsul.state.history.reader import HistoryReader
 from pyconsul.state.store import Store
 from pyconsul.system.clock import SystemClock, random_uuid, system_random
 

@@ -21,7 +21,7 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     """A change of a key, with what it was before. The next change, or the key itself, has what it became.
 
     ``count`` quick changes in a row are one: from ``first_index`` to ``index``. Times are in milliseconds since 1970.
-    Only the newest change of a key is ever changed itself (state/history.py).
+    Only the newest change of a key is ever changed itself (state/history/key_history.py).
     """
 
     key: bytes

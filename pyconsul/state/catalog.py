@@ -16,12 +16,12 @@ import msgspec
 from pyconsul.codec.ip import parse_ip
 from pyconsul.model.catalog import Check, Coordinate, Health, Node, Service
 from pyconsul.model.config_entry import TERMINATING
-from pyconsul.state.changed_rows import ChangedRows
+from pyconsul.state.changes.changed_rows import ChangedRows
+from pyconsul.state.changes.feed import CONNECT, ITEM_BYTES, SERVICE
+from pyconsul.state.changes.recent_changes import Record
 from pyconsul.state.config_entries import ConfigEntries
-from pyconsul.state.feed import CONNECT, ITEM_BYTES, SERVICE
 from pyconsul.state.gateways import Gateways
 from pyconsul.state.journal import Journal
-from pyconsul.state.recent_changes import Record
 from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches
 

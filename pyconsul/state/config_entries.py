@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.model.config_entry import TERMINATING, WILDCARD, ConfigEntry, is_destination, listed_services
-from pyconsul.state.feed import CONNECT
+from pyconsul.state.changes.feed import CONNECT
 from pyconsul.state.journal import Journal
 from pyconsul.state.table import IndexTable, Table
 from pyconsul.state.watch import Watches

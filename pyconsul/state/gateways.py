@@ -16,8 +16,8 @@ from pyconsul.model.config_entry import (
     listed_services,
     protocol_of,
 )
+from pyconsul.state.changes.feed import CONNECT
 from pyconsul.state.config_entries import ConfigEntries
-from pyconsul.state.feed import CONNECT
 from pyconsul.state.table import Table
 from pyconsul.state.watch import Watches
 

@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from pyconsul.model.kv import KVEntry
 from pyconsul.state.effects import Effect, TombstonesCreated
-from pyconsul.state.history import History
+from pyconsul.state.history.key_history import History
 from pyconsul.state.journal import Journal
 from pyconsul.state.sorted_map import Slice, SortedMap, prefix_end
 from pyconsul.state.tombstones import Tombstones

@@ -19,11 +19,12 @@ from pyconsul.state.acl import AclTables
 from pyconsul.state.autopilot import AutopilotTable
 from pyconsul.state.ca import CATable
 from pyconsul.state.catalog import Catalog
+from pyconsul.state.changes.timeline import RECOVERED, Timeline
 from pyconsul.state.config_entries import ConfigEntries
 from pyconsul.state.effects import Effect, RestoreAborted, StateReplaced
 from pyconsul.state.first_release import FirstReleaseRegistration, FirstReleaseRunner
 from pyconsul.state.foreign import ForeignRecords
-from pyconsul.state.history import QUICK_MS, History
+from pyconsul.state.history.key_history import QUICK_MS, History
 from pyconsul.state.journal import Journal
 from pyconsul.state.kv import KVTable
 from pyconsul.state.locks import Locks
@@ -32,7 +33,6 @@ from pyconsul.state.registration import Registration
 from pyconsul.state.sessions import SessionTable
 from pyconsul.state.status_history import StatusHistory
 from pyconsul.state.table import IndexTable, Part, Table
-from pyconsul.state.timeline import RECOVERED, Timeline
 from pyconsul.state.watch import Watches
 
 T = TypeVar("T")

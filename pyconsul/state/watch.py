@@ -10,8 +10,8 @@ from collections.abc import Callable, Hashable
 from typing import Any, Generic, TypeVar
 
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.feed import CONNECT, ChangeFeed
-from pyconsul.state.recent_changes import RecentChanges, Record
+from pyconsul.state.changes.feed import CONNECT, ChangeFeed
+from pyconsul.state.changes.recent_changes import RecentChanges, Record
 from pyconsul.state.sorted_map import Slice
 
 Wake = Callable[[], None]

@@ -1,4 +1,4 @@
-"""Pages of the key history that were spilled to disk (state/history_pages.py), one file each.
+"""Pages of the key history that were spilled to disk (state/history/pages.py), one file each.
 
 Snapshots hold them, too, so nothing is synced, and the directory is emptied at startup. No error here says anything
 about the log, so each operation has a ``Guard`` of its own.

@@ -205,7 +205,7 @@ GRAMMARS: dict[str, Grammar] = {
     ),
     "api.query": Grammar(query.Query.parse, ["a=«%41+=»", f"«№={'a' * 100}&»"], {"a=«%41»%": "invalid"}, encode=_bytes),
     "api.app": Grammar(lambda path: app._clean(app._decoded(path)), ["«/a»«/..»", "«//%2e»"], encode=_bytes),
-    "api.cached": Grammar(cached.parse_cache_control, ["«max-age=1, ,»", "max-age=«9»"], {"max-age=«9»x": "Invalid"}),
+    "api.cache.cached": Grammar(cached.parse_cache_control, ["«max-age=1, ,»", "max-age=«9»"], {"max-age=«9»x": "Invalid"}),
     "api.ui.headers": Grammar(accepted_codings, ["«№;q=0,»", "br;q=«0»"], encode=_bytes),
     "api.bodies": Grammar(
         _request,
@@ -216,7 +216,7 @@ GRAMMARS: dict[str, Grammar] = {
          "GET /v1/health/service/a?«tag=a-tag-№&node-meta=a-key-№:value&» "],
         size=220_000,
     ),
-    "api.mesh.config_kinds": Grammar(
+    "mesh.config_kinds": Grammar(
         _request,
         [_ENTRY + '"service-intentions","Sources":[«{"Name":"№","Action":"deny"},»{"Name":"a","Action":"deny"}]}',
          _ENTRY + '"service-resolver","Subsets":{«"№":{"Filter":"a == b"},»"a":{}}}'],
@@ -264,17 +264,17 @@ NO_GRAMMAR = {
         gossip.messages gossip.stream_codec local.check_http2 model.user_event rpc.consul.auto_config
         rpc.consul.methods.acl rpc.consul.methods.binding rpc.consul.methods.catalog rpc.consul.methods.kv
         rpc.consul.methods.mappings rpc.consul.methods.mesh rpc.consul.methods.ui rpc.consul.subscription_messages""",
-    "the grammar of api.mesh.config_kinds reaches it": """
+    "the grammar of mesh.config_kinds reaches it": """
         model.config_fields""",
     "a library does the parsing": """
-        agent.auto_join.kubeconfig agent.auto_join.lookup api.cached_connect api.catalog.health_stream api.limits
-        api.request_settings client.streams codec.ip config.addresses docker.numberset docker.records docker.scan
-        local.persistence net.outbound.aws pyconsul_cli.container.accounts docker_network.installation
+        agent.auto_join.kubeconfig agent.auto_join.lookup api.cache.cached_connect api.catalog.health_stream
+        api.limits api.request_settings client.streams codec.ip config.addresses docker.numberset docker.records
+        docker.scan local.persistence net.outbound.aws pyconsul_cli.container.accounts docker_network.installation
         docker_network.saved_state raft.config rpc.consul.signing state.fsm.commands state.fsm.state_stream""",
     "reads a name, a few tags or a command line": """
         codec.go_flags config.tls dns.names logs.log_lines pyconsul_cli.container.apk server.tags""",
     "reads what pyconsul has written": """
-        gossip.snapshot net.http.response_info state.fsm.audit_header state.history_pages storage.segment
+        gossip.snapshot net.http.response_info state.fsm.audit_header state.history.pages storage.segment
         storage.snapshot_file""",
 }
 """The other modules with a function that is named like a parser, by the reason why they have no grammar here."""

@@ -21,6 +21,7 @@ from pyconsul.formats import FORMAT, FORMAT_1, FORMAT_2, FORMAT_3, RELEASES
 from pyconsul.model.catalog import Node
 from pyconsul.model.history import Author
 from pyconsul.server.command_checks import as_logged
+from pyconsul.state.changes.topics import ServiceHealth
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import with_header
@@ -28,7 +29,6 @@ from pyconsul.state.fsm.first_release import encode_for_first_release
 from pyconsul.state.fsm.required_format import required_format
 from pyconsul.state.fsm.since import FIELDS
 from pyconsul.state.store import HISTORY, Store
-from pyconsul.state.topics import ServiceHealth
 from tests.fuzz.random_commands import KEYS, NAMES, UUIDS, RandomCommands, fields_of
 
 WALK_COMMANDS = 150

@@ -107,7 +107,7 @@ def long_pauses() -> dict[str, float]:
 
 @pytest.fixture
 def without_collector() -> Iterator[None]:
-    """Its passes would count for the step in which they happen. What an agent does about them: agent/process/gc_tuning.py."""
+    """Its passes would count for the step in which they happen. Agents shorten them (agent/process/gc_tuning.py)."""
     gc.disable()
     yield
     gc.enable()

@@ -35,7 +35,7 @@ from pyconsul.raft.messages import CONFIG, NOOP, NORMAL, Configuration, Entry, H
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import with_header
-from pyconsul.state.history import PACE_MAX, QUICK_MS
+from pyconsul.state.history.key_history import PACE_MAX, QUICK_MS
 from pyconsul.state.status_history import CHANGES_MAX
 from pyconsul.state.store import Store
 from pyconsul.storage.raft_storage import RaftStorage

@@ -20,8 +20,8 @@ from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.replication.sick_leader import SickLeader
-from pyconsul.state.recent_changes import RecentChanges
-from pyconsul.state.timeline import Timeline
+from pyconsul.state.changes.recent_changes import RecentChanges
+from pyconsul.state.changes.timeline import Timeline
 from tests.sim.agent_cluster import run_seed
 from tests.sim.injected_bugs import Bug, Patch, Plant, find
 

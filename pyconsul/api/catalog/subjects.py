@@ -11,8 +11,8 @@ from pyconsul.api.acl_filter import AclFilter
 from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PermissionDeniedError
 from pyconsul.model.catalog import Health
+from pyconsul.state.changes.topics import ServiceHealth
 from pyconsul.state.store import Store
-from pyconsul.state.topics import ServiceHealth
 
 
 class HealthSubject(msgspec.Struct, frozen=True):

@@ -29,7 +29,7 @@ from pyconsul.model.catalog import PASSING, Check, Node, Service
 from pyconsul.net.http.response import Response
 from pyconsul.server.backend import ReadMeta
 from pyconsul.state.catalog import CONNECT_PROXY, NODES, SERVICES, Catalog
-from pyconsul.state.changed_rows import RowName
+from pyconsul.state.changes.changed_rows import RowName
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import in_batches
 

@@ -9,7 +9,7 @@ from pyconsul.acl.resolver import ResolvedToken
 from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.feed.subscriber import Subscriber, WireFormat
 from pyconsul.state.cache import Cache
-from pyconsul.state.feed import Event, FeedChange
+from pyconsul.state.changes.feed import Event, FeedChange
 from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED

@@ -26,7 +26,7 @@ from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.formats import FORMAT_5
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.acl import ACL
-from pyconsul.state.feed import BUFFER_BYTES_MAX, Event, Feed, ItemTopic, Topic
+from pyconsul.state.changes.feed import BUFFER_BYTES_MAX, Event, Feed, ItemTopic, Topic
 from pyconsul.state.store import Store
 from pyconsul.state.watch import Handle
 from pyconsul.system.clock import Clock

@@ -13,7 +13,7 @@ from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.load_meter import UNKNOWN_ROUTE, RequestLabel
 from pyconsul.errors import NoLeaderError, PyconsulError
 from pyconsul.server.backend import ReadMode
-from pyconsul.state.feed import Source
+from pyconsul.state.changes.feed import Source
 from pyconsul.state.store import Store
 
 
@@ -124,7 +124,7 @@ class Subscriber(msgspec.Struct, frozen=True):
     stream: EventSink
     on_end: Callable[[Exception], None]
     timeline: str | None = None
-    """That of ``index`` (state/timeline.py). Empty: it does not know it. None: it takes no notice of timelines."""
+    """That of ``index`` (state/changes/timeline.py). Empty: it does not know it. None: it ignores timelines."""
     mode: ReadMode = ReadMode.STALE
     """Decides how sick this server may get."""
     label: RequestLabel = RequestLabel("", "", "", "", UNKNOWN_ROUTE)

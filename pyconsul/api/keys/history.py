@@ -37,8 +37,8 @@ from pyconsul.net.http.response_info import NO_INFO, WARNINGS_MAX, ResponseInfo,
 from pyconsul.net.http.streaming import in_parts
 from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.commands import HistoryForget, KVOp, Txn
-from pyconsul.state.history_pages import VALUE_MAX
-from pyconsul.state.history_reader import (
+from pyconsul.state.history.pages import VALUE_MAX
+from pyconsul.state.history.reader import (
     TOO_LARGE,
     HistoryReader,
     KeyRanges,

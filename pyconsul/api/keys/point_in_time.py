@@ -9,7 +9,7 @@ from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
 from pyconsul.codec.times import parse_time
 from pyconsul.errors import CallerError, DecodeError
-from pyconsul.state.history_reader import HistoryReader
+from pyconsul.state.history.reader import HistoryReader
 
 _DAYS = re.compile(r"(\d{1,5})d", re.ASCII)
 _DAY = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)

@@ -24,7 +24,7 @@ from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, StreamedResponse
 from pyconsul.net.http.streaming import PIECE_BYTES
 from pyconsul.server.backend import ReadMode
-from pyconsul.state.recent_changes import Selection
+from pyconsul.state.changes.recent_changes import Selection
 
 HEARTBEAT_SECONDS = 10.0
 NAMES_MAX = 256

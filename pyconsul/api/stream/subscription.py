@@ -18,12 +18,12 @@ from pyconsul.api.stream.events import HEARTBEAT, SSE, Item, heartbeat_at, posit
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import KVEntry
 from pyconsul.net.http.streaming import in_parts
-from pyconsul.state.feed import Event, Feed, FeedChange, Topic
-from pyconsul.state.history import History
-from pyconsul.state.history_pages import VALUE_MAX
-from pyconsul.state.recent_changes import Selection
+from pyconsul.state.changes.feed import Event, Feed, FeedChange, Topic
+from pyconsul.state.changes.recent_changes import Selection
+from pyconsul.state.changes.topics import ServiceHealth
+from pyconsul.state.history.key_history import History
+from pyconsul.state.history.pages import VALUE_MAX
 from pyconsul.state.store import Store
-from pyconsul.state.topics import ServiceHealth
 
 NOT_KEPT = "the changes after this index are not kept any more"
 UNKNOWN_INDEX = "the cluster has not reached this index"

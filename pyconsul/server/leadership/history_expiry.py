@@ -6,7 +6,7 @@ import logging
 from collections import deque
 
 from pyconsul.model.history import Gap
-from pyconsul.state.history_limits import expired
+from pyconsul.state.history.limits import expired
 from pyconsul.state.store import Store
 from pyconsul.system.clock import GRACE_SECONDS, Clock
 from pyconsul.system.log import pairs

@@ -13,7 +13,7 @@ from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.history_expiry import HistoryExpiry
 from pyconsul.server.leadership.retry import Retry
 from pyconsul.state.fsm.commands import HistoryExclude, HistoryForget, HistoryKeep, HistoryTrim
-from pyconsul.state.history_limits import excess
+from pyconsul.state.history.limits import excess
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 

@@ -1,4 +1,4 @@
-"""Gives a cluster its timeline (state/timeline.py): the first one, and a new one after a recovery by ``peers.json``."""
+"""Gives a cluster its timeline (state/changes/timeline.py): the first one, and a new one after ``peers.json``."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from pyconsul.formats import FORMAT_5
 from pyconsul.server.backend import ConsensusApi, ReadMode
 from pyconsul.server.leadership.format_policy import FormatPolicy
 from pyconsul.server.leadership.retry import Retry
+from pyconsul.state.changes.timeline import RECOVERED
 from pyconsul.state.fsm.commands import TimelineSet
-from pyconsul.state.timeline import RECOVERED
 from pyconsul.system.clock import random_uuid
 
 CHECK_SECONDS = 10.0

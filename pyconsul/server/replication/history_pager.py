@@ -14,8 +14,8 @@ from pathlib import Path
 
 from pyconsul.errors import StorageError
 from pyconsul.server.replication.disk_writer import DiskWriter
-from pyconsul.state.history import History
-from pyconsul.state.history_pages import Page
+from pyconsul.state.history.key_history import History
+from pyconsul.state.history.pages import Page
 from pyconsul.storage.history_files import HistoryFiles
 from pyconsul.system.log import pairs
 

@@ -334,7 +334,7 @@ class HistoryTrim(Command[bool], frozen=True, tag=71):
 
 
 class TimelineSet(Command[bool], frozen=True, tag=72):
-    """Begins a timeline (state/timeline.py). Result: True.
+    """Begins a timeline (state/changes/timeline.py). Result: True.
 
     ``inherits``: the cluster ran without one until now, and the indexes that its readers have stay valid.
     """

@@ -20,12 +20,12 @@ ENTRIES, BYTES, SECONDS = 16, 32 * 1024, 1
 LIMITS = {
     "acl.authorizer.CACHED_DECISIONS_MAX": ENTRIES,
     "api.acl.tokens.MINUTE": 0,  # the shortest lifetime of a token
-    "api.agent_cache.EMPTY_ENTRIES_MAX": ENTRIES,
-    "api.agent_cache.ENTRIES_MAX": ENTRIES,
-    "api.agent_cache.VITAL_ENTRIES_MAX": ENTRIES,
-    "api.cached.REQUESTS_MAX": ENTRIES,
+    "api.cache.agent_cache.EMPTY_ENTRIES_MAX": ENTRIES,
+    "api.cache.agent_cache.ENTRIES_MAX": ENTRIES,
+    "api.cache.agent_cache.VITAL_ENTRIES_MAX": ENTRIES,
+    "api.cache.cached.REQUESTS_MAX": ENTRIES,
     "api.context.CACHE_BYTES_MAX": BYTES,
-    "api.event_encoder.CACHE_BYTES_MAX": BYTES,
+    "api.feed.event_encoder.CACHE_BYTES_MAX": BYTES,
     "api.keys.audit.CACHE_SIZE": ENTRIES,
     "api.shared_results.BYTES_MAX": BYTES,
     "dns.responder.CACHE_BYTES_MAX": BYTES,
@@ -42,10 +42,10 @@ LIMITS = {
     "server.leadership.history_retention.CHECK_SECONDS": SECONDS,
     "server.tokens.AUTHORIZERS_MAX": ENTRIES,
     "server.tokens.CACHE_MAX": 4 * ENTRIES,
-    "state.changed_rows.CHANGES_MAX": ENTRIES,
-    "state.feed.BUFFER_BYTES_MAX": 4 * BYTES,
-    "state.history.OPEN_MAX": 8 * ENTRIES,
-    "state.recent_changes.RECENT_BYTES_MAX": BYTES,
+    "state.changes.changed_rows.CHANGES_MAX": ENTRIES,
+    "state.changes.feed.BUFFER_BYTES_MAX": 4 * BYTES,
+    "state.history.key_history.OPEN_MAX": 8 * ENTRIES,
+    "state.changes.recent_changes.RECENT_BYTES_MAX": BYTES,
     "telemetry.metrics.RETAINED_MAX": ENTRIES,
 }
 PATIENCE = {"rpc.forwarding.server_monitor.PATIENCE_SECONDS_MIN": 600, "server.health.STARVED_SHARE": -1}

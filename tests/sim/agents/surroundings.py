@@ -17,8 +17,8 @@ from pyconsul.net import connection, listener, retransmission
 from pyconsul.net.http import server as http_server
 from pyconsul.server import archives, consensus_server
 from pyconsul.server.replication import startup
-from pyconsul.state import history
 from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.history import key_history
 from pyconsul.storage import text_file
 from tests.sim.runtime import current_process, generators_of_processes
 from tests.sim.servers.fakes import SimDiskWriter, SimStorage, bind_both, current_node
@@ -97,7 +97,7 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
             (dns_server, "bind_tcp", _bind),
             (dns_server, "bind_udp", _bind),
             (pool, "bind_both", bind_both),
-            (history, "PACE_MAX", history.PACE_MAX if cluster.setting.coalesces else history.LOCK_PACE - 1),
+            (key_history, "PACE_MAX", key_history.PACE_MAX if cluster.setting.coalesces else key_history.LOCK_PACE - 1),
             (uuid, "uuid4", lambda: uuid.UUID(int=ids.getrandbits(128), version=4)),
             (StateMachine, "apply", watched_apply),
             (consensus_server, "open_stored", watched_open),

@@ -9,7 +9,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.model.catalog import PASSING, SERF_CHECK_ID
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.state.history_reader import HistoryReader
+from pyconsul.state.history.reader import HistoryReader
 from pyconsul.state.store import Store
 from tests.sim.runtime import IO, Process, Violation
 from tests.sim.servers.kv_clients import KEYS

@@ -7,7 +7,7 @@ import json
 import pytest
 
 import pyconsul
-from pyconsul.state.history_pages import VALUE_MAX
+from pyconsul.state.history.pages import VALUE_MAX
 from tests.unit.cli.canned_agent import AtTerminal, CannedAgent, Run
 
 

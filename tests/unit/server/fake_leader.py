@@ -16,7 +16,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.fsm.commands import AnyCommand, encode
 from pyconsul.state.fsm.required_format import required_format
-from pyconsul.state.history_reader import HistoryReader
+from pyconsul.state.history.reader import HistoryReader
 from pyconsul.state.store import Store
 
 DAY = 86_400.0

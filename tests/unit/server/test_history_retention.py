@@ -10,9 +10,9 @@ from pyconsul.errors import ConfigError
 from pyconsul.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5
 from pyconsul.model.catalog import Node, Service
 from pyconsul.server.leadership.history_retention import HistoryRetention
-from pyconsul.state import history_limits
 from pyconsul.state.fsm.commands import AnyCommand, HistoryKeep, KVDelete, KVDeleteTree, KVSet, Register
-from pyconsul.state.history_reader import HistoryReader
+from pyconsul.state.history import limits as history_limits
+from pyconsul.state.history.reader import HistoryReader
 from pyconsul.system.clock import GRACE_SECONDS
 from pyconsul.testing.config import agent_config
 from tests.unit.server.fake_leader import DAY, FakeLeader
@@ -79,7 +79,7 @@ async def test_one_setting_turns_the_history_off() -> None:
 
 
 async def test_the_history_stays_within_its_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 5000)
+    monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", 5000)
     leader = FakeLeader()
     duty = leader.duty(max_bytes=2000, max_age_seconds=30 * DAY)
     await duty.check()
@@ -128,7 +128,7 @@ def test_a_prefix_that_would_not_exclude_what_it_seems_to_is_refused(prefix: str
 
 
 async def test_old_changes_go_also_from_a_page_with_newer_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", 1000)
+    monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", 1000)
     leader = FakeLeader()
     duty = leader.duty(max_age_seconds=30 * DAY)
     await duty.check()
@@ -181,7 +181,7 @@ async def test_a_new_leader_drops_expired_changes_after_the_grace_period() -> No
 async def test_changes_with_a_wrong_time_neither_take_others_along_nor_hold_them_back(
     error: float, is_new_leader: bool, page_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pyconsul.state.history.PAGE_BYTES", page_bytes)
+    monkeypatch.setattr("pyconsul.state.history.key_history.PAGE_BYTES", page_bytes)
     leader, duty = await with_two_changes()
     for number, leader.wall_error in enumerate((error, error, 0, 0)):
         leader.do(KVSet(b"a", b"%d" % number))

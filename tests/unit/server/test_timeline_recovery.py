@@ -11,8 +11,8 @@ from pyconsul.config.sections import KeyHistory
 from pyconsul.config.setting import default
 from pyconsul.formats import FORMAT_2
 from pyconsul.server.leadership import timeline_duties
+from pyconsul.state.changes.timeline import RECOVERED
 from pyconsul.state.fsm.commands import KVSet
-from pyconsul.state.timeline import RECOVERED
 from tests.kit.cluster import LOGGER, Cluster
 from tests.kit.virtual_time import until
 

@@ -12,10 +12,10 @@ from pyconsul.model.history import Author
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.audit_header import with_header
-from pyconsul.state.history_reader import (
+from pyconsul.state.history.reader import (
     HistoryReader,
 )
-from pyconsul.state.history_rows import PAGE
+from pyconsul.state.history.rows import PAGE
 from pyconsul.state.store import Store
 
 HOUR = 3_600_000

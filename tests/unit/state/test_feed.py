@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from pyconsul.model.catalog import Check, Node, Service
-from pyconsul.state import feed
-from pyconsul.state.feed import ItemTopic
+from pyconsul.state.changes import feed
+from pyconsul.state.changes.feed import ItemTopic
+from pyconsul.state.changes.topics import ServiceHealth
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
-from pyconsul.state.topics import ServiceHealth
 
 
 def followed(machine: StateMachine, name: str) -> ItemTopic:

@@ -15,12 +15,13 @@ from pyconsul.model.catalog import Check, Node
 from pyconsul.model.history import FOREVER, Author
 from pyconsul.model.kv import KVEntry
 from pyconsul.model.session import Session
-from pyconsul.state import history, history_pages
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.audit_header import parse_header, with_header, with_header_of, with_timestamp, without_header
 from pyconsul.state.fsm.state_stream import encode_rows
-from pyconsul.state.history_limits import excess, expired
-from pyconsul.state.history_reader import (
+from pyconsul.state.history import key_history
+from pyconsul.state.history import pages as history_pages
+from pyconsul.state.history.limits import excess, expired
+from pyconsul.state.history.reader import (
     LOCKED,
     TOO_LARGE,
     TOO_OFTEN,
@@ -65,10 +66,10 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def set_small(patch: pytest.MonkeyPatch) -> None:
-    for module in (history, history_pages):
+    for module in (key_history, history_pages):
         patch.setattr(module, "PAGE_BYTES", 150)
     for name, value in (("OPEN_MAX", 3), ("CLOSED_AT_ONCE", 2), ("SMALL_TREE_KEYS", 2), ("PACE_MAX", 3)):
-        patch.setattr(history, name, value)
+        patch.setattr(key_history, name, value)
 
 
 def known(server: HistoryMachine, index: int) -> dict[bytes, Any]:
@@ -174,7 +175,7 @@ def check_state(past: HistoryReader, index: int, content: dict[bytes, tuple[byte
 def test_snapshots_do_not_depend_on_the_deferred_work(steps: list[tuple[Any, int]]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         set_small(patch)
-        patch.setattr(history, "PAGES_AT_ONCE", 1)
+        patch.setattr(key_history, "PAGES_AT_ONCE", 1)
         idle, busy = HistoryMachine(), HistoryMachine()
         for command, rounds in steps:
             for each in (idle, busy):
@@ -231,7 +232,7 @@ def test_locks_and_heartbeats_take_no_space(server: HistoryMachine) -> None:
         server.do(c.KVLock(name, b"held", 0, SESSION))
         server.do(c.KVDelete(name) if number % 2 else c.KVDeleteTree(name))
     found, _ = server.past(b"heartbeat", False).changes(1000)
-    assert len(found) == history.PACE_MAX + 1  # a day and a bit
+    assert len(found) == key_history.PACE_MAX + 1  # a day and a bit
     assert sum(each.change.count for each in found) == 20_000
     assert server.store.history.size == 0 and len(server.store.history.closed) < 100
     assert known(server, edited)[b"config"] == (b"by a person", 0)

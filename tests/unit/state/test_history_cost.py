@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from pyconsul.state.fsm import commands as c
-from pyconsul.state.history import PAGES_AT_ONCE
-from pyconsul.state.history_pages import Page
-from pyconsul.state.history_reader import HistoryReader, PageCursor
+from pyconsul.state.history.key_history import PAGES_AT_ONCE
+from pyconsul.state.history.pages import Page
+from pyconsul.state.history.reader import HistoryReader, PageCursor
 from tests.support.steps import steps_of
 from tests.unit.state.history_machine import HOUR, HistoryMachine
 

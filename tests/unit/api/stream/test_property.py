@@ -15,7 +15,7 @@ from pyconsul.errors import CallerError
 from pyconsul.model.catalog import Health
 from pyconsul.model.kv import serialize_entry
 from pyconsul.model.txn import KVOp, ServiceOp
-from pyconsul.state import feed, recent_changes
+from pyconsul.state.changes import feed, recent_changes
 from pyconsul.state.fsm.commands import Command, KVDelete, KVDeleteTree, KVSet, Txn
 from tests.support.feed_subscribers import FeedServer
 from tests.support.two_servers import RULES, SECRETS, TwoServers

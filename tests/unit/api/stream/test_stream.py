@@ -14,8 +14,8 @@ from pyconsul.api.stream import handler, subscription
 from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.txn import KVOp, ServiceOp
-from pyconsul.state import feed, history, recent_changes
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.changes import feed, recent_changes
 from pyconsul.state.fsm.commands import (
     AclDelete,
     AclSet,
@@ -29,7 +29,8 @@ from pyconsul.state.fsm.commands import (
     Register,
     Txn,
 )
-from pyconsul.state.history_pages import VALUE_MAX
+from pyconsul.state.history import key_history
+from pyconsul.state.history.pages import VALUE_MAX
 from pyconsul.telemetry.names import FEED_ENCODED
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MemoryAgent, headers_of
@@ -314,7 +315,7 @@ def rewrites(count: int) -> list[KVSet]:
 
 
 LARGE = b"x" * (VALUE_MAX + 1)
-COALESCED = rewrites(4 * history.PACE_MAX)
+COALESCED = rewrites(4 * key_history.PACE_MAX)
 MISSED = {
     "the largest value that is kept": ([KVSet(b"a/1", LARGE[1:]), KVDelete(b"a/1")], ""),
     "a large value that is still there": ([KVSet(b"a/1", LARGE)], ""),

@@ -9,10 +9,10 @@ from pyconsul.api.stream import subscription
 from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.formats import FORMAT_4, FORMAT_5
 from pyconsul.state.archive.state_writer import write_state
+from pyconsul.state.changes.timeline import RECOVERED
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet, TimelineSet
 from pyconsul.state.store import Store
-from pyconsul.state.timeline import RECOVERED
 from tests.kit.memory import MemoryAgent
 from tests.support.feed_subscribers import FeedServer
 from tests.unit.api.stream.reader import Reader, until

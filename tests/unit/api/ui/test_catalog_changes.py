@@ -164,7 +164,7 @@ async def test_other_permissions_replace_the_copy(monkeypatch: pytest.MonkeyPatc
 
 
 async def test_a_cursor_that_cannot_be_continued_replaces_the_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyconsul.state.changed_rows.CHANGES_MAX", 5)
+    monkeypatch.setattr("pyconsul.state.changes.changed_rows.CHANGES_MAX", 5)
     reader = Reader(local := MemoryAgent())
     await reader.read()
     register(local, "a")

@@ -12,10 +12,10 @@ from pyconsul.model.acl import Token
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.rpc.wire.grpc_status import ABORTED, UNKNOWN
 from pyconsul.server.tokens import TokenResolver
-from pyconsul.state import feed
 from pyconsul.state.acl import TOKENS
+from pyconsul.state.changes import feed
+from pyconsul.state.changes.topics import ServiceHealth
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
-from pyconsul.state.topics import ServiceHealth
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED, FEED_RESUMED, FEED_SNAPSHOTS, SUBSCRIPTIONS
 from tests.support.feed_subscribers import Agent, FeedServer, set_policy, through_primary
 from tests.unit.api.stream.reader import until

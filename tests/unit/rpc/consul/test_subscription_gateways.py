@@ -9,9 +9,9 @@ import pytest
 from pyconsul.formats import FORMAT_4, FORMAT_5
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.config_entry import TERMINATING, ConfigEntry
-from pyconsul.state import feed
+from pyconsul.state.changes import feed
+from pyconsul.state.changes.topics import ServiceHealth
 from pyconsul.state.fsm.commands import ConfigEntryDelete, ConfigEntrySet, Register
-from pyconsul.state.topics import ServiceHealth
 from pyconsul.telemetry.names import FEED_RESUMED
 from tests.support.feed_subscribers import Agent, FeedServer
 

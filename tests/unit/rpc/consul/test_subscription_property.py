@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from pyconsul.model.catalog import Service
 from pyconsul.model.config_entry import SERVICE_DEFAULTS, TERMINATING, ConfigEntry
-from pyconsul.state import feed
+from pyconsul.state.changes import feed
 from pyconsul.state.fsm.commands import Command, ConfigEntryDelete, ConfigEntrySet
 from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED
 from tests.support.feed_subscribers import Agent

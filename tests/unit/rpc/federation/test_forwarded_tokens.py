@@ -36,7 +36,7 @@ from pyconsul.rpc.wire.shared_bytes import SharedBytes
 from pyconsul.server.tags import ServerInfo
 from pyconsul.server.tokens import forwarded_secret
 from pyconsul.state.acl import TOKENS
-from pyconsul.state.feed import SERVICE
+from pyconsul.state.changes.feed import SERVICE
 from pyconsul.state.fsm.commands import AclDelete, AclSet, Register
 from pyconsul.system.clock import SystemClock, seeded_random
 from pyconsul.system.time_slices import TimeSlices

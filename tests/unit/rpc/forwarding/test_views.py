@@ -14,7 +14,7 @@ from pyconsul.rpc.forwarding import view_messages, views
 from pyconsul.rpc.forwarding.view_queries import ViewQuery
 from pyconsul.rpc.forwarding.view_service import ViewSubscription
 from pyconsul.server.backend import ReadMeta, ReadMode
-from pyconsul.state import feed
+from pyconsul.state.changes import feed
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import META

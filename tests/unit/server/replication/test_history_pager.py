@@ -14,10 +14,10 @@ from pyconsul.errors import DiskFullError
 from pyconsul.formats import FORMAT_3, FORMAT_4
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.history_pager import NOT_REMOVED, PAGES_BATCH, SHARE, HistoryPager
-from pyconsul.state import history
 from pyconsul.state.fsm import commands as c
-from pyconsul.state.history_reader import KeyVersion, NotRetainedError
-from pyconsul.state.history_rows import PAGE
+from pyconsul.state.history import key_history
+from pyconsul.state.history.reader import KeyVersion, NotRetainedError
+from pyconsul.state.history.rows import PAGE
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.memory_files import MemoryFiles
 from tests.unit.server.replication.kit import logged
@@ -76,7 +76,7 @@ class PagedServer(HistoryMachine):
 
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(history, "PAGE_BYTES", 1000)
+    monkeypatch.setattr(key_history, "PAGE_BYTES", 1000)
 
 
 def test_pages_are_on_the_disk_as_long_as_somebody_needs_them() -> None:
@@ -94,7 +94,7 @@ def test_pages_are_on_the_disk_as_long_as_somebody_needs_them() -> None:
 
 
 def test_pages_do_not_gather_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(history, "PAGE_BYTES", 100)
+    monkeypatch.setattr(key_history, "PAGE_BYTES", 100)
     server = PagedServer(MemoryFiles())
     for number in range(2000):
         server.do(c.KVSet(b"a", b"%d" % number), HOUR)
@@ -107,7 +107,7 @@ def test_pages_do_not_gather_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_one_job_at_a_time_writes_a_batch_of_pages_or_a_share_of_a_backlog(
     monkeypatch: pytest.MonkeyPatch, page_bytes: int, writes: int
 ) -> None:
-    monkeypatch.setattr(history, "PAGE_BYTES", page_bytes)
+    monkeypatch.setattr(key_history, "PAGE_BYTES", page_bytes)
     jobs: list[Callable[[], None]] = []
     monkeypatch.setattr(Writer, "run", lambda _, job: jobs.append(job))
     server = PagedServer(MemoryFiles())

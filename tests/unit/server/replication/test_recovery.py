@@ -17,9 +17,9 @@ from pyconsul.raft import messages
 from pyconsul.raft.messages import Configuration, SnapshotMeta
 from pyconsul.server.replication.apply import entry_id
 from pyconsul.server.replication.recovery import TERM_GAP, log_progress, open_storage
+from pyconsul.state.changes.timeline import RECOVERED
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import FormatSet, KVSet
-from pyconsul.state.timeline import RECOVERED
 from pyconsul.storage.files import Guard, replace_file
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.unit.server.replication.kit import LOGGER, SEGMENT_BYTES, Replica, ReplicaSet, address, logged, raising

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pyconsul.model.history import Change
-from pyconsul.state.history_pages import HistorySegment, Page
+from pyconsul.state.history.pages import HistorySegment, Page
 
 COMPARED_MAX = 16
 """Up to this many purges are compared with the summary of a page. With more, it is read."""

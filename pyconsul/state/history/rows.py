@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from pyconsul.model.history import Change, Gap, HistoryRow
-from pyconsul.state.history_pages import HistorySegment
-from pyconsul.state.history_purges import Purges
+from pyconsul.state.history.pages import HistorySegment
+from pyconsul.state.history.purges import Purges
 
 HEAD, PAGE, CLOSED, OPEN, GAP = range(5)
 """Kinds of rows. ``GAP`` is new in format 4."""

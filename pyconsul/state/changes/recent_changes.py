@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.feed import Event, Feed, FeedChange, Topic
+from pyconsul.state.changes.feed import Event, Feed, FeedChange, Topic
 from pyconsul.state.sorted_map import Slice, prefix_end
 
 RECENT_BYTES_MAX = 16 * 1024 * 1024

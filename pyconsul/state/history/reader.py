@@ -1,4 +1,4 @@
-"""Reads a point-in-time view of the key history (history.py). Reads are slow, so run them in a worker thread.
+"""Reads a point-in-time view of the key history (key_history.py). Reads are slow, so run them in a worker thread.
 
 A read holds one page at a time, and only the values that its result has. A change holds the value before it; the value
 after it is the value before the next one.
@@ -21,8 +21,8 @@ from pyconsul.codec.times import format_time
 from pyconsul.errors import ApplyError
 from pyconsul.model.history import DAMAGED, DROPPED, EXCLUDED, Change, Gap
 from pyconsul.model.kv import KVEntry
-from pyconsul.state.history import PACE_MAX
-from pyconsul.state.history_pages import HistorySegment, Unpacked
+from pyconsul.state.history.key_history import PACE_MAX
+from pyconsul.state.history.pages import HistorySegment, Unpacked
 from pyconsul.state.sorted_map import Slice, prefix_end
 from pyconsul.state.store import Store
 

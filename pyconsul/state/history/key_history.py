@@ -14,8 +14,8 @@ import msgspec
 from pyconsul.errors import DiskFullError
 from pyconsul.model.history import DAMAGED, DROPPED, EXCLUDED, FOREVER, Change, Gap, HistoryRow
 from pyconsul.model.kv import KVEntry
-from pyconsul.state import history_rows
-from pyconsul.state.history_pages import (
+from pyconsul.state.history import rows as history_rows
+from pyconsul.state.history.pages import (
     PAGE_BYTES,
     DeletedTree,
     HistorySegment,
@@ -26,8 +26,8 @@ from pyconsul.state.history_pages import (
     heaviest_prefix,
     merged_gap,
 )
-from pyconsul.state.history_purges import Purges
-from pyconsul.state.history_rows import CLOSED, GAP, HEAD, OPEN, PAGE, HistoryView
+from pyconsul.state.history.purges import Purges
+from pyconsul.state.history.rows import CLOSED, GAP, HEAD, OPEN, PAGE, HistoryView
 from pyconsul.state.sorted_map import Slice
 
 QUICK_MS = 60_000

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyconsul.model.catalog import Health
 from pyconsul.model.config_entry import TERMINATING
 from pyconsul.state.catalog import size_of
-from pyconsul.state.feed import CONNECT, SERVICE
+from pyconsul.state.changes.feed import CONNECT, SERVICE
 from pyconsul.state.store import Store
 
 InstanceKey = tuple[str, str]

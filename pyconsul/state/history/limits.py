@@ -9,8 +9,8 @@ from itertools import chain, pairwise, starmap
 from operator import attrgetter
 
 from pyconsul.model.history import DROPPED, Change, Gap
-from pyconsul.state.history import History
-from pyconsul.state.history_pages import HistorySegment, heaviest_prefix, merged_gap
+from pyconsul.state.history.key_history import History
+from pyconsul.state.history.pages import HistorySegment, heaviest_prefix, merged_gap
 
 GAPS_MAX = 64
 """Prefixes whose history begins later than the rest. When there are so many, the two most similar ones are merged."""

@@ -1,0 +1,1 @@
+"""The key history: earlier values of keys. ``key_history`` records them, and ``reader`` reads them."""
