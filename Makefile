@@ -24,7 +24,7 @@ SOAK_SECONDS ?= 600
 soak: sim
 	.venv/bin/python -m tests.fuzz.soak --seconds $(SOAK_SECONDS)
 	python3 dev.py test -m soak
-	NEMESIS_SECONDS=$(SOAK_SECONDS) python3 dev.py test -m slow tests/process/test_nemesis.py
+	NEMESIS_SECONDS=$(SOAK_SECONDS) python3 dev.py test -m slow tests/process/servers/test_nemesis.py
 
 # make mutants MUTANTS="raft --sample 300 --seed 7"
 mutants:

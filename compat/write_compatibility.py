@@ -287,7 +287,7 @@ def _skipped_commands() -> Iterator[tuple[str, int, str]]:
     yield (
         "HTTPS",
         sum(each.setup.startswith("server tls1") for each in recordings),
-        "the certificates of the recorded agents were not kept; `tests/process/test_https.py` covers HTTPS",
+        "the certificates of the recorded agents were not kept; `tests/process/security/test_https.py` covers HTTPS",
     )
     concurrent = sum(
         1

@@ -30,10 +30,10 @@ TESTS = {
     "msgpack": "tests/unit/gossip",
     "msgspec": "tests/unit/model tests/unit/config tests/unit/api/test_handlers.py tests/unit/server/test_old_data.py",
     "pyjwt": "tests/unit/api/test_logins.py",
-    "pyroute2": "tests/unit/docker_network tests/process/test_network_plugin.py",
+    "pyroute2": "tests/unit/docker_network tests/process/docker/test_network_plugin.py",
     "pyyaml": "tests/process/auto_join",
     "sortedcontainers": "tests/unit/state/test_sorted_map.py tests/unit/state/test_kv_model.py",
-    "uvloop": "tests/process/test_https.py",
+    "uvloop": "tests/process/security/test_https.py",
 }
 """What exercises each dependency."""
 

@@ -21,8 +21,8 @@ from tests.support.seeds import DEFAULT_SEED, seed
 __all__ = ["forked_agents"]
 
 ORDER = (
-    "compat/real_consul/test_permissions.py",
-    "tests/process/test_partition.py", "tests/process/test_operator.py", "tests/process/test_nemesis.py",
+    "compat/real_consul/test_permissions.py", "tests/process/servers/test_partition.py",
+    "tests/process/servers/test_operator.py", "tests/process/servers/test_nemesis.py",
     "compat/test_recordings", "compat/docker_cluster_store/", "compat/cli/", "compat/", "tests/process/", "tests/sim/",
     "tests/ui/",
 )  # fmt: skip

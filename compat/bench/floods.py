@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 from compat.bench.results import Results
-from tests.process.floods import FLOODS, SECONDS, costs
+from tests.process.load.floods import FLOODS, SECONDS, costs
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -205,7 +205,9 @@ GRAMMARS: dict[str, Grammar] = {
     ),
     "api.query": Grammar(query.Query.parse, ["a=«%41+=»", f"«№={'a' * 100}&»"], {"a=«%41»%": "invalid"}, encode=_bytes),
     "api.app": Grammar(lambda path: app._clean(app._decoded(path)), ["«/a»«/..»", "«//%2e»"], encode=_bytes),
-    "api.cache.cached": Grammar(cached.parse_cache_control, ["«max-age=1, ,»", "max-age=«9»"], {"max-age=«9»x": "Invalid"}),
+    "api.cache.cached": Grammar(
+        cached.parse_cache_control, ["«max-age=1, ,»", "max-age=«9»"], {"max-age=«9»x": "Invalid"}
+    ),
     "api.ui.headers": Grammar(accepted_codings, ["«№;q=0,»", "br;q=«0»"], encode=_bytes),
     "api.bodies": Grammar(
         _request,

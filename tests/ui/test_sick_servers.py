@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import Cluster, run_command, wait_for
-from tests.process import hanging_disk_agent
+from tests.process.monitoring import hanging_disk_agent
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import look_at
 from tests.ui.site_under_test import BrowserTab

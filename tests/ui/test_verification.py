@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.kit.processes import Cluster, wait_for
-from tests.process import key_dropping_agent
+from tests.process.servers import key_dropping_agent
 from tests.support.browser_settings import DESKTOP
 from tests.ui.accessibility import look_at
 from tests.ui.site_under_test import BrowserTab

@@ -35,6 +35,6 @@ def test_a_row_names_tests_that_are_there(row: list[str]) -> None:
 
 
 def test_every_case_has_a_row() -> None:
-    cases = cases_in((ROOT / "tests" / "process" / "test_expiry.py").read_text())
+    cases = cases_in((ROOT / "tests/process/agents/test_expiry.py").read_text())
     assert cases
     assert cases <= {name for _, name in NAMED.findall(PAGE)}

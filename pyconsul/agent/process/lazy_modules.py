@@ -1,6 +1,6 @@
 """The modules that an agent does not import at its start, but preloads after it (system/lazy_import.py).
 
-``tests/process/test_replaced_files.py`` fails for an import inside a function that these lists do not cover.
+``tests/process/upgrades/test_replaced_files.py`` fails for an import inside a function that these lists do not cover.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``pyconsul ready``. With real agents: tests/process/test_readiness.py."""
+"""``pyconsul ready``. With real agents: tests/process/servers/test_readiness.py."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.processes import HTTP_PORT, Cluster, memory_bytes, wait_for
-from tests.process.floods import BODY_MAX, FLOODS, Flooding, costs, fill, get
+from tests.process.load.floods import BODY_MAX, FLOODS, Flooding, costs, fill, get
 
 SOME = ["small reads", "large values", "JSON of objects", "body that is no text", "query of escapes", "query of names"]
 FLOOD_BYTES = 2_000_000

@@ -33,8 +33,8 @@ from tests.kit.processes import (
     running,
     wait_for,
 )
-from tests.process import monitored_agent
-from tests.process.hanging_disk_agent import HANG
+from tests.process.monitoring import monitored_agent
+from tests.process.monitoring.hanging_disk_agent import HANG
 from tests.support.markers import marked
 from tests.support.paths import ROOT
 from tests.support.prometheus import ask, prometheus

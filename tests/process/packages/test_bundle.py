@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.kit.processes import AddressBlock, AgentProcess, closing_agents, wait_for
-from tests.process import bare_host
-from tests.process.bare_host import BareHost
+from tests.process.packages import bare_host
+from tests.process.packages.bare_host import BareHost
 from tests.support.packages import built
 from tests.support.paths import ROOT
 

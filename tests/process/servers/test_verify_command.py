@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, run_command, wait_for
-from tests.process import key_dropping_agent
+from tests.process.servers import key_dropping_agent
 
 pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 

@@ -1,4 +1,4 @@
-"""The program ``pyconsul`` with a log whose disk misbehaves on demand, for tests/process/test_disk.py.
+"""The program ``pyconsul`` with a log whose disk misbehaves on demand, for tests/process/storage/test_disk.py.
 
 The folder FAULTS of the environment holds the orders; each may come and go while the agent runs:
 

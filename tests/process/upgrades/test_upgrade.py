@@ -14,8 +14,8 @@ import pytest
 
 from pyconsul.formats import FORMAT, format_of
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
-from tests.process.client_programs import Programs
-from tests.process.forwarded_requests import Everything
+from tests.process.upgrades.client_programs import Programs
+from tests.process.upgrades.forwarded_requests import Everything
 from tests.releases.released import Release, each_release
 from tests.support import history
 from tests.support.load import IMMORTAL, last_reads, under_load

@@ -1,4 +1,4 @@
-"""The program ``pyconsul`` with bugs in its state machine, for tests/process/test_wrong_data.py.
+"""The program ``pyconsul`` with bugs in its state machine, for tests/process/servers/test_wrong_data.py.
 
 A write of the key ``poison`` raises an exception, half way. While the file that FORGETFUL of the environment names
 exists, writes of keys and deletions of ACL records have no effect. It runs a release whose folder is in PYTHONPATH.

@@ -11,7 +11,7 @@ import pytest
 import pyconsul
 from pyconsul.formats import FORMAT_3
 from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, acl_flags, create_certificates, sees, wait_for
-from tests.process.forwarded_requests import Everything
+from tests.process.upgrades.forwarded_requests import Everything
 from tests.releases.released import RELEASES, Release, each_release
 from tests.support.rpc_tls import flags_with_certificates_from_servers
 

@@ -6,7 +6,7 @@ import pytest
 
 import pyconsul
 from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, running, wait_for, wait_for_log
-from tests.process.installation import Installation
+from tests.process.upgrades.installation import Installation
 from tests.support import netns
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.process import bare_host
-from tests.process.bare_host import BareHost
+from tests.process.packages import bare_host
+from tests.process.packages.bare_host import BareHost
 from tests.support.packages import PACKAGING
 
 pytestmark = pytest.mark.slow

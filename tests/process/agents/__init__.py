@@ -1,0 +1,1 @@
+"""What a single agent does: its configuration, services, checks, watches and signals."""

@@ -1,0 +1,1 @@
+"""Several datacenters of real agents."""

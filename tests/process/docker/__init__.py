@@ -1,0 +1,1 @@
+"""Docker's cluster store and the network plugin, without real Docker Engines."""

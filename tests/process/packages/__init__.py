@@ -1,0 +1,1 @@
+"""The wheel, the one file, the system packages and the systemd unit."""

@@ -1,0 +1,1 @@
+"""Access control, TLS, gossip encryption and certificates, with real agents."""

@@ -1,0 +1,1 @@
+"""Clusters of servers: membership, operators' actions, partitions and failures."""

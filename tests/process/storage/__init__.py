@@ -1,0 +1,1 @@
+"""The data of real servers: disks, snapshots, backups and migration."""

@@ -1,0 +1,1 @@
+"""This version beside earlier releases, and the replacement of its files while it runs."""
