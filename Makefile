@@ -46,7 +46,7 @@ fleet:
 # As root. make sick-servers SICK="--rows hung-disk paused/leader"
 sick-servers:
 	python3 dev.py ready
-	.venv/bin/python -m compat.sick_servers $(SICK)
+	.venv/bin/python -m compat.bench.sick_servers $(SICK)
 
 clean:
 	rm -rf .venv build dist htmlcov .coverage* *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

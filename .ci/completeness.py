@@ -10,7 +10,7 @@ from collections import Counter
 from pathlib import Path
 
 ALLOWED = Path(__file__).with_name("allowed-skips.toml")
-TUTORIAL = "compat/docker_engine/test_tutorial_with_engines.py"
+TUTORIAL = "compat/platforms/docker_engine/test_tutorial_with_engines.py"
 """The project's purpose: nothing excuses its tests, not even their absence."""
 IN_NO_STAGE = "no stage has run it"
 LINES_MAX = 50

@@ -25,6 +25,8 @@ from compat.real_consul import consul_release
 from tests.support import packages
 
 HERE = Path(__file__).parent
+CLIENTS = HERE / "clients"
+PLATFORMS = HERE / "platforms"
 GO_TESTS = ("test", "-c", "-vet=off")
 KUBERNETES = "1.34.3"
 
@@ -87,12 +89,12 @@ def strict_node() -> Path:
 
 
 def go_resolver() -> Path:
-    return fetching.go_program("go-resolver", HERE / "resolvers", "build", *QUICK_BUILD)
+    return fetching.go_program("go-resolver", CLIENTS / "resolvers", "build", *QUICK_BUILD)
 
 
 def old_go_resolver() -> Path:
     """Built with Go 1.19, which rejects compressed SRV targets."""
-    source = HERE / "resolvers/lookup.go"
+    source = CLIENTS / "resolvers/lookup.go"
 
     def build(folder: Path) -> None:
         root = fetching.debian_packages("bookworm", "true", "golang-1.19-go", "golang-1.19-src") / "usr/lib/go-1.19"
@@ -107,49 +109,49 @@ def envoy() -> Path:
 
 
 def py_consul() -> Path:
-    return fetching.python_packages("py_consul", HERE / "py_consul/requirements.txt")
+    return fetching.python_packages("py_consul", CLIENTS / "py_consul/requirements.txt")
 
 
 def python_consul2() -> Path:
-    return fetching.python_packages("python_consul2", HERE / "python_consul2/requirements.txt")
+    return fetching.python_packages("python_consul2", CLIENTS / "python_consul2/requirements.txt")
 
 
 def python_servers() -> Path:
     """gunicorn, and uvicorn with Starlette."""
-    return fetching.python_packages("python_servers", HERE / "python_servers/requirements.txt")
+    return fetching.python_packages("python_servers", PLATFORMS / "python_servers/requirements.txt")
 
 
 def npm_consul() -> Path:
-    return fetching.npm_packages(HERE / "npm_consul")
+    return fetching.npm_packages(CLIENTS / "npm_consul")
 
 
 def go_client_tests() -> list[Path]:
     """The official client's own tests: a program for each of its packages."""
     return [
         fetching.go_program(
-            f"{Path(name).name}.test", HERE / "go_api", *GO_TESTS, *QUICK_BUILD, f"{consul_release.MODULE}/{name}"
+            f"{Path(name).name}.test", CLIENTS / "go_api", *GO_TESTS, *QUICK_BUILD, f"{consul_release.MODULE}/{name}"
         )
         for name in ("api", "api/watch")
     ]
 
 
 def libkv_tests() -> Path:
-    return fetching.go_program("libkv.test", HERE / "libkv", *GO_TESTS, *QUICK_BUILD)
+    return fetching.go_program("libkv.test", CLIENTS / "libkv", *GO_TESTS, *QUICK_BUILD)
 
 
 def testcontainers_tests() -> Path:
     # Unoptimized code builds faster. The standard library is left as other builds have cached it.
     unoptimized = [f"-gcflags={host}/...=-N -l" for host in ("github.com", "go.opentelemetry.io", "golang.org")]
-    module = HERE / "docker_engine/testcontainers"
+    module = PLATFORMS / "docker_engine/testcontainers"
     return fetching.go_program("testcontainers.test", module, *GO_TESTS, *QUICK_BUILD, *unoptimized)
 
 
 def go_sockaddr() -> Path:
-    return fetching.go_program("go-sockaddr", HERE / "go_sockaddr", "build", *QUICK_BUILD)
+    return fetching.go_program("go-sockaddr", CLIENTS / "go_sockaddr", "build", *QUICK_BUILD)
 
 
 def prometheus_discovery() -> Path:
-    return fetching.go_program("prometheus-discovery", HERE / "programs/prometheus_discovery", "build", *QUICK_BUILD)
+    return fetching.go_program("prometheus-discovery", CLIENTS / "programs/prometheus_discovery", "build", *QUICK_BUILD)
 
 
 def consul_template() -> Path:

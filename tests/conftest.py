@@ -23,8 +23,8 @@ __all__ = ["forked_agents"]
 ORDER = (
     "compat/real_consul/test_permissions.py", "tests/process/servers/test_partition.py",
     "tests/process/servers/test_operator.py", "tests/process/servers/test_nemesis.py",
-    "compat/test_recordings", "compat/docker_cluster_store/", "compat/cli/", "compat/", "tests/process/", "tests/sim/",
-    "tests/ui/",
+    "compat/replay/test_recordings", "compat/replay/docker_cluster_store/", "compat/replay/cli/", "compat/",
+    "tests/process/", "tests/sim/", "tests/ui/",
 )  # fmt: skip
 """Tests that wait for long begin first, and the many short ones fill the end: no worker is left to finish alone."""
 

@@ -11,9 +11,9 @@ import tempfile
 from pathlib import Path
 
 from compat.bench.results import Results, Table
-from compat.docker_engine import package
-from compat.docker_engine.engine import with_cluster_store
-from compat.docker_engine.plugin import CONFIG, PluginHost, plugin_hosts
+from compat.platforms.docker_engine import package
+from compat.platforms.docker_engine.engine import with_cluster_store
+from compat.platforms.docker_engine.plugin import CONFIG, PluginHost, plugin_hosts
 from pyconsul.testing.processes import wait_for
 
 ROUNDS = 20

@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from compat.bench.results import Results, Table
-from compat.real_links.link import real_loopback
+from compat.platforms.real_links.link import real_loopback
 from pyconsul import Server
 from pyconsul.model.acl import Policy, Token
 from pyconsul.state.fsm.commands import AclSet

@@ -16,10 +16,10 @@ from contextlib import closing
 from typing import Any
 from urllib.parse import urlsplit
 
-from compat.conform_match import Mismatch, short
-from compat.conform_run import Response, Run, connection_to
 from compat.real_consul.variations import conversation
-from compat.replaying import remove_services
+from compat.replay.conform_match import Mismatch, short
+from compat.replay.conform_run import Response, Run, connection_to
+from compat.replay.replaying import remove_services
 from tests.kit.processes import MANAGEMENT
 
 REFUSED = (400, 403, 500)

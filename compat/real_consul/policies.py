@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from compat.conform_run import connection_to
+from compat.replay.conform_run import connection_to
 from tests.kit.processes import MANAGEMENT
 
 NAMED = ("agent", "event", "key", "node", "query", "service", "session")

@@ -29,4 +29,4 @@ def test_the_list_of_rpc_methods_matches_consuls_source(consul_source: Path) -> 
     agent = consul_source / "agent"
     files = [file for file in agent.rglob("*.go") if is_of_an_agent(file.relative_to(agent))]
     called = {method for file in files for method in METHOD.findall(file.read_text())}
-    assert sorted(called) == sorted((HERE.parent / "consul_calls/methods.txt").read_text().split())
+    assert sorted(called) == sorted((HERE.parent / "replay/consul_calls/methods.txt").read_text().split())

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from compat.config_entries import chains, proxies
-from compat.config_entries.consul_server import ConfigEntryClient, OtherReasonError
+from compat.replay.config_entries import chains, proxies
+from compat.replay.config_entries.consul_server import ConfigEntryClient, OtherReasonError
 from tests.kit.processes import AgentProcess
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built

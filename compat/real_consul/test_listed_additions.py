@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.write_compatibility import PAGE
+from compat.replay.write_compatibility import PAGE
 from pyconsul.api.routes import ROUTES
 from pyconsul_cli.registry import COMMANDS
 

@@ -15,9 +15,9 @@ from typing import Any
 
 import pytest
 
-from compat.config_entries.consul_server import differences
 from compat.real_consul.conftest import Start
 from compat.real_consul.mesh_changes import DESTINATION, INGRESS_GATEWAYS, SERVICES, TERMINATING_GATEWAYS, mesh_changes
+from compat.replay.config_entries.consul_server import differences
 from tests.kit.processes import HTTP_PORT, AgentProcess, call_api
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from compat.cli.runner import run_line
 from compat.real_consul.conftest import Start
+from compat.replay.cli.runner import run_line
 from tests.kit.processes import MANAGEMENT, AgentProcess, call_api, wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built

@@ -1,6 +1,6 @@
 """Whole agents as in agent_cluster.py, but all servers are slow alike, and no server is sick.
 
-The conditions and the workload are those of compat/sick_servers/all_slow. The checks are in agents/harm.py.
+The conditions and the workload are those of compat/bench/sick_servers/all_slow. The checks are in agents/harm.py.
 
 Run one seed and see its story, with the agents' log:
     python -m tests.sim.slow_cluster SEED [--event EVENT]

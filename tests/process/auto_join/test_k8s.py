@@ -1,4 +1,4 @@
-"""``provider=k8s`` where no real API server is needed; compat/kubernetes has one."""
+"""``provider=k8s`` where no real API server is needed; compat/platforms/kubernetes has one."""
 
 import sys
 

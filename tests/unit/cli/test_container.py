@@ -1,4 +1,4 @@
-"""The decisions of the image's entry point and health check. compat/docker_engine/test_image.py runs them."""
+"""The decisions of the image's entry point and health check. compat/platforms/docker_engine/test_image.py runs them."""
 
 from __future__ import annotations
 

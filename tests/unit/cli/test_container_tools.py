@@ -1,4 +1,7 @@
-"""The image's ``apk``, ``adduser`` and their relatives. compat/docker_engine/test_image.py builds images with them."""
+"""The image's ``apk``, ``adduser`` and their relatives.
+
+compat/platforms/docker_engine/test_image.py builds images with them.
+"""
 
 from __future__ import annotations
 

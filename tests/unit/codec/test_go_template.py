@@ -1,4 +1,4 @@
-"""The subset of Go's templates. compat/go_sockaddr compares it with Go."""
+"""The subset of Go's templates. compat/clients/go_sockaddr compares it with Go."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Command lines for systemd. What it makes of them is in compat/systemd."""
+"""Command lines for systemd. What it makes of them is in compat/platforms/systemd."""
 
 from __future__ import annotations
 

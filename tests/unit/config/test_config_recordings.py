@@ -30,7 +30,7 @@ from pyconsul.version import VERSION
 from pyconsul_cli.certificates import create_ca
 from tests.support.paths import ROOT
 
-RECORDINGS: list[dict[str, Any]] = json.loads((ROOT / "compat" / "cli" / "cli.json").read_text(encoding="utf-8"))
+RECORDINGS: list[dict[str, Any]] = json.loads((ROOT / "compat/replay/cli/cli.json").read_text(encoding="utf-8"))
 AGENT_ERRORS = [case for case in RECORDINGS if case["group"] == "agent" and case["stderr"].strip()]
 BANNERS = [case for case in RECORDINGS if case["group"] == "agent" and case["stdout"].startswith("==> Starting")]
 VALIDATE = [case for case in RECORDINGS if case["group"] == "validate"]

@@ -10,8 +10,8 @@ field, ``having`` by a parameter. If no HTTP endpoint fits a method, declare an 
 
 These tests cover a new method:
 
-- compat/test_consul_calls.py compares replies with Consul's. Add a call to ``STEPS`` in
-  compat/consul_calls/conversation.py, and record it as that module says.
+- compat/replay/test_consul_calls.py compares replies with Consul's. Add a call to ``STEPS`` in
+  compat/replay/consul_calls/conversation.py, and record it as that module says.
 - compat/real_consul/test_argument_fields.py fails for a field of Consul's argument that is neither read nor listed with
   a reason. test_idle.py beside it finds queries that fail to block.
 - tests/unit/rpc/federation/test_forwarded_parameters.py sends each parameter directly and with ``?dc=``. It also fails

@@ -1,0 +1,1 @@
+"""Other people's client libraries and programs, run against pyconsul."""

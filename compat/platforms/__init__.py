@@ -1,0 +1,1 @@
+"""What pyconsul runs on and with: Docker Engines, Kubernetes, systemd, Python's web servers, real links."""

@@ -1,0 +1,103 @@
+"""Networks with a cluster that ``pyconsul secure`` has made: by ``--cluster-store`` and by the plugin."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from compat.platforms.docker_engine import package
+from compat.platforms.docker_engine.engine import Engine, engines_on
+from compat.platforms.docker_engine.plugin import NAME_SERVER, PluginHost, ping_by_name
+from compat.platforms.docker_engine.tutorial_steps import register, send_large_values, share_a_network
+from compat.platforms.real_links.link import RealLinks
+from tests.kit.processes import run_command, wait_for
+from tests.support import tutorial
+from tests.support.tutorial import Host
+
+pytestmark = [pytest.mark.slow, pytest.mark.access_control]
+
+ENGINE_RULES = 'key_prefix "docker/" { policy = "write" } session_prefix "" { policy = "write" }'
+PLUGIN_RULES = """
+key_prefix "docker-network/" { policy = "write" }
+session_prefix "" { policy = "write" }
+agent_prefix "" { policy = "read" }
+"""
+
+
+def configuration(host: Host, folder: Path) -> Path:
+    """The host's copy of what is for /etc/pyconsul.d."""
+    return folder / host.name / "etc/pyconsul.d"
+
+
+def start_secured(hosts: list[Host], folder: Path) -> None:
+    """Their commands use HTTPS and the operator's token."""
+    addresses = [f"-host={host.name}={host.address}" for host in hosts]
+    assert run_command("secure", *addresses, str(folder)).returncode == 0
+    variables = {
+        "CONSUL_HTTP_ADDR": "https://127.0.0.1:8501",
+        "CONSUL_HTTP_TOKEN": (folder / "operator.token").read_text().strip(),
+        "CONSUL_CACERT": "tls/ca.pem",
+    }
+    for host in hosts:
+        own = configuration(host, folder)
+        environment = [f"{name}={value}" for name, value in variables.items()]
+        host.prefix = [*host.prefix, "env", f"--chdir={own}", *environment]
+        host.agent.command = [*host.prefix, *tutorial.console_script(), "agent"]
+        host.agent.arguments = ["-config-dir=.", f"-data-dir={host.agent.data_dir}"]
+        host.agent.start(wait=False)
+    for host in hosts:
+        wait_for(f"{host.name} has a leader", host.leader)
+
+
+def make_token(host: Host, name: str, rules: str) -> str:
+    host.succeed("acl", "policy", "create", f"-name={name}", f"-rules={rules}")
+    return str(json.loads(host.succeed("acl", "token", "create", f"-policy-name={name}", "-format=json"))["SecretID"])
+
+
+@pytest.fixture
+def engines(tmp_path: Path) -> Iterator[list[Engine]]:
+    folder = tmp_path / "secured"
+
+    def config(host: Host) -> dict[str, object]:
+        tls = configuration(host, folder) / "tls"
+        files = {"cacertfile": tls / "ca.pem", "certfile": tls / "agent.pem", "keyfile": tls / "agent.pem"}
+        return {
+            "cluster-store": "consul://127.0.0.1:8501",
+            "cluster-advertise": "ens33:2375",
+            "cluster-store-opts": {f"kv.{name}": str(path) for name, path in files.items()},
+            "dns": [NAME_SERVER],
+        }
+
+    path = package.fetched_engine("old")
+    with tutorial.hosts_in_namespaces(tmp_path) as hosts, engines_on(hosts, tmp_path, path, config) as made:
+        start_secured(hosts, folder)
+        for engine in made:
+            engine.variables["CONSUL_HTTP_TOKEN"] = make_token(engine.host, engine.host.name, ENGINE_RULES)
+        yield made
+
+
+def test_engines_share_networks_over_tls(real_links: RealLinks, engines: list[Engine], tmp_path: Path) -> None:
+    send_large_values(engines, real_links)
+    register(engines[:2], tmp_path / "image.tar")
+    share_a_network(engines[:2])
+
+    token = tmp_path / "docker-network.token"
+    token.write_text(make_token(engines[0].host, "docker-network", PLUGIN_RULES))
+    with contextlib.ExitStack() as stack:
+        hosts = [PluginHost(engine, tmp_path) for engine in engines[:2]]
+        for host in hosts:
+            stack.callback(host.close)
+            authority = configuration(host.host, tmp_path / "secured") / "tls/ca.pem"
+            host.flags = ("-http-addr=https://127.0.0.1:8501", f"-ca-file={authority}", f"-token-file={token}")
+            host.start_helper()
+        hosts[0].create_network("by_plugin")
+        for number, host in enumerate(hosts):
+            host.container = f"secured-{number}"
+            wait_for("the network is there", partial(host.has_network, "by_plugin"))
+            host.run_container("by_plugin")
+        ping_by_name(hosts)

@@ -1,0 +1,13 @@
+"""The page about compatibility says what the replay found."""
+
+from compat.replay.replaying import AGENT, AGENT_FILES, files
+from compat.replay.write_compatibility import NOT_PLAYED, pages
+
+
+def test_the_compatibility_page_and_the_list_of_exceptions_are_current() -> None:
+    for path, text in pages().items():
+        assert path.read_text("utf-8") == text, "run python -m compat.replay.write_compatibility"
+
+
+def test_no_recording_is_left_out_silently() -> None:
+    assert set(files(AGENT)) == {*AGENT_FILES, "agent-cluster", *NOT_PLAYED}

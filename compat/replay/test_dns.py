@@ -1,0 +1,45 @@
+"""Asks agents the DNS questions that were recorded with Consul 1.16.1."""
+
+from __future__ import annotations
+
+import json
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+from compat.replay.dns_player import AGENTS, ENTRIES, Player, outside_server
+from tests.kit.processes import AgentProcess, sees, wait_for, whole_cluster
+
+BETTER = ("reverse: unknown",)
+"""Answers that differ on purpose: docs/compatibility.md."""
+
+
+def play_all(name: str, agent: AgentProcess, server: AgentProcess) -> None:
+    """Fails if any answer differs."""
+    chosen = [entry for entry in ENTRIES if entry.get("agent", "default") == name and entry["name"] not in BETTER]
+    differing = {entry["name"]: why for entry in chosen if (why := Player(entry, agent, server).play())}
+    print(f"{len(chosen) - len(differing)} of {len(chosen)} DNS questions hold")
+    assert not differing, "\n".join(f"{entry}: {why}" for entry, why in differing.items())
+
+
+@pytest.mark.parametrize("name", [pytest.param("acl", marks=pytest.mark.access_control), "options", "recursor"])
+def test_dns_recordings_match_on_specially_configured_servers(name: str, tmp_path: Path) -> None:
+    config = {key: value for key, value in AGENTS[name].items() if key != "node_name"}
+    with outside_server() if name == "recursor" else nullcontext() as recursor:
+        if recursor is not None:
+            config["recursors"] = [recursor]
+        (tmp_path / "dns.json").write_text(json.dumps(config))
+        token = config.get("acl", {}).get("tokens", {}).get("initial_management", "")
+        with whole_cluster(tmp_path, 1, ["-config-file", str(tmp_path / "dns.json")], token) as cluster:
+            play_all(name, cluster.agents[0], cluster.agents[0])
+
+
+def test_dns_recordings_match_on_a_server_and_a_client_agent(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1) as cluster:
+        server = cluster.agents[0]
+        play_all("default", server, server)
+        client = cluster.new_client(2)
+        client.start()
+        wait_for("the client agent knows the server", lambda: sees(client, {server.name}))
+        play_all("default", client, server)
