@@ -1,0 +1,113 @@
+"""The tests of procedures fail if a page has drifted from its test, or does not name an interruption."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.kit.processes import call_api, wait_for, whole_cluster
+from tests.process.procedures.bystander import DNS, LOCK, WRITE, Bystander
+from tests.process.procedures.page import Code, Procedure, code_in, section
+
+PAGE = """# Title
+
+## Greet
+
+1. Run `export
+   WHO=NAME`, and set `a = 1`.
+2. Then:
+
+    ```
+    $ echo $WHO NAMES
+    what it prints
+    ```
+
+    ```hcl
+    b { c = 2 }
+    ```
+
+Meanwhile, [writes](other.md) **fail**.
+
+```sh
+echo one \\
+two
+```
+
+## Other
+
+```
+# echo root
+```
+"""
+
+
+@pytest.fixture
+def page(tmp_path: Path) -> Procedure:
+    (tmp_path / "page.md").write_text(PAGE)
+    return Procedure(tmp_path / "page.md", "Greet", tmp_path, {"NAME": "db1"})
+
+
+def test_commands_and_configuration_are_read_with_their_steps() -> None:
+    assert list(code_in(section(PAGE, "Greet"))) == [
+        Code("command", 1, "export WHO=NAME"),
+        Code("span", 1, "a = 1"),
+        Code("command", 2, "echo $WHO NAMES"),
+        Code("configuration", 2, "b { c = 2 }\n"),
+        Code("command", 0, "echo one  two"),
+    ]
+    assert list(code_in(section(PAGE, "Other"))) == [Code("command", 0, "echo root")]
+
+
+def test_commands_run_in_one_shell_with_placeholders_replaced(page: Procedure) -> None:
+    with page:
+        page.run("export")
+        page.step = 2
+        assert page.run("echo") == "db1 NAMES\n"
+        assert page.configuration() == "b { c = 2 }\n"
+        assert page.run("one") == "one two\n"
+
+
+def test_a_command_that_the_test_has_not_run_fails_the_test(page: Procedure) -> None:
+    with pytest.raises(AssertionError, match=r"has not used.*echo one"), page:
+        page.run("export")
+        page.run("NAMES")
+        page.configuration()
+
+
+@pytest.mark.parametrize("words", ["echo", "pyconsul leave"])
+def test_words_must_match_exactly_one_command(page: Procedure, words: str) -> None:
+    page.step = 1
+    with pytest.raises(AssertionError, match="must match one command"):
+        page.run(words)
+
+
+def test_quoted_words_must_be_in_the_section(page: Procedure) -> None:
+    page.says("Meanwhile, writes fail.")
+    with pytest.raises(AssertionError, match="does not say"):
+        page.says("root")
+
+
+@pytest.mark.slow
+@pytest.mark.explore
+def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(page: Procedure, tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1) as cluster:
+        client = cluster.new_client(2)
+        client.start()
+        cluster.wait_until_whole()
+        with pytest.raises(AssertionError, match="does not name") as failure, Bystander(client, page) as bystander:
+            bystander.step(1)
+            call_api(client, "PUT", "/v1/agent/service/deregister/web")
+            wait_for("the service is missed", lambda: bystander.seen)
+            bystander.register()
+            bystander.wait_until_served()
+            bystander.step(2)
+            [session] = call_api(client, "GET", "/v1/session/list")
+            call_api(client, "PUT", f"/v1/session/destroy/{session['ID']}")
+            bystander.wait_until_served()
+            bystander.step(3)
+            bystander.allow([DNS, WRITE, LOCK], "writes fail")
+            client.restart()
+    assert bystander.seen.keys() == {(DNS, 1), (LOCK, 2), (DNS, 3), (WRITE, 3), (LOCK, 3)}
+    assert "('DNS', 1)" in str(failure.value) and "('lock', 2)" in str(failure.value)
+    assert "('write', 3)" not in str(failure.value)
