@@ -45,7 +45,8 @@ COMMANDS = {
         flags=(FORMAT_FLAG,),
         about="Creates the cluster's initial management token, which has all permissions, and prints it. This works "
         "only once. The token's secret ID is random, unless FILE (- for stdin) supplies one. If the token is lost, "
-        "see docs/reference/access-control.md.",
+        "run the command again: it fails with a reset index. Write that number into the file acl-bootstrap-reset in "
+        "the leader's data directory, and the command works once more.",
         examples=("acl bootstrap",),
     ),
     "acl set-agent-token": CliCommand(

@@ -119,13 +119,17 @@ def list_all(context: Context) -> int:
 
 
 def _accessor(context: Context, client: Client, use_accessor: str, missing: str) -> str:
-    """The accessor ID from -accessor-id or the deprecated -id; a prefix is expanded."""
+    """The accessor ID from -accessor-id or the deprecated -id; a prefix, or ``anonymous``, is expanded."""
     given = context.flags.string("accessor-id")
     if not given and context.flags.string("id"):
         context.err(use_accessor)
         given = context.flags.string("id")
     if not given:
         raise CommandError(missing)
+    if given == "anonymous":
+        from pyconsul.acl.resolver import ANONYMOUS_ID
+
+        return ANONYMOUS_ID
     return full_id(client, given, LIST, "token", "AccessorID")
 
 
@@ -194,7 +198,12 @@ def _appending(flags: tuple[Flag, ...]) -> tuple[Flag, ...]:
 
 
 _ACCESSOR = (
-    Flag("accessor-id", STRING, "Accessor ID of the token, or a unique prefix of it.", value_name="id"),
+    Flag(
+        "accessor-id",
+        STRING,
+        "Accessor ID of the token, a unique prefix of it, or anonymous for the token of requests that carry none.",
+        value_name="id",
+    ),
     Flag("id", STRING, "Deprecated name of -accessor-id."),
 )
 _GRANTS = (*POLICY_FLAGS, *ROLE_FLAGS, *IDENTITY_FLAGS)
@@ -268,7 +277,7 @@ COMMANDS = {
         sets="CSN",
         flags=_ACCESSOR,
         about="Deletes an ACL token. The servers refuse it at once, but client agents and other datacenters that have "
-        "cached it may accept it until their cache expires. See docs/reference/access-control.md.",
+        "cached it may accept it until their cache expires, after acl.token_ttl (30 s by default).",
         examples=("acl token delete -accessor-id 6a1253d2",),
     ),
     "acl token list": CliCommand(

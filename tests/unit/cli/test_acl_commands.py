@@ -76,3 +76,14 @@ def test_rules_in_latin_1_are_refused_with_their_place(acl: Run, tmp_path: Path)
     file.write_bytes('# alle\nkey "é" { policy = "read" }\n'.encode("latin-1"))
     code, _, told = acl("policy", "create", "-name=p", f"-rules=@{file}")
     assert code == 1 and "At 2:6: illegal UTF-8 encoding (byte 0xe9)" in told
+
+
+def test_the_anonymous_token_is_found_by_its_name(acl: Run) -> None:
+    acl("policy", "create", "-name=dns", '-rules=node_prefix "" { policy = "read" }')
+    code, shown, _ = acl("token", "update", "-accessor-id=anonymous", "-append-policy-name=dns")
+    assert (code, id_in(shown)) == (0, "00000000-0000-0000-0000-000000000002")
+    assert acl("token", "read", "-accessor-id=anonymous")[1] == acl("token", "read", "-id=anonymous")[1] == shown
+    code, shown, _ = acl("token", "clone", "-accessor-id=anonymous")
+    assert code == 0 and "- dns\n" in shown
+    code, _, told = acl("token", "delete", "-accessor-id=anonymous")
+    assert code == 1 and "anonymous token" in told
