@@ -1,7 +1,7 @@
 """The output folder of ``pyconsul secure``: a cluster's secrets, and the files for each host.
 
 ``cluster.json`` lists the hosts. Only missing files are generated, so the next run completes an interrupted one.
-Existing files stay, except for what ``renew`` and ``set_gossip_key`` replace.
+Existing files stay, except for what ``renew`` and ``set_gossip_key`` replace, and those of removed hosts.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ _USE = """\
 
 
 class SecuredDatacenter(msgspec.Struct):
-    """``founders``: its ``bootstrap_expect``; later hosts join the cluster.
+    """``founders``: its ``bootstrap_expect``; later hosts join the cluster. 0 once a server was removed.
 
     ``hosts`` (servers) and ``clients`` (client agents): addresses by name.
     """
@@ -87,6 +87,7 @@ class SecuredFolder:
     def __init__(self, path: Path, cluster: ClusterFile) -> None:
         self.path = path
         self.cluster = cluster
+        self._removed: list[str] = []
 
     @classmethod
     def open(cls, path: Path) -> SecuredFolder | None:
@@ -127,7 +128,22 @@ class SecuredFolder:
 
     def missing(self) -> list[str]:
         """Names of the hosts whose folders are missing or incomplete."""
-        return [name for name in self.cluster.all if not (self.path / name / SETTINGS).exists()]
+        return [
+            name for name in self.cluster.all if name in self._removed or not (self.path / name / SETTINGS).exists()
+        ]
+
+    def remove(self, name: str) -> None:
+        """Takes a host out of the cluster; ``write`` deletes its files. Raises CommandError."""
+        cluster = self.cluster
+        if name not in cluster.all:
+            raise CommandError(f"-remove {name}: there is no such host. {self.path} has {', '.join(cluster.all)}")
+        part = cluster.datacenter_of(name)
+        if list(part.hosts) == [name]:
+            raise CommandError(f"-remove {name}: it is the only server of {part.datacenter}. Add another one first")
+        if name in part.hosts:  # its successor must not count as a founder, which could bootstrap a second cluster
+            (cluster if name in cluster.hosts else part).founders = 0
+        del (part.hosts if name in part.hosts else part.clients)[name]
+        self._removed.append(name)
 
     def without_require_write(self) -> list[str]:
         """The servers whose files do not mention ``require_write``, as those of older versions. Raises CommandError."""
@@ -157,6 +173,8 @@ class SecuredFolder:
         with writing(self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.path.chmod(0o700)
+            for name in self._removed:
+                self._delete_host(name)
             self._save()
             if is_new:
                 self._make_secrets()
@@ -225,6 +243,15 @@ class SecuredFolder:
             replace_file(self.path / name / path, data, 0o644 if path in PUBLIC else 0o600)
         for folder, _, _ in os.walk(self.path / name):
             Path(folder).chmod(0o755)  # the mode of the host's folders that they are copied onto
+
+    def _delete_host(self, name: str) -> None:
+        """Deletes the generated files, but not the user's own. ``use.sh`` may have had the host's address."""
+        for path in (SETTINGS, CERTIFICATE, GOSSIP_KEY, *PUBLIC):
+            (self.path / name / path).unlink(missing_ok=True)
+        for folder, _, _ in os.walk(self.path / name, topdown=False):
+            if not any(Path(folder).iterdir()):
+                Path(folder).rmdir()
+        replace_file(self.path / USE, self._use().encode())
 
     def _certificate(self, name: str) -> bytes:
         """The certificate with its key, in one file, so that they change atomically. Raises CommandError."""

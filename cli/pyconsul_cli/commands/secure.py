@@ -36,6 +36,10 @@ def run(context: Context) -> int:
     flags = context.flags
     hosts, clients = _hosts(flags, "host"), _hosts(flags, "client")
     folder = SecuredFolder.open(path)
+    for name in flags.strings("remove"):
+        if flags.boolean("renew") or flags.boolean("rotate"):
+            raise CommandError("-remove cannot be combined with -renew or -rotate. Run it first, by itself")
+        _existing(folder, path).remove(name)
     if flags.boolean("renew"):
         return _renew(context, _existing(folder, path))
     if flags.boolean("rotate"):
@@ -57,19 +61,25 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
     part = _datacenter(context, cluster, hosts)
     for flag, group, new in (("host", part.hosts, hosts), ("client", part.clients, clients)):
         for name, address in new.items():
-            _check_free(flag, name, address, cluster.all)
+            _check_free(flag, name, address, cluster.all, ". To replace that host, add -remove {}")
             if name in cluster.all and name not in group:
                 place = "as another kind of agent" if name in part.all else "in another datacenter"
                 raise CommandError(f"-{flag} {name}={address}: {name} is there already, {place}")
             group[name] = address
-    missing = folder.missing()
-    if not missing:
+    missing, removed = folder.missing(), context.flags.strings("remove")
+    if not missing and not removed:
         context.out(f"{folder.path} has all of {', '.join(cluster.all)} already. Nothing was changed.")
         _print_history(context, folder, ())
         return 0
     folder.write(_tokens(context, folder, missing))
-    context.out(f"Made in {folder.path}: {', '.join(missing)}. What was there is as it was.\n")
-    _print_copy_steps(context, folder, missing)
+    for name in removed:
+        context.out(
+            f"Removed {name} from {folder.path}. Its certificate and tokens stay valid, and the files of other hosts "
+            f"may name it in retry_join.\nStop its old agent for good, and run: pyconsul force-leave -prune {name}\n"
+        )
+    if missing:
+        context.out(f"Made in {folder.path}: {', '.join(missing)}. What was there is as it was.\n")
+        _print_copy_steps(context, folder, missing)
     _print_history(context, folder, missing)
     return 0
 
@@ -141,13 +151,13 @@ def _hosts(flags: ParsedFlags, flag: str) -> dict[str, str]:
     return hosts
 
 
-def _check_free(flag: str, name: str, address: str, hosts: Mapping[str, str]) -> None:
-    """Raises CommandError if the name or the address is another host's."""
+def _check_free(flag: str, name: str, address: str, hosts: Mapping[str, str], remedy: str = "") -> None:
+    """Raises CommandError if the name or the address is another host's, whose name is put into ``remedy``."""
     other = next((other for other, its in hosts.items() if its == address and other != name), "")
     if other:
-        raise CommandError(f"-{flag} {name}={address}: {other} has this address")
+        raise CommandError(f"-{flag} {name}={address}: {other} has this address{remedy.format(other)}")
     if hosts.get(name, address) != address:
-        raise CommandError(f"-{flag} {name}={address}: {name} has the address {hosts[name]}")
+        raise CommandError(f"-{flag} {name}={address}: {name} has the address {hosts[name]}{remedy.format(name)}")
 
 
 def _existing(folder: SecuredFolder | None, path: object) -> SecuredFolder:
@@ -184,7 +194,8 @@ def _rotate(context: Context, folder: SecuredFolder) -> int:
                 if lost := lost_hosts(members, part.all):
                     raise CommandError(
                         f"{', '.join(lost)} does not run, and would be locked out by a new key. Nothing was changed.\n"
-                        f"Start its agent first. If it is gone for good, take it out of {folder.path}/cluster.json\n"
+                        f"Start its agent first. If it is gone for good, run pyconsul secure {folder.path} -remove "
+                        f"{lost[0]}\n"
                         f"and, if pyconsul members still lists it, run: pyconsul force-leave {lost[0]}"
                     )
             replace_keys(clients, key, lambda: folder.set_gossip_key(key))
@@ -303,6 +314,13 @@ COMMANDS = {
                 "dc1",
                 value_name="dc",
             ),
+            Flag(
+                "remove",
+                STRINGS,
+                "Node name of a host to take out of DIR, with its generated files; may be repeated. -host or -client "
+                "can reuse its name or address. Its agent is not stopped, and its certificate stays valid.",
+                value_name="name",
+            ),
             Flag("renew", BOOL, "Issue new TLS certificates for all hosts in DIR."),
             Flag(
                 "rotate",
@@ -324,6 +342,7 @@ COMMANDS = {
             "secure secured -host docker1=10.0.0.1 -host docker2=10.0.0.2 -host docker3=10.0.0.3",
             "secure secured -client docker4=10.0.0.4",
             "secure secured -datacenter dc2 -host rome1=10.1.0.1 -host rome2=10.1.0.2 -host rome3=10.1.0.3",
+            "secure secured -remove docker3 -host docker3=10.0.0.5",
             "secure secured -renew",
             "secure secured -rotate",
         ),

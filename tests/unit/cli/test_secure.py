@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import ssl
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from pyconsul.config.build import load
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
@@ -194,3 +196,58 @@ def test_another_datacenter_follows_the_first(run: Run, tmp_path: Path) -> None:
     code, _, stderr = run("secure", str(folder), "-datacenter=dc3", "-client=new=192.0.2.20")
     assert code == 1 and "Name the hosts of the datacenter dc3" in stderr
     assert "paris1" in secured(run, folder, "-renew")
+
+
+@pytest.mark.parametrize(
+    ("name", "address", "in_the_way"),
+    [
+        ("docker1", "192.0.2.4", "docker1 has the address 192.0.2.1"),
+        ("docker4", "192.0.2.1", "docker1 has this address"),
+    ],
+)
+def test_a_host_is_replaced_only_with_remove(
+    run: Run, tmp_path: Path, name: str, address: str, in_the_way: str
+) -> None:
+    folder, new = tmp_path / "secured", f"-host={name}={address}"
+    secured(run, folder, *THREE)
+    before = contents(folder)
+    code, _, stderr = run("secure", str(folder), new)
+    assert (code, stderr) == (1, f"-host {name}={address}: {in_the_way}. To replace that host, add -remove docker1\n")
+    assert contents(folder) == before
+    assert f"scp -r {folder}/{name}/etc root@{address}:/\n" in secured(run, folder, "-remove=docker1", new)
+    config = load([f"-config-dir={folder}/{name}/etc/pyconsul.d"])
+    assert (config.node_name, config.join.retry) == (name, ("192.0.2.2", "192.0.2.3"))
+    assert (config.bootstrap_expect, config.acl.tokens.initial_management) == (0, ""), "it must only join"
+    certificate = x509.load_pem_x509_certificate(Path(config.tls.https.cert_file).read_bytes())
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert ip_address(address) in names.get_values_for_type(x509.IPAddress)
+    assert {path.name for path in folder.glob("docker*")} == {name, "docker2", "docker3"}
+    assert "https://192.0.2.2:8501" in (folder / "use.sh").read_text()
+    assert all(contents(folder)[path] == data for path, data in before.items() if path.startswith("docker2/"))
+
+
+def test_a_removed_host_gets_no_certificates_and_keeps_only_the_files_of_the_user(run: Run, tmp_path: Path) -> None:
+    folder = tmp_path / "secured"
+    secured(run, folder, *THREE)
+    (folder / "docker3/etc/pyconsul.d/own.hcl").write_text("# mine\n")
+    assert "pyconsul force-leave -prune docker3" in secured(run, folder, "-remove=docker3")
+    assert "docker3" not in secured(run, folder, "-renew")
+    assert contents(folder / "docker3") == {"etc/pyconsul.d/own.hcl": b"# mine\n"}
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["-remove=docker1", "-remove=dokcer2"], "-remove dokcer2: there is no such host"),
+        (["-remove=docker1", "-host=docker1=192.0.2.2"], "-host docker1=192.0.2.2: docker2 has this address"),
+        (["-remove=docker1", "-remove=docker2", "-remove=docker3"], "-remove docker3: it is the only server of dc1"),
+        (["-remove=docker1", "-renew"], "-remove cannot be combined with -renew or -rotate"),
+    ],
+)
+def test_a_refused_removal_changes_nothing(run: Run, tmp_path: Path, words: list[str], error: str) -> None:
+    folder = tmp_path / "secured"
+    secured(run, folder, *THREE)
+    before = contents(folder)
+    code, _, stderr = run("secure", str(folder), *words)
+    assert code == 1 and stderr.startswith(error)
+    assert contents(folder) == before
