@@ -14,8 +14,9 @@ import http.client
 import json
 import ssl
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -60,6 +61,8 @@ class Bystander:
         self.seen: dict[tuple[str, int], str] = {}
         """The first interruption of each kind in each step."""
         self._allowed: set[tuple[str, int]] = set()
+        self._allowed_now: set[str] = set()
+        self._unnamed: dict[tuple[str, int], str] = {}
         self._tls: ssl.SSLContext | None = None
         self._session = ""
         self._is_watching = False
@@ -88,7 +91,7 @@ class Bystander:
                 self.wait_until_served()
         finally:
             self._stop()
-        unnamed = {key: error for key, error in self.seen.items() if key not in self._allowed}
+        unnamed = {key: error for key, error in self._unnamed.items() if key not in self._allowed}
         assert kind or not unnamed, f"{self.page.name} does not name these interruptions (kind, step): {unnamed}"
 
     def step(self, number: int) -> None:
@@ -101,6 +104,15 @@ class Bystander:
         self.page.says(words)
         during = list(steps) or [self.page.step]
         self._allowed |= {(kind, step) for kind in ([kinds] if isinstance(kinds, str) else kinds) for step in during}
+
+    @contextmanager
+    def allowing(self, kinds: Iterable[str], words: str) -> Iterator[None]:
+        """Like ``allow``, but only during the block, and until the bystander is served again."""
+        self.page.says(words)
+        self._allowed_now = set(kinds)
+        yield
+        self.wait_until_served()
+        self._allowed_now = set()
 
     def wait_until_served(self, *kinds: str) -> None:
         """Until a new attempt of each kind, by default of all, has succeeded. Ends a step that had interruptions."""
@@ -143,6 +155,8 @@ class Bystander:
                 self._last_error[kind] = repr(error)
                 if self._is_watching:
                     self.seen.setdefault((kind, self.page.step), repr(error))
+                    if kind not in self._allowed_now:
+                        self._unnamed.setdefault((kind, self.page.step), repr(error))
             self._attempts[kind] += 1
 
     def _resolve(self) -> None:

@@ -24,7 +24,7 @@ from tests.support.paths import ROOT
 COMMAND = re.compile(r"(pyconsul|consul|curl|dig|echo|export|scp|ssh|systemctl|mkdir|cp|mv|rm|chown|\.)\s+\S")
 """A code span that begins like this is a command."""
 SHELL_LANGUAGES = ("", "sh", "console")
-CODE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$|`([^`]+)`|^(\d+)\. |\n\n(?=[^\s\d])", re.MULTILINE | re.DOTALL)
+CODE = re.compile(r"^ *```(\w*)[^\n]*\n(.*?)^ *```$|`([^`]+)`|^(\d+)\. |\n\n(?=[^\s\d])", re.MULTILINE | re.DOTALL)
 """A fenced block, a code span, the number of a step, or a paragraph that ends the list of steps."""
 COMMAND_SECONDS_MAX = 180
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
 from tests.kit.processes import call_api, wait_for, whole_cluster
-from tests.process.procedures.bystander import DNS, LOCK, WRITE, Bystander
+from tests.process.procedures.bystander import DNS, KINDS, LOCK, WRITE, Bystander
 from tests.process.procedures.page import Code, Procedure, code_in, section
 
 PAGE = """# Title
@@ -106,8 +107,15 @@ def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(p
             call_api(client, "PUT", f"/v1/session/destroy/{session['ID']}")
             bystander.wait_until_served()
             bystander.step(3)
-            bystander.allow([DNS, WRITE, LOCK], "writes fail")
+            bystander.allow(KINDS, "writes fail")
             client.restart()
-    assert bystander.seen.keys() == {(DNS, 1), (LOCK, 2), (DNS, 3), (WRITE, 3), (LOCK, 3)}
-    assert "('DNS', 1)" in str(failure.value) and "('lock', 2)" in str(failure.value)
-    assert "('write', 3)" not in str(failure.value)
+            bystander.wait_until_served()
+            bystander.step(4)
+            with bystander.allowing(KINDS, "writes fail"):
+                client.restart()
+    assert bystander.seen.keys() == {
+        (DNS, 1),
+        (LOCK, 2),
+        *((kind, step) for kind in (DNS, WRITE, LOCK) for step in (3, 4)),
+    }
+    assert set(re.findall(r"\('(\w+)', (\d)\)", str(failure.value))) == {(DNS, "1"), (LOCK, "2")}
