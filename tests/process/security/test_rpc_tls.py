@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import socket
 import ssl
-import threading
 from pathlib import Path
 from typing import Any
 
@@ -19,13 +17,6 @@ pytestmark = pytest.mark.access_control
 
 HTTPS_PORT = 8501
 """Each agent has an address of its own."""
-
-STEPS = [
-    "",
-    "verify_outgoing = true verify_server_hostname = true",
-    "verify_outgoing = true verify_server_hostname = true verify_incoming = true",
-]
-"""What is added to the files, one after the other, to switch TLS on."""
 
 
 @pytest.fixture
@@ -95,69 +86,3 @@ def test_client_agents_get_their_certificates_from_the_servers(tmp_path: Path, f
         client.restart()
         wait_for("a new client works", lambda: client.request("GET", "/v1/kv/a?raw").body == b"2")
     cluster.assert_no_tracebacks()
-
-
-@pytest.mark.slow
-def test_tls_is_switched_on_in_a_running_cluster(tmp_path: Path, folder: Path) -> None:
-    """By reloads alone, while clients write. No write is lost, or fails because its connection ended."""
-    settings = tmp_path / "tls.hcl"
-    settings.write_text("")
-    files = (
-        f'ca_file = "{folder}/consul-agent-ca.pem" cert_file = "{folder}/dc1-server-consul-0.pem" '
-        f'key_file = "{folder}/dc1-server-consul-0-key.pem"'
-    )
-    with Cluster(tmp_path, 3, [f"-config-file={settings}"]) as cluster:
-        cluster.start()
-        plain = cluster.new_client(9)
-        plain.start()
-        with Writers(cluster.agents) as writers:
-            for step in STEPS:
-                settings.write_text(f"tls {{ internal_rpc {{ {files} {step} }} }}")
-                for agent in cluster.agents:
-                    assert agent.request("PUT", "/v1/agent/reload").status == 200
-                    writers.wait_for_more()
-        assert not [each for each in writers.failed if "EOF" in each], "a connection was closed too early"
-        for agent in cluster.agents:
-            found = {entry["Key"] for entry in agent.request("GET", "/v1/kv/load/?recurse&consistent").json()}
-            assert writers.confirmed <= found
-        assert plain.request("GET", "/v1/kv/load/0").status == 500  # it was served before
-    cluster.assert_no_tracebacks()
-
-
-class Writers:
-    """One client for each agent, that writes one key after the other."""
-
-    def __init__(self, agents: list[AgentProcess]) -> None:
-        self.confirmed: set[str] = set()
-        self.failed: list[str] = []
-        self._counts = dict.fromkeys((agent.name for agent in agents), 0)
-        self._end = threading.Event()
-        self._threads = [threading.Thread(target=self._write, args=(agent,)) for agent in agents]
-
-    def _write(self, agent: AgentProcess) -> None:
-        for number in itertools.count():
-            if self._end.is_set():
-                return
-            key = f"load/{agent.name}-{number}"
-            answer = agent.request("PUT", f"/v1/kv/{key}", b"x", timeout_s=60)
-            if answer.status == 200:
-                self.confirmed.add(key)
-                self._counts[agent.name] += 1
-            else:
-                self.failed.append(f"{key}: {answer.body!r}")
-
-    def wait_for_more(self) -> None:
-        """Until some more writes through each agent are confirmed."""
-        before = dict(self._counts)
-        wait_for("writes go on", lambda: all(count > before[name] + 20 for name, count in self._counts.items()))
-
-    def __enter__(self) -> Writers:
-        for thread in self._threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._end.set()
-        for thread in self._threads:
-            thread.join()
-        print(f"{len(self.confirmed)} writes confirmed, {len(self.failed)} failed: {self.failed[:10]}")

@@ -1,0 +1,55 @@
+"""Three servers and a client agent whose configuration files a test edits, as an operator does."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for
+from tests.process.procedures.bystander import KINDS, WRITE, Bystander
+
+SERVER_RESTART = "When a server stops, writes in flight may fail"
+CLIENT_RESTART = (
+    "While a client agent restarts, it answers no requests, its services are missing from DNS, and its sessions lose "
+    "their locks"
+)
+
+
+class ConfiguredCluster(Cluster):
+    def __init__(self, folder: Path, extra: Sequence[str], token: str) -> None:
+        super().__init__(folder, 3, extra, token=token)
+        self.client = self.new_client(9)
+        self.everyone = [*self.agents, self.client]
+        for agent in self.everyone:
+            (folder / agent.name).mkdir()
+            agent.arguments += [f"-config-dir={folder / agent.name}", "-retry-interval=1s"]
+            agent.arguments += [f"-retry-join={server.address}" for server in self.agents if server is not agent]
+
+    def configure(self, agent: AgentProcess, text: str, file: str = "agent.hcl") -> None:
+        (self.folder / agent.name / file).write_text(text)
+
+    def rolling_restart(self, bystander: Bystander) -> None:
+        """As docs/reference/operator.md describes it. The bystander's page must name what each restart interrupts."""
+        for server in [*self.followers(), self.leader()]:
+            with bystander.allowing([WRITE], SERVER_RESTART):
+                if server is self.leader():
+                    call_api(server, "POST", "/v1/operator/raft/transfer-leader")
+                    wait_for("another server leads", lambda: self.leader() is not server)  # noqa: B023
+                server.restart()
+                self.wait_until_whole()
+        with bystander.allowing(KINDS, CLIENT_RESTART):
+            self.client.terminate()
+            wait_for("the client agent has left the catalog", lambda: self.client.name not in self.agents[0].catalog())
+            self.client.start()
+            self.wait_until_whole()
+
+
+@contextmanager
+def configured_cluster(folder: Path, extra: Sequence[str] = (), token: str = "") -> Iterator[ConfiguredCluster]:
+    with ConfiguredCluster(folder, extra, token) as cluster:
+        cluster.start()
+        cluster.client.start()
+        cluster.wait_until_whole()
+        yield cluster
+    cluster.assert_no_tracebacks()

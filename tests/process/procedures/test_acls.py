@@ -1,0 +1,138 @@
+"""The procedures of docs/reference/access-control.md."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+import pyconsul
+from tests.kit.processes import MANAGEMENT, acl_flags, call_api, new_token, wait_for, whole_cluster
+from tests.process.procedures.bystander import RULES, Bystander
+from tests.process.procedures.configured_cluster import ConfiguredCluster, configured_cluster
+from tests.process.procedures.page import Procedure
+
+pytestmark = pytest.mark.access_control
+
+PAGE = "reference/access-control.md"
+
+
+def secret_in(output: str) -> str:
+    [secret] = re.findall(r"(?m)^SecretID: +(\S+)$", output)
+    return secret
+
+
+@pytest.mark.slow
+@pytest.mark.explore
+@pytest.mark.timeout(900)
+def test_acls_are_enabled_and_tokens_replaced_with_only_the_named_interruptions(tmp_path: Path) -> None:
+    with configured_cluster(tmp_path) as cluster:
+        with Procedure(PAGE, "Enabling ACLs", tmp_path) as page, Bystander(cluster.client, page) as bystander:
+            agent_token = enable_acls(cluster, page, bystander)
+        token = bystander.token
+        with Procedure(PAGE, "Replacing an agent's token", tmp_path) as page, Bystander(cluster.client, page, token):
+            replace_agent_token(cluster, page, agent_token)
+        heading = "Recovering from a lost management token"
+        with Procedure(PAGE, heading, tmp_path) as page, Bystander(cluster.client, page, token):
+            recover_management_token(cluster, page)
+
+
+def enable_acls(cluster: ConfiguredCluster, page: Procedure, bystander: Bystander) -> str:
+    """Returns the agents' token."""
+    client = cluster.client
+    page.leave_out("pyconsul secure", because="it is for new clusters")
+    bystander.step(1)
+    allowing = page.configuration()
+    for agent in cluster.everyone:
+        cluster.configure(agent, allowing)
+    bystander.step(2)
+    page.says("rolling restart, servers first")
+    cluster.rolling_restart(bystander)
+    bystander.step(3)
+    management = page.placeholders["1c4d5bd7-…"] = secret_in(page.run("acl bootstrap", client))
+    page.run("export")
+    for agent in cluster.everyone:
+        agent.token = management
+    bystander.step(4)
+    page.run("policy create", client)
+    agent_token = page.placeholders["7f3c1c52-…"] = secret_in(page.run("token create", client))
+    for agent in cluster.everyone:
+        cluster.configure(agent, page.span("tokens { agent"), "token.hcl")
+        page.run("reload", agent)
+    bystander.step(5)
+    page.run("policy create", client)
+    page.run("token update", client)
+    bystander.step(6)
+    page.says("Register each service again with a token")
+    bystander.token = new_token(client, "web", RULES)
+    bystander.register()
+    bystander.step(7)
+    for agent in cluster.everyone:
+        cluster.configure(agent, allowing.replace('default_policy = "allow"', page.span("default_policy")))
+    cluster.rolling_restart(bystander)
+    assert [agent.request("PUT", "/v1/kv/a", token="").status for agent in cluster.everyone] == [403] * 4
+    return agent_token
+
+
+def replace_agent_token(cluster: ConfiguredCluster, page: Procedure, old: str) -> None:
+    client = cluster.client
+    new = call_api(client, "PUT", "/v1/acl/token", {"Policies": [{"Name": "agents"}]})["SecretID"]
+    page.placeholders["SECRET"] = new
+    for agent in cluster.everyone:
+        page.run("set-agent-token", agent)
+        cluster.configure(agent, f'acl {{ tokens {{ agent = "{new}" }} }}', "token.hcl")
+        page.run("reload", agent)
+    page.says("Delete the old token last")
+    delete_token(cluster, old)
+    cluster.configure(client, 'node_meta { rack = "7" }', "meta.hcl")
+    page.run("reload", client)
+    wait_for("the agent updates its node", lambda: call_api(client, "GET", "/v1/catalog/nodes?node-meta=rack:7"))
+
+
+def delete_token(cluster: ConfiguredCluster, secret: str) -> None:
+    accessor = call_api(cluster.client, "GET", "/v1/acl/token/self", token=secret)["AccessorID"]
+    call_api(cluster.client, "DELETE", f"/v1/acl/token/{accessor}")
+
+
+def recover_management_token(cluster: ConfiguredCluster, page: Procedure) -> None:
+    client = cluster.client
+    for agent in cluster.everyone:
+        agent.token = ""
+    page.step = 1
+    refused = page.attempt("acl bootstrap", client)
+    [page.placeholders["13"]] = re.findall(r"reset index: (\d+)", refused.stderr)
+    assert refused.returncode == 1 and page.span("no longer allowed") in refused.stderr
+    page.step = 2
+    page.placeholders["127.0.0.1"] = client.address
+    address = page.run("curl")
+    [leader] = [server for server in cluster.agents if f'"{server.address}:' in address]
+    page.step = 3
+    page.placeholders["/var/lib/pyconsul"] = leader.data_dir
+    page.run("echo")
+    page.step = 4
+    secret = secret_in(page.run("acl bootstrap", client))
+    assert call_api(client, "PUT", "/v1/acl/policy", {"Name": "new"}, secret)
+    assert not (leader.data_dir / "acl-bootstrap-reset").exists()
+    assert page.attempt("acl bootstrap", client).returncode == 1
+
+
+def test_the_policy_for_a_python_service_lets_it_register_and_lead(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
+        agent = cluster.new_client(2)
+        agent.start()
+        cluster.wait_until_whole()
+        with Procedure(PAGE, "A Python service", tmp_path) as page:
+            token = new_token(agent, "shop", page.configuration())
+        with pyconsul.Client(agent.http_url, token=token) as client, client.services.registered("shop", port=8080):
+            wait_for("the service is healthy", lambda: call_api(agent, "GET", "/v1/health/service/shop?passing"))
+            election, values = client.election("shop/leader", "host-1"), []
+
+            def lead(_: pyconsul.Leadership) -> None:
+                values.append(agent.kv_get("shop/leader"))
+                election.cancel()
+
+            election.campaign(lead)
+        assert values == [b"host-1"]
+        assert call_api(agent, "GET", "/v1/agent/services") == {}
+        assert call_api(agent, "GET", "/v1/session/list") == []
