@@ -201,7 +201,7 @@ _ACCESSOR = (
     Flag(
         "accessor-id",
         STRING,
-        "Accessor ID of the token, a unique prefix of it, or anonymous for the token of requests that carry none.",
+        "Accessor ID of the token, a unique prefix of it, or the word anonymous.",
         value_name="id",
     ),
     Flag("id", STRING, "Deprecated name of -accessor-id."),
