@@ -201,7 +201,7 @@ _ACCESSOR = (
     Flag(
         "accessor-id",
         STRING,
-        "Accessor ID of the token, a unique prefix of it, or the word anonymous.",
+        "Accessor ID of the token, a unique prefix of it, or anonymous.",
         value_name="id",
     ),
     Flag("id", STRING, "Deprecated name of -accessor-id."),
