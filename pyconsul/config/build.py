@@ -60,6 +60,7 @@ from pyconsul.storage.skipped_entries import ENTRY_ID
 
 SESSION_TTL_MIN_SECONDS = 10.0
 """The shortest session TTL when ``session_ttl_min`` is not set."""
+RETRY_INTERVAL_MIN_SECONDS = 0.1
 
 STATUSES = (PASSING, WARNING, CRITICAL)
 _CHECK_DURATIONS = ("interval", "timeout", "ttl", "deregister_critical_service_after")
@@ -255,7 +256,18 @@ class _Builder:
             JoinConfig,
             retry=hosts("retry_join"),
             retry_wan=hosts("retry_join_wan"),
+            retry_interval_seconds=self._retry_interval("retry_interval"),
+            retry_interval_wan_seconds=self._retry_interval("retry_interval_wan"),
         )
+
+    def _retry_interval(self, key: str) -> float:
+        seconds = self._values.seconds(key)
+        if seconds < RETRY_INTERVAL_MIN_SECONDS:
+            self._warnings.append(
+                f"{key} = {quote(self._values.text(key))} would retry joins in a busy loop: "
+                f"{RETRY_INTERVAL_MIN_SECONDS:g}s applies instead"
+            )
+        return max(seconds, RETRY_INTERVAL_MIN_SECONDS)
 
     def _limits(self) -> Limits:
         def rate(key: str) -> float:

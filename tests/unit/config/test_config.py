@@ -554,3 +554,17 @@ def test_every_flag_has_a_key_that_exists_and_words() -> None:
 def test_flags_are_decimal_and_checked_at_once() -> None:
     with pytest.raises(FlagError, match=r'^invalid value "0x10" for flag -dns-port: strconv\.Atoi'):
         agent("-dns-port=0x10")
+
+
+@pytest.mark.parametrize("way", ["-retry-interval{flag}={value}", '-hcl=retry_interval{key} = "{value}"'])
+@pytest.mark.parametrize("value", ["0", "0s", "-1s", "1ms"])
+def test_a_retry_interval_that_would_spin_is_raised_with_a_warning(way: str, value: str) -> None:
+    config = agent(way.format(flag="", key="", value=value), way.format(flag="-wan", key="_wan", value=value))
+    assert (config.join.retry_interval_seconds, config.join.retry_interval_wan_seconds) == (0.1, 0.1)
+    assert [warning.partition(" ")[0] for warning in config.warnings] == ["retry_interval", "retry_interval_wan"]
+
+
+def test_the_shortest_retry_interval_causes_no_warning() -> None:
+    config = agent("-retry-interval=100ms")
+    assert (config.join.retry_interval_seconds, config.join.retry_interval_wan_seconds) == (0.1, 30)
+    assert config.warnings == ()
