@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyconsul_cli.command import CliCommand, Context, failing
+from pyconsul_cli.terminal import one_line
 
 
 def run(context: Context) -> int:
@@ -11,8 +12,9 @@ def run(context: Context) -> int:
         stats = client.get("/v1/agent/self").json_object().get("Stats")
     lines = []
     for section, facts in sorted(stats.items()) if isinstance(stats, dict) else ():
-        lines.append(f"{section}:")
-        lines += [f"\t{name} = {value}" for name, value in sorted(facts.items())] if isinstance(facts, dict) else []
+        lines.append(one_line(f"{section}:"))
+        if isinstance(facts, dict):
+            lines += ["\t" + one_line(f"{name} = {value}") for name, value in sorted(facts.items())]
     if lines:
         context.out("\n".join(lines))
     return 0

@@ -102,6 +102,11 @@ def test_info_is_sorted_and_keeps_empty_values(run: Run, agent: CannedAgent) -> 
     assert run("info", environ=agent.environ)[1] == "build:\n\trevision = \nraft:\n\tstate = Leader\n\tterm = 2\n"
 
 
+def test_info_keeps_each_value_on_one_line(run: Run, agent: CannedAgent) -> None:
+    agent.says("GET /v1/agent/self", {"Stats": {"agent": {"sync_error": "refused\nraft:\n\tstate = Leader"}}})
+    assert run("info", environ=agent.environ)[1] == "agent:\n\tsync_error = refused\\nraft:\\n\\tstate = Leader\n"
+
+
 def test_join_counts_addresses_that_worked(run: Run, agent: CannedAgent) -> None:
     agent.says("PUT /v1/agent/join/127.0.0.2", b"")
     code, stdout, stderr = run("join", "-wan", "127.0.0.3", "127.0.0.2", environ=agent.environ)
