@@ -49,8 +49,12 @@ def run(context: Context) -> int:
     summary = read_summary(context, client)
     _add_times(checks, summary.get("Checks", []))
     effects = summary_lines(summary, status, is_partial=bool(hidden), is_whole=flags.boolean("detailed"))
+    is_terminal = context.io.stdout.isatty()
     if effects and not as_json:
-        context.lines([*effects, ""])
+        if is_terminal:
+            context.lines([*effects, ""])
+        else:  # scripts take each line after the header for a check
+            context.err("\n".join(map(one_line, effects)))
     if as_json:
         from pyconsul_cli.output import to_json
 
@@ -61,7 +65,7 @@ def run(context: Context) -> int:
     else:
         _print(context, checks)
         context.hint(", ".join(f"{count:,} {state}" for state, count in counts.items()))
-        if effects and len(checks) > SCREEN_ROWS:
+        if effects and is_terminal and len(checks) > SCREEN_ROWS:
             context.hint(one_line(f"The worst effect: {effects[0]}"))
     if hidden:
         context.err(hidden)
@@ -163,7 +167,8 @@ COMMANDS = {
             ),
         ),
         about="Lists the services that have no passing instance, and since when, followed by degraded services and "
-        "flapping checks. This summary is missing with Consul, and with pyconsul before 0.4.0.\n\n"
+        "flapping checks. This summary goes to stderr unless stdout is a terminal. It is missing with Consul, and "
+        "with pyconsul before 0.4.0.\n\n"
         "It then lists the datacenter's failing health checks with their service, node and output: critical ones "
         "first, then warnings, then maintenance with its reason. It warns on stderr if ACLs hide some checks from the "
         "token.\n\n"

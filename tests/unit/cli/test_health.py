@@ -102,7 +102,17 @@ def test_checks_that_the_token_hides_do_not_count_as_healthy(
     assert at_terminal("health", "-token=a", environ=agent.environ) == (0, f"{said}{LEFT_OUT}\n")
 
 
-def test_outages_degraded_services_and_flapping_checks_come_first(run: Run, agent: CannedAgent) -> None:
+def test_in_a_pipe_the_summary_goes_to_stderr(run: Run, at_terminal: AtTerminal, agent: CannedAgent) -> None:
+    down = {"Name": "api", "Instances": 1, "Passing": 0, "Critical": 0, "Warning": 1, "Maintenance": 0, "Since": None}
+    agent.says(ANY, CHECKS[1:2])
+    agent.says(SUMMARY, {"RecordsTimes": True, "Services": [down], "Checks": []})
+    table = "Status   Service  Node  Check  Output\nwarning  api      n1    alive  slow\n"
+    summary = "api has no passing instance (1 warning)\n"
+    assert run("health", environ=agent.environ) == (2, table, summary)
+    assert at_terminal("health", environ=agent.environ) == (2, f"{summary}\n{table}1 warning\n")
+
+
+def test_the_summary_has_outages_degraded_services_and_flapping_checks(run: Run, agent: CannedAgent) -> None:
     at = datetime(2020, 3, 1, 14, 2).astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.5Z")
     down = {"Instances": 2, "Passing": 0, "Critical": 1, "Warning": 1, "Maintenance": 0, "Since": None}
     degraded = [down | {"Name": f"s{number}", "Instances": 3, "Passing": 1} for number in range(12)]
@@ -111,17 +121,16 @@ def test_outages_degraded_services_and_flapping_checks_come_first(run: Run, agen
     checks = [flapping, CHECKS[2] | {"Since": at, "Flapping": None}]
     agent.says(ANY, CHECKS)
     agent.says(SUMMARY, {"RecordsTimes": True, "Services": services, "Checks": checks})
-    lines = run("health", environ=agent.environ)[1].splitlines()
-    assert lines[:3] + lines[12:15] == [
+    lines = run("health", environ=agent.environ)[2].splitlines()
+    assert lines[:3] + lines[12:] == [
         "postgres has no passing instance since 2020-03-01 14:02 (1 critical, 1 warning)",
         "old\\u202e has no passing instance (1 critical, 1 warning)",
         "s0 is degraded: 1 of 3 instances passing (1 critical, 1 warning)",
         "2 more services are degraded; -detailed lists them",
         "api on n1 is flapping: alive changed 4 times since 2020-03-01 14:02, and is passing now",
-        "",
     ]
-    detailed = run("health", "-detailed", environ=agent.environ)[1]
-    assert "s11 is degraded" in detailed and "on n2 since 2020-03-01 14:02\n" in detailed
+    _, detailed, summary = run("health", "-detailed", environ=agent.environ)
+    assert "s11 is degraded" in summary and "on n2 since 2020-03-01 14:02\n" in detailed
     listed = json.loads(run("health", "-format=json", environ=agent.environ)[1])
     assert [each.get("Since") for each in listed] == [None, at, None, None]
 
