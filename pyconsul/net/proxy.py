@@ -56,6 +56,11 @@ def proxy_note(url: str) -> str:
         return ""
 
 
+def with_both_no_proxy_lists(environ: Mapping[str, str] = os.environ) -> dict[str, str]:
+    """A copy of the environment in which ``NO_PROXY`` also has the entries of ``no_proxy``."""
+    return {**environ, "NO_PROXY": f"{environ.get('NO_PROXY', '')},{environ.get('no_proxy', '')}"}
+
+
 def _variable(name: str, environ: Mapping[str, str]) -> str:
     return environ.get(name.upper()) or environ.get(name.lower()) or ""
 

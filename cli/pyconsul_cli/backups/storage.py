@@ -145,8 +145,9 @@ class Bucket:
     def _connect(self) -> tuple[AwsSession, Any]:
         """The session and its client."""
         from pyconsul.net.outbound.aws import AwsSession
+        from pyconsul.net.proxy import with_both_no_proxy_lists
 
-        aws = AwsSession()
+        aws = AwsSession(with_both_no_proxy_lists())  # tools of AWS prefer no_proxy, those in Go NO_PROXY
         try:
             session = aws.open(self._region)
             client = session.client("s3", endpoint_url=self._endpoint)

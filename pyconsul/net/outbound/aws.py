@@ -10,7 +10,7 @@ import io
 import os
 import ssl
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
@@ -33,13 +33,17 @@ METADATA_ATTEMPTS_MIN = 3
 
 
 class AwsSession(botocore.session.Session):  # type: ignore[misc]
-    """``skipped``: why sources of credentials were passed over. It has no secrets."""
+    """``skipped``: why sources of credentials were passed over. It has no secrets.
 
-    def __init__(self) -> None:
+    ``proxy_environ``: the variables that choose a request's proxy.
+    """
+
+    def __init__(self, proxy_environ: Mapping[str, str] = os.environ) -> None:
         for name, value in list(os.environ.items()):
             if not value and (name.startswith("AWS_") or name == "REQUESTS_CA_BUNDLE"):
                 del os.environ[name]  # empty means unset, as in Go. botocore reads them in many places
         self.skipped: list[str] = []
+        self._proxy_environ = proxy_environ
         self._routes: dict[str, None] = {}
         self._transports: list[_Transport] = []
         super().__init__()
@@ -79,7 +83,7 @@ class AwsSession(botocore.session.Session):  # type: ignore[misc]
         """botocore also calls it for the clients that fetch credentials."""
         client = super().create_client(*arguments, **options)
         ca_bundle = self.get_config_variable("ca_bundle") or os.environ.get("REQUESTS_CA_BUNDLE")
-        self._transports.append(_Transport(client.meta.config, ca_bundle, self._routes))
+        self._transports.append(_Transport(client.meta.config, ca_bundle, self._proxy_environ, self._routes))
         client.meta.events.register("before-send", self._transports[-1].send)
         return client
 
@@ -174,17 +178,18 @@ class _LenientParsers(ResponseParserFactory):  # type: ignore[misc]
 class _Transport:
     """Sends the requests of a client. Each has its own route: the host of a bucket is not that of the endpoint."""
 
-    def __init__(self, config: Any, ca_bundle: str | None, routes: dict[str, None]) -> None:
+    def __init__(self, config: Any, ca_bundle: str | None, environ: Mapping[str, str], routes: dict[str, None]) -> None:
         self._config = config
         self._ca_bundle = ca_bundle
+        self._environ = environ
         self._routes = routes
         self._pools: dict[tuple[str, str | None], Any] = {}
         self._lock = threading.Lock()  # parts are uploaded by several threads
 
     def send(self, request: Any, **_: Any) -> Any:
-        if route := describe_route(request.url):
+        if route := describe_route(request.url, self._environ):
             self._routes[route] = None
-        scheme, proxy = request.url.partition(":")[0], proxy_for(request.url)
+        scheme, proxy = request.url.partition(":")[0], proxy_for(request.url, self._environ)
         with self._lock:
             if (scheme, proxy) not in self._pools:
                 has_tls = scheme == "https" or (proxy or "").startswith("https:")

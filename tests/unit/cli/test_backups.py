@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import socket
 import ssl
 import threading
 from http.server import BaseHTTPRequestHandler
@@ -23,7 +24,7 @@ from pyconsul_cli.backups.storage import Bucket, Folder
 from pyconsul_cli.certificates import create_ca, create_certificate
 from pyconsul_cli.command import CommandError
 from pyconsul_cli.progress import ProgressLine
-from tests.support.clouds import Mock, cloud
+from tests.support.clouds import Mock, cloud, serving
 from tests.support.paths import ROOT
 from tests.support.web_server import WebServer
 from tests.unit.cli.canned_agent import Run
@@ -202,6 +203,25 @@ def test_a_bucket_looks_for_credentials_again_after_a_failure(
     (tmp_path / ".aws").mkdir()
     (tmp_path / ".aws/credentials").write_text("[backups]\naws_access_key_id=A\naws_secret_access_key=b", "utf-16")
     assert bucket.names() == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("lower", "upper", "is_direct"), [("s3.test", "other", True), ("other", "s3.test", True), ("other", "more", False)]
+)
+def test_an_s3_host_in_either_spelling_of_no_proxy_is_reached_directly(
+    cloud: Mock, monkeypatch: pytest.MonkeyPatch, lower: str, upper: str, is_direct: bool
+) -> None:
+    pytest.importorskip("boto3")
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *more: resolve("127.0.0.1", *more))
+    endpoint = cloud.url.replace("127.0.0.1", "s3.test")
+    with serving() as proxy:
+        cloud.routes["/b"] = proxy.routes[f"{endpoint}/b"] = "<ListBucketResult></ListBucketResult>"
+        variables = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "HTTP_PROXY": proxy.url}
+        for name, value in {**variables, "no_proxy": lower, "NO_PROXY": upper}.items():
+            monkeypatch.setenv(name, value)
+        assert Bucket("b", "", "us-east-1", endpoint, pytest.fail).names() == []
+    assert (len(cloud.requests), len(proxy.requests)) == ((1, 0) if is_direct else (0, 1))
 
 
 class PlainStore(BaseHTTPRequestHandler):
