@@ -121,8 +121,10 @@ GROUPS: dict[str, tuple[str, str]] = {
     "acl": (
         "Manage ACL tokens, policies, roles and auth methods",
         (
-            "Manages access control (ACLs): tokens, policies, roles, auth methods and binding rules. See "
-            "docs/reference/access-control.md."
+            "Manages access control (ACLs): tokens, policies, roles, auth methods and binding rules. ACLs need "
+            "acl { enabled = true } in the configuration of all agents; pyconsul acl bootstrap then creates the first "
+            "token. For a new cluster, pyconsul secure writes all of that. In a running one, give the agents and DNS "
+            "their tokens before you deny by default: see docs/reference/access-control.md."
         ),
     ),
     "acl auth-method": (

@@ -74,7 +74,7 @@ def endpoint_of(node: NodeState | Alive) -> Endpoint:
 def server_refusal(name: str) -> str:
     return (
         f"Member '{name}' is a server of Consul, not of pyconsul. The two cannot share a cluster: move with "
-        "pyconsul migrate, as docs/tutorial/replace-consul.md shows"
+        "pyconsul migrate (see pyconsul migrate -h, or docs/tutorial/replace-consul.md)"
     )
 
 

@@ -18,7 +18,8 @@ COMMANDS = {
         run,
         sets="C",
         about="Makes the agent reload its configuration files. If they are invalid, the command fails and the agent "
-        "keeps its current configuration. Some settings need a restart instead; see docs/reference/configuration.md.",
+        "keeps its current configuration. A reload applies services, checks, watches, tokens, TLS certificates, the "
+        "log level and some other settings. The agent logs a warning for each changed setting that needs a restart.",
         examples=("reload",),
     )
 }
