@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import Cluster, call_api, wait_for
+from pyconsul.gossip.member import LEFT
+from tests.kit.processes import Cluster, call_api, wait_for, wan_members, whole_cluster
 from tests.support.browser_settings import DESKTOP
 from tests.ui.seeding import ENGINES, put, put_many, register_engine, register_service
 from tests.ui.site_under_test import BrowserTab
@@ -33,6 +34,40 @@ def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: 
         expect(page.locator("#verdict")).to_contain_text("1 service is degraded. 1 node is critical.")
         expect(page.locator(".alarms li").last).to_contain_text("db 1 of 1 instance, on outside")
         expect(page.locator(".feed")).to_contain_text("leads now")
+
+
+@pytest.mark.explore
+def test_a_dead_server_is_named_after_its_removal_until_it_is_replaced(browser: Any, tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 3, ["-ui"]) as cluster:
+        watched, _, dead = cluster.agents
+        client = cluster.new_client(9)
+        client.start()
+        cluster.wait_until_whole()
+        dead.kill9()
+        wait_for("autopilot has removed it", lambda: watched.members()[dead.name] == LEFT, deadline_s=180)
+        with BrowserTab(browser, client.http_url, DESKTOP) as site:
+            verdict = site.open("dc1/overview").locator("#verdict")
+            expect(verdict).to_contain_text(f"Degraded. {dead.name} has left, or was removed after a failure.")
+        with BrowserTab(browser, watched.http_url, DESKTOP) as site:
+            verdict = site.open("dc1/overview").locator("#verdict")
+            expect(verdict).to_contain_text(f"Degraded. {dead.name} has failed, and was removed. The cluster works")
+            cluster.add(cluster.new_agent(4, ["-retry-join", watched.address])).start()
+            expect(verdict).to_contain_text("Healthy. All 3 servers are alive")
+
+
+@pytest.mark.explore
+def test_a_server_that_has_left_is_not_named_as_dead(browser: Any, tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 3, ["-ui"]) as cluster:
+        watched, leaving = cluster.followers()
+        wait_for("all are in the WAN pool", lambda: len(wan_members(watched)) == 3)
+        call_api(leaving, "PUT", "/v1/agent/leave")
+        wait_for("it has left", lambda: watched.members()[leaving.name] == LEFT)
+        with BrowserTab(browser, watched.http_url, DESKTOP) as site:
+            verdict = site.open("dc1/overview").locator("#verdict")
+            for _ in range(2):  # by the second response, the page shows the first
+                site.page.wait_for_event("response", lambda response: "wan=1" in response.url)
+            expect(verdict).to_contain_text("Single point of failure. Two servers work")
+            expect(verdict).not_to_contain_text(leaving.name)
 
 
 def test_without_a_leader_the_page_says_so_and_writes_are_off_until_one_is_back(browser: Any, fresh: Cluster) -> None:

@@ -37,6 +37,7 @@ const MEMBER_REST_MS = 4;
 const WAN = { wan: 1 };
 const WORDS = ["none", "alive", "leaving", "left", "failed"];
 export const ALIVE = WORDS.indexOf("alive");
+const LEFT = WORDS.indexOf("left");
 export const FAILED = WORDS.indexOf("failed");
 
 export const statusWord = (member: Member): string => WORDS[member.Status] ?? "unknown";
@@ -123,6 +124,26 @@ export function quorumOf(servers: RaftServer[], members: Member[]): Quorum {
   const down = voters.filter((server) => !isAlive(server));
   const needed = Math.floor(voters.length / 2) + 1;
   return { voters, down, needed, spare: Math.max(0, voters.length - down.length - needed) };
+}
+
+/**
+ * A sentence for each dead server that Raft has lost, while fewer than `bootstrap_expect` are alive.
+ *
+ * Autopilot marks a dead server as left in the LAN pool only, so the WAN pool tells it from one that has left on purpose.
+ * An agent outside that pool cannot tell.
+ */
+export function useRemovedServers(servers: RaftServer[], members: Member[]): string[] {
+  const all = members.filter(isServer);
+  const alive = all.filter(({ Status }) => Status === ALIVE);
+  const isShort = alive.some(({ Tags }) => alive.length < Number(Tags.expect));
+  const gone = all.filter(({ Name, Status }) => isShort && [LEFT, FAILED].includes(Status) && !servers.some(({ Node }) => Node === Name));
+  const wan = useLive<Member[]>(gone.length > 0 ? "agent/members" : null, { every: POLL_MS, query: WAN }).data.value;
+  if (!wan) return [];
+  return gone.flatMap(({ Name }) => {
+    if (wan.length === 0) return `${Name} has left, or was removed after a failure.`;
+    const isDead = serversOf(wan, datacenter).some((each) => each.Name === Name && [ALIVE, FAILED].includes(each.Status));
+    return isDead ? `${Name} has failed, and was removed.` : [];
+  });
 }
 
 export const isServer = (member: Member): boolean => member.Tags.role === "consul";

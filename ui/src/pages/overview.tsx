@@ -11,7 +11,7 @@ import { formatNumber, formatSpan, formatWhen, joinWords, parseDuration, plural 
 import { type Catalog, type Tally, isProxy, stateOfService, tally, totalOf } from "../health";
 import { Icon } from "../icons";
 import type { Live } from "../live";
-import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
+import { ALIVE, type LastBackup, type Member, type RaftServer, type ServerHealth, isServer, quorumOf, serversOf, statusWord, useHealth, useMembers, useRemovedServers, useSelf, useServers, useServersEverywhere, versionOf } from "../members";
 import { createPath, folderPath, paths } from "../paths";
 import { may } from "../permissions";
 import { useSessionList } from "../sessions";
@@ -48,6 +48,8 @@ interface Facts {
   expected: number;
   /** The servers that autopilot calls unhealthy. */
   sick: ServerHealth[];
+  /** Sentences about dead servers that are no longer among `servers`. */
+  removed: string[];
   /** It was started with -dev. */
   dev: boolean;
 }
@@ -107,16 +109,17 @@ function problemOf({ Problems }: ServerHealth): string | undefined {
 }
 
 /** How the servers are. The first that holds. */
-function stateOf({ servers, members, sick, dev }: Facts): Verdict {
+function stateOf({ servers, members, sick, removed, dev }: Facts): Verdict {
   const { voters, down, needed } = quorumOf(servers, members);
   const ailing = sick.filter(({ ID }) => voters.some((each) => each.ID === ID && !down.includes(each)));
   const spare = voters.length - down.length - ailing.length - needed;
   const leading = servers.find(({ Leader }) => Leader)?.Node;
   const losses = spare === 0 ? "it survives no further loss" : `it survives ${spare} more ${spare === 1 ? "loss" : "losses"}`;
   const faults = ailing.map((each) => `${each.Name} is alive, but ${problemOf(each) ?? "lags behind or does not answer the leader in time"}.`);
+  faults.unshift(...removed);
   if (down.length > 0) faults.unshift(`${joinWords(down.map(({ Node }) => Node))} ${down.length === 1 ? "is" : "are"} not alive.`);
   const works = leading && spare >= 0 ? ` The cluster works, ${losses}.` : "";
-  if (down.length > 0 || (leading && ailing.length > 0)) return { level: "bad", word: "Degraded", text: faults.join(" ") + works };
+  if (down.length > 0 || (leading && faults.length > 0)) return { level: "bad", word: "Degraded", text: faults.join(" ") + works };
   if (!leading) return { level: "none", word: "Election", text: "The servers choose a leader." };
   if (voters.length === 1 && dev) return { alone: true, level: "none", word: "A server for trying things out", text: "Its data is gone when it stops." };
   if (voters.length === 1 && LOOPBACK.test(voters[0].Address))
@@ -164,6 +167,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
 
   const list = members.data.value ?? [];
   const servers = [...known.servers].sort((a, b) => compareText(a.Node, b.Node));
+  const removed = useRemovedServers(servers, list);
   const health = useHealth();
   const verification = useVerification();
   const stats = self.data.value?.Stats.raft ?? {};
@@ -180,7 +184,7 @@ export function OverviewPage({ dc }: { dc: string }): JSX.Element {
   const warned = (health.data.value?.Servers ?? []).filter(({ Warnings }) => Warnings);
   const dev = self.data.value?.DebugConfig?.DevMode ?? false;
   const unknown = error ? `The checks cannot be read: ${errorText(error).replace(/\.$/, "")}.` : catalog?.partial ? "You may not see all nodes and services, so others may be failing." : "";
-  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, sick, dev }) : null);
+  const found = withDifferences(differences(verification.data.value), catalog || error ? verdict({ servers, members: list, counts, summary, unknown, docker, expected, sick, removed, dev }) : null);
   // A client agent has no part in Raft: then autopilot's word for it.
   const term = stats.term ?? health.data.value?.Servers?.find((each) => each.Leader)?.LastTerm;
   const tip = Math.max(0, ...servers.map(({ LastIndex }) => LastIndex));
