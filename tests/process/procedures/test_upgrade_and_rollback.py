@@ -1,0 +1,164 @@
+"""The procedures of upgrading.md with released programs, while a program at a client agent keeps working."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from pyconsul.formats import LOG_FORMAT
+from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, call_api, command_output, wait_for
+from tests.process.procedures.bystander import DNS, LOCK, WRITE, Bystander
+from tests.process.procedures.page import Procedure
+from tests.releases.released import RELEASES
+
+pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
+
+PAGE = "reference/upgrading.md"
+LAST = RELEASES[-1]
+TOO_OLD = [release for release in RELEASES if release.format < LOG_FORMAT][-1]
+"""The newest release that cannot read the data of a new cluster."""
+
+
+@contextmanager
+def cluster_of(program: Sequence[str], folder: Path) -> Iterator[Cluster]:
+    """Three servers and a client agent, which read the directory ``config`` and have the key ``kept``."""
+    (folder / "config").mkdir()
+    (folder / "config/agent.hcl").write_text(f'data_dir = "{folder}/unused"\nbind_addr = "127.0.0.1"')
+    with Cluster(folder, 3, [f"-config-dir={folder}/config"]) as cluster:
+        for server in cluster.agents:
+            server.arguments += [f"-retry-join={each.address}" for each in cluster.agents]
+        client = cluster.new_client(9)
+        for agent in (*cluster.agents, client):
+            agent.command = [*program, "agent"]
+        cluster.start()
+        client.start()
+        cluster.wait_until_whole()
+        wait_for("the cluster survives a loss", lambda: is_healthy(autopilot_state(client)))
+        client.kv_put("kept", b"1")
+        yield cluster
+    cluster.assert_no_tracebacks()
+
+
+def autopilot_state(agent: AgentProcess) -> str:
+    return command_output(agent, "operator", "autopilot", "state")
+
+
+def is_healthy(state: str) -> bool:
+    return bool(re.match(r"Healthy: +true\nFailure Tolerance: +1\n", state))
+
+
+def restart_with(program: Sequence[str], agent: AgentProcess) -> None:
+    agent.command = [*program, "agent"]
+    agent.restart()
+
+
+def versions(agent: AgentProcess) -> set[str]:
+    return {member["Tags"]["pyconsul"] for member in call_api(agent, "GET", "/v1/agent/members")}
+
+
+def wait_until_healthy(cluster: Cluster, page: Procedure, bystander: Bystander) -> None:
+    [client] = cluster.clients
+    cluster.wait_until_whole()
+    wait_for("the cluster survives a loss", lambda: is_healthy(page.run("autopilot state", at=client)))
+    wait_for("all members are alive", lambda: page.run("members", at=client).count(" alive ") == 4)
+    bystander.wait_until_served()
+
+
+def restart_servers(program: Sequence[str], cluster: Cluster, page: Procedure, bystander: Bystander) -> None:
+    """Steps 4 to 6 of the upgrade."""
+    [client] = cluster.clients
+    bystander.allow(WRITE, "one that is in flight when a server stops or hands over can fail", steps=(4, 5, 6))
+    [name] = re.findall(r"(?m)^(\S+) .* leader ", page.run("list-peers", at=client))
+    [leader] = [server for server in cluster.agents if server.name == name]
+    for follower in (server for server in cluster.agents if server is not leader):
+        bystander.step(4)
+        restart_with(program, follower)
+        bystander.step(5)
+        wait_until_healthy(cluster, page, bystander)
+    bystander.step(6)
+    page.run("transfer-leader", at=client)
+    restart_with(program, leader)
+    wait_until_healthy(cluster, page, bystander)
+
+
+def restart_client(program: Sequence[str], cluster: Cluster, page: Procedure, bystander: Bystander) -> None:
+    bystander.step(7)
+    bystander.allow([DNS, WRITE], "While an agent restarts, its own host has no DNS and no API")
+    bystander.allow([LOCK, DNS], "A client agent's locks are lost, and its services are missing from DNS")
+    restart_with(program, cluster.clients[0])
+    wait_until_healthy(cluster, page, bystander)
+
+
+def test_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
+    page = Procedure(PAGE, "Steps", tmp_path, {"/etc/pyconsul.d": "config"})
+    with cluster_of(LAST.program(tmp_path / "release"), tmp_path) as cluster:
+        [client] = cluster.clients
+        with page, Bystander(client, page) as bystander:
+            bystander.step(2)
+            page.run("validate")
+            bystander.step(3)
+            page.run("snapshot save", at=client)
+            restart_servers(PYCONSUL, cluster, page, bystander)
+            is_forgotten = re.compile(rf"(?m)^(?=.*{client.name}).*{LAST.version}")
+            assert is_forgotten.search(page.attempt("doctor", at=client).stdout)
+            restart_client(PYCONSUL, cluster, page, bystander)
+            bystander.step(8)
+            wait_for("all have the new version", lambda: LAST.version not in versions(client))
+            assert not is_forgotten.search(page.attempt("doctor", at=client).stdout)
+            page.run("raft verify", at=client)
+        assert (LOCK, 7) in bystander.seen
+        assert client.kv_get("kept") == b"1"
+
+
+def test_a_rollback_to_the_last_release(tmp_path: Path) -> None:
+    older = LAST.program(tmp_path / "release")
+    with cluster_of(PYCONSUL, tmp_path) as cluster:
+        [client] = cluster.clients
+        with Procedure(PAGE, "Rolling back", tmp_path, {"/etc/pyconsul.d": "config"}) as page:
+            assert f"closed to versions before {LAST.version}" in page.run("autopilot state", at=client)
+            validate = page.command("validate").replace("pyconsul", shlex.join(older), 1)
+            (tmp_path / "config/new.hcl").write_text('format_upgrade_delay = "1h"')
+            assert "format_upgrade_delay" in page.shell(validate).stderr
+            (tmp_path / "config/new.hcl").unlink()
+            assert page.shell(validate).returncode == 0
+            page.says("restart each agent, in the order and with the interruptions of an upgrade")
+        upgrade = Procedure(PAGE, "Steps", tmp_path)
+        with Bystander(client, upgrade) as bystander:
+            restart_servers(older, cluster, upgrade, bystander)
+            restart_client(older, cluster, upgrade, bystander)
+        wait_for("all have the older version", lambda: versions(client) == {LAST.version})
+        assert client.kv_get("kept") == b"1"
+
+
+def test_a_rollback_by_snapshot_after_the_format_has_changed(tmp_path: Path) -> None:
+    older = TOO_OLD.program(tmp_path / "release")
+    page = Procedure(PAGE, "Rolling back after the format has changed", tmp_path)
+    with cluster_of(PYCONSUL, tmp_path) as cluster:
+        [client] = cluster.clients
+        assert re.search("Way Back: +closed", autopilot_state(client))
+        with page, Bystander(client, page) as bystander:
+            words = "From step 2 until the restore, DNS and writes fail or meet an empty store. Locks are lost"
+            bystander.allow([DNS, WRITE, LOCK], words, steps=(2, 3))
+            bystander.step(1)
+            page.run("snapshot save", at=client)
+
+            bystander.step(2)
+            page.says("Stop all servers, move their data directories away, and start the older version")
+            for server in cluster.agents:
+                server.terminate()
+                server.data_dir.rename(f"{server.data_dir}.old")
+                server.command = [*older, "agent"]
+            for server in cluster.agents:
+                server.start()
+            leader = cluster.leader()
+
+            bystander.step(3)
+            wait_for("the client agent has joined", lambda: client.name in leader.members(), 180)
+            page.run("snapshot restore", at=leader)
+        assert client.kv_get("kept") == b"1"
+        cluster.wait_until_whole()
