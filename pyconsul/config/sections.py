@@ -133,7 +133,7 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "retry_interval",
         "30s",
         "Longest pause between attempts to join the LAN pool: for addresses, the pause starts at 1 s and grows up to "
-        "this value. Lower values join sooner, and query a cloud's API more often. A value below 100ms, such as 0s, "
+        "this value. Lower values join sooner, and query a cloud's API more often. A value below 100ms, such as 0, "
         "is raised to 100ms with a warning.",
         flag="retry-interval",
     )
@@ -141,7 +141,7 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "retry_interval_wan",
         "30s",
         "Longest pause between attempts to join the WAN pool: for addresses, the pause starts at 1 s and grows up to "
-        "this value. Lower values join sooner, and query a cloud's API more often. A value below 100ms, such as 0s, "
+        "this value. Lower values join sooner, and query a cloud's API more often. A value below 100ms, such as 0, "
         "is raised to 100ms with a warning.",
         flag="retry-interval-wan",
     )

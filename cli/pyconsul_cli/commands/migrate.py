@@ -155,10 +155,9 @@ COMMANDS = {
             ),
         ),
         about="Copies all keys from one running cluster to another, replicates changes until you press Enter, and "
-        "then compares both sides key by key. Either side may be Consul. The target's own keys are overwritten or "
-        "deleted, after confirmation. If the copy is interrupted, run the same command to resume it.\n\n"
-        "To replace the servers of Consul, start new ones as a cluster of their own, with the configuration from "
-        "-print-config. Then run -agents -check, and -agents. More is in docs/tutorial/replace-consul.md.",
+        "compares both sides. Either may be Consul. The target's own keys are overwritten or deleted, after "
+        "confirmation. Run it again to resume a copy. To replace Consul's servers, start a new cluster with the "
+        "output of -print-config, then use -agents: see docs/tutorial/replace-consul.md.",
         examples=(
             "migrate -from=http://old:8500",
             "migrate -from=http://old:8500 -agents -check",
