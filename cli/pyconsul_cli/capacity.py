@@ -15,9 +15,11 @@ from pyconsul_cli.progress import format_size
 
 TOP = "/v1/operator/top"
 TOP_SECONDS_MAX = 15.0
-SEE = 'See "A server runs out of room" in docs/reference/repair.md.'
+SEE = 'More: "A server runs out of room" in docs/reference/repair.md.'
+MAKE_ROOM = f"Delete data, or give the server more room. {SEE}"
+"""For a kind of warning that only a later version knows."""
 REMEDIES = {
-    REFUSAL: f"Deletes, locks and checks go on. {SEE}",
+    REFUSAL: f"Delete data, or raise limits.quota_bytes or free disk space. Deletes, locks and checks go on. {SEE}",
     DISK: f"Delete data, or free disk space, before new keys, instances and tokens are refused. {SEE}",
     MEMORY: f"Delete data, or raise its memory limit, before it is killed. {SEE}",
     QUOTA: f"Delete data, or raise the quota: beyond it, new keys, instances and tokens are refused. {SEE}",
@@ -29,7 +31,7 @@ def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[
     """Findings and notes. ``servers``: as autopilot's health lists them."""
     warned = [(server["Name"], each) for server in servers for each in server.get("Warnings") or ()]
     findings = [
-        Finding(f"The server {name} warns that {each['Reason']}.", REMEDIES.get(each["Kind"], SEE))
+        Finding(f"The server {name} warns that {each['Reason']}.", REMEDIES.get(each["Kind"], MAKE_ROOM))
         for name, each in warned
     ]
     return findings, [_largest(client, warned[0][0])] if warned else []

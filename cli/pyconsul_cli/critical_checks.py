@@ -25,10 +25,11 @@ def notes(client: Client, *, stale: bool) -> Iterator[str]:
     except ClientError as error:
         yield f"Whether nodes and services are healthy could not be read: {error}"
         return
+    see = f"See pyconsul health{' -stale' if stale else ''}."
     if nodes := {check["Node"] for check in checks if not check["ServiceName"]}:
-        yield f"These nodes are critical, and so are all services on them: {_listed(nodes)}. See pyconsul health."
+        yield f"These nodes are critical, and so are all services on them: {_listed(nodes)}. {see}"
     if services := {check["ServiceName"] for check in checks} - {""}:
-        yield f"These services have instances with a critical check: {_listed(services)}. See pyconsul health."
+        yield f"These services have instances with a critical check: {_listed(services)}. {see}"
     if hidden_results(client, response):
         yield HIDDEN
 

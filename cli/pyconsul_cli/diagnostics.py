@@ -187,7 +187,11 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
 def _syncs(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     """Agents that cannot sync. Those that cannot be asked for the cause still have their gossip tag."""
     stale = "may have outdated services and checks in the catalog"
-    see = 'See "An agent cannot sync" in docs/reference/repair.md.'
+    see = (
+        "Replace a refused token (register the service again, or run pyconsul acl set-agent-token agent TOKEN), give "
+        "the agent a node name of its own, or repair its disk. "
+        'More: "An agent cannot sync" in docs/reference/repair.md.'
+    )
     tagged = []
     for agent in agents:
         if cause := (agent.self_info or {}).get("Stats", {}).get("agent", {}).get(SYNC_ERROR):
@@ -197,7 +201,7 @@ def _syncs(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     if tagged:
         yield Finding(
             f"{_names(tagged)} cannot sync, and {stale}: the servers refuse changes, as after a token has expired.",
-            f"pyconsul info there has the cause, as {SYNC_ERROR}. {see}",
+            f"pyconsul info at such an agent shows the cause as {SYNC_ERROR}. {see}",
         )
 
 
@@ -255,11 +259,15 @@ def _addresses(name: str) -> tuple[str]:
 
 
 def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str]) -> Iterator[Finding]:
-    remedy = 'Set acl { default_policy = "deny" }, and no acl.tokens.default where others can ask.'
+    remedy = (
+        'Set acl { default_policy = "deny" }. An agent that needs acl.tokens.default, as for DNS, should serve HTTP '
+        "and HTTPS only on loopback."
+    )
     if anonymous:
         yield Finding(
             f"Everybody has the permissions of the anonymous token, from: {', '.join(anonymous)}.",
-            "Take them from it in the web UI, or change them with pyconsul acl policy update.",
+            "Take them from it in the web UI, or change them with pyconsul acl policy update. If DNS relies on them, "
+            "first give the agents that answer DNS a default token: pyconsul acl set-agent-token default TOKEN.",
         )
         remedy += " Look at the anonymous token first."
     names: dict[str, list[str]] = {}

@@ -17,12 +17,15 @@ from pyconsul_cli.diagnostics import Finding
 from pyconsul_cli.hint_tools import lookup_client
 
 PATH = "/v1/operator/autopilot/health"
-SEE = 'See "A server is sick" in docs/reference/repair.md.'
-SEE_FAILED = 'See "A server has failed" in docs/reference/repair.md.'
+SEE = 'More: "A server is sick" in docs/reference/repair.md.'
+SEE_FAILED = 'More: "A server has failed" in docs/reference/repair.md.'
 RESTART = f"Start it again, or check its network if it runs. Stop no other server meanwhile. {SEE_FAILED}"
 REPLACE = (
-    f"Start or replace it. If the cluster is meant to be smaller, run pyconsul force-leave -prune NODE. {SEE_FAILED}"
+    "Start a server that has not been replaced, or add a new one. For each that is gone for good, run pyconsul "
+    f"force-leave -prune NODE. {SEE_FAILED}"
 )
+READ_LOG = f"Read its log, and stop no other server meanwhile. {SEE}"
+"""For a kind of problem that only a later version knows."""
 SILENT_NS_MAX = 5 * SECOND
 """A server that has not responded to the leader for longer has failed, whatever gossip says."""
 NEW_LEADER_PAUSES_SECONDS = (0.25, 0.25, 0.5, 1.0, 2.0)
@@ -39,21 +42,23 @@ REMEDIES = {
 }
 
 
-def missing(members: Sequence[Mapping[str, Any]]) -> Iterator[Finding]:
+def missing(members: Sequence[Mapping[str, Any]], *, has_leader: bool) -> Iterator[Finding]:
     """Findings from gossip, which needs no leader.
 
-    Autopilot soon marks a failed server as left. So one that has left counts while ``bootstrap_expect`` is not reached.
+    Autopilot soon marks a failed server as left. So those that have left count while the others are fewer than
+    ``bootstrap_expect``; gossip does not tell which of them were replaced. Only a leader can add one again.
     """
     servers = [member for member in members if (member.get("Tags") or {}).get("role") == "consul"]
-    alive = [server for server in servers if server["Status"] == ALIVE]
+    alive, failed, left = ([each for each in servers if each["Status"] == status] for status in (ALIVE, FAILED, LEFT))
     expects = (server["Tags"].get("expect", "") for server in alive)
     expected = max((int(text) for text in expects if text.isdecimal()), default=0)
-    for server in servers:
-        if server["Status"] == FAILED:
-            yield Finding(f"The server {server['Name']} has failed.", RESTART)
-        elif server["Status"] == LEFT and len(alive) < expected:
-            what = f"The server {server['Name']} has left, or was removed after it had failed"
-            yield Finding(f"{what}: the cluster has {len(alive)} of its {expected} servers.", REPLACE)
+    for server in failed:
+        yield Finding(f"The server {server['Name']} has failed.", RESTART)
+    if has_leader and left and len(alive) + len(failed) < expected:
+        names = ", ".join(server["Name"] for server in left)
+        who = f"The server {names}" if len(left) == 1 else f"Each of the servers {names}"
+        what = f"{who} has left, or was removed after it had failed"
+        yield Finding(f"{what}: the cluster has {len(alive)} of its {expected} servers.", REPLACE)
 
 
 def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tuple[list[Finding], list[str]]:
@@ -97,7 +102,10 @@ def _read_health(client: Client) -> dict[str, Any]:
 
 def _backup_notes(last: Mapping[str, Any] | None) -> Iterator[str]:
     """No finding: the interval of the backups may be longer on purpose."""
-    see = 'See "A backup is overdue" in docs/reference/repair.md.'
+    see = (
+        "Run pyconsul snapshot save FILE now, and read the snapshot agent's log. "
+        'More: "A backup is overdue" in docs/reference/repair.md.'
+    )
     if last and not last["Saved"]:
         yield f"The snapshot agent has saved no backup since it was set up at {last['Time']}. {see}"
     elif last and time.time() - parse_time(last["Time"]) / SECOND > BACKUP_SECONDS_MAX:
@@ -110,4 +118,4 @@ def _findings(server: Mapping[str, Any], differing: bool) -> Iterator[Finding]:
         is_effect = kind == BEHIND and len(server["Problems"]) > 1
         if not is_effect and not (differing and kind == OUT_OF_SERVICE):
             what = f"The server {server['Name']} is sick since {problem['Since']}: {problem['Reason']}."
-            yield Finding(what, REMEDIES.get(kind, SEE))
+            yield Finding(what, REMEDIES.get(kind, READ_LOG))

@@ -37,7 +37,7 @@ LOG_SECONDS = 60.0
 NAMED_MAX, NAMED_CHARACTERS_MAX = 5, 60
 REMEDY = (
     "Stop all agents that belong to this cluster, run consul force-leave -prune for each at a server of Consul, delete "
-    'their files serf/*.snapshot, and start them again: see "When two clusters were joined by mistake" in '
+    'their files serf/*.snapshot, and start them again. More: "When two clusters were joined by mistake" in '
     "docs/reference/repair.md"
 )
 

@@ -30,9 +30,9 @@ PEERS_AT_ONCE = 32
 TWO_CLUSTERS = "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer."
 OTHER_CLUSTER = (
     "A server of another cluster has joined this one. No server is added to Raft until it is gone: stop it, delete "
-    "serf/local.snapshot in its data directory, and correct its retry_join. Before you start it again, remove it here "
-    "with force-leave -prune. If it is meant to belong to this cluster, delete its whole data directory instead, and "
-    "start it with retry_join and without -bootstrap"
+    "serf/*.snapshot in its data directory, and correct its retry_join. Before you start it again, wait until it has "
+    "failed in members -wan, and remove it here with force-leave -prune. If it is meant to belong to this cluster, "
+    "delete its whole data directory instead, and start it with retry_join and without -bootstrap"
 )
 PEERS_REPORTED = "Existing Raft peers reported by server, disabling bootstrap mode"
 CHECK_RETRY = RetryPolicy(1.0)

@@ -11,10 +11,14 @@ from pyconsul.server.backend import Leaderless
 from pyconsul.server.tags import ServerInfo
 
 SERVER_PORT = 8300
-LOST = 'If they are lost for good, see "When most servers are lost" in docs/reference/repair.md.'
+RECOVER = (
+    "recover the quorum with raft/peers.json, as raft/peers.info in the data directory explains "
+    '(more: "When most servers are lost" in docs/reference/repair.md)'
+)
+LOST = f"If they are lost for good, {RECOVER}."
 FORMER_ID = (
-    'If a server has lost its data, see "When most servers are lost" in docs/reference/repair.md. If it still has its '
-    "raft folder, set node_id to its former ID and restart it. This shows the IDs that Raft knows"
+    f"If a server has lost its data, {RECOVER}. If it still has its raft folder, set node_id to its former ID and "
+    "restart it. This shows the IDs that Raft knows"
 )
 
 JOIN = "Run this on each of them"
@@ -24,6 +28,10 @@ SILENT = (
     f"Start the servers that have stopped. If all are running, check that they reach each other at port {SERVER_PORT}."
 )
 UNREACHED = f"If that lasts, they do not reach each other at port {SERVER_PORT}: their logs tell why."
+OUTDATED = (
+    "If that lasts, start {} again: a server that was removed while it was down has no vote. If that is not enough, "
+    f"run pyconsul doctor at the other running servers, and check that they reach each other at port {SERVER_PORT}."
+)
 
 
 def explain(
@@ -79,9 +87,10 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo],
                 f"{needed} are needed. There is no response from {', '.join(unheard)}.",
                 SILENT,
             )
+        # This server's configuration may be outdated: it may itself have been removed while it was down.
         return Leaderless(
             f"{cause}, and none of them leads yet.",
-            UNREACHED,
+            OUTDATED.format(", ".join(missing)) if missing else UNREACHED,
         )
     cause += f", {needed} are needed." if needed > 1 else "."
     running = {_short(server.rpc_address) for server in servers if server.status == ALIVE}

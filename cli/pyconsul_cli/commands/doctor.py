@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pyconsul.client.http.settings import Settings
     from pyconsul_cli.diagnostics import AgentProbe, Datacenters, Finding
 
-OPEN = 2
+PROBLEMS_FOUND = 2
 TIMEOUT_SECONDS = 3.0
 """Per request to an agent."""
 CONCURRENCY = 16
@@ -34,7 +34,7 @@ def run(context: Context) -> int:
     from concurrent.futures import ThreadPoolExecutor
 
     from pyconsul.gossip.member import ALIVE, FAILED
-    from pyconsul_cli import critical_checks, sick_servers
+    from pyconsul_cli import critical_checks, dns_access, joined_clusters, sick_servers
     from pyconsul_cli.diagnostics import agent_notes, find, local_note, secured
     from pyconsul_cli.hints import hidden_results, leaderless
     from pyconsul_cli.history_note import history_note
@@ -65,22 +65,31 @@ def run(context: Context) -> int:
     with ThreadPoolExecutor(CONCURRENCY) as threads:
         agents = list(threads.map(lambda member: _probe(client.settings, member, told), alive))
     if failed := [member["Name"] for member in members if member["Status"] == FAILED]:
-        notes.append(f"Not checked, as they have failed: {', '.join(failed)}.")
+        notes.append(f"These agents have failed, and were not checked: {', '.join(failed)}.")
     if hidden_results(client, listing):
-        notes.append("Not checked: the agents for which this token lacks node:read.")
+        notes.append("Agents for which this token lacks node:read were not checked.")
     if unreachable := [agent.name for agent in agents if agent.self_info is None]:
-        notes.append(f"Not asked for their settings, as that works only there: {', '.join(unreachable)}.")
+        names = ", ".join(unreachable)
+        notes.append(f"The settings of {names} cannot be read from here. To check them, run doctor on those hosts.")
     own = str(told["DebugConfig"].get("Datacenter", ""))
     datacenters = _datacenters(client, own) if not why else {}
     if others := [name for name in datacenters if name != own]:
-        notes.append(f"Not checked, as that works only there: agents in {', '.join(others)}.")
+        notes.append(f"To check the agents in {', '.join(others)}, run doctor at one of them.")
     now = datetime.datetime.now(datetime.UTC)
-    differences, replica_notes = _last_verification(client)
+    differences, replica_notes = _last_verification(client, has_leader=not why)
     not_alive = {member["Name"] for member in members if member["Status"] != ALIVE}
-    sick, health_notes = ([], []) if why else sick_servers.examine(client, bool(differences), not_alive)
+    findings = [*differences, *sick_servers.missing(members, has_leader=not why)]
+    health_notes: list[str] = []
+    if not why:
+        for found, noted in (
+            joined_clusters.examine(client, own, has_wan="serf_wan" in told["Stats"]),
+            sick_servers.examine(client, bool(differences), not_alive),
+            dns_access.examine(client, agents, lambda agent: _settings_of(client.settings, agent, told)),
+        ):
+            findings += found
+            health_notes += noted
     health_notes += critical_checks.notes(client, stale=bool(why))
-    sick = [*sick_servers.missing(members), *sick]
-    findings = [*differences, *sick, *find(agents, pools, anonymous, now, datacenters, warnings)]
+    findings += find(agents, pools, anonymous, now, datacenters, warnings)
     for number, finding in enumerate(findings, 1):
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
     if together := secured(findings, members, own):
@@ -94,10 +103,16 @@ def run(context: Context) -> int:
         context.explain(f"{kept}\n")
     checked = ", ".join(agent.name for agent in agents) or "no agent"
     context.explain("\n".join(map(one_line, [f"Checked {checked}.", *notes])))
-    context.explain(
-        "See above for what is open." if findings else "Nothing is open." if not notes else "All else is closed."
-    )
-    return OPEN if findings or why else 0
+    context.explain(_summary(len(findings), has_leader=not why, is_complete=not notes))
+    return PROBLEMS_FOUND if findings or why else 0
+
+
+def _summary(count: int, *, has_leader: bool, is_complete: bool) -> str:
+    if not has_leader:
+        return "The cluster has no leader: see the first line. Run doctor again when it has one, for all checks."
+    if count:
+        return f"Found {count} problem{'s' if count > 1 else ''}: see above."
+    return "No problems found." if is_complete else "No problems found, but not everything could be checked."
 
 
 def _is_out_of_service(client: Client) -> bool:
@@ -120,10 +135,10 @@ def _explain_out_of_service(context: Context, client: Client) -> int:
     differences, _ = _last_verification(client)
     lines = [f"Nothing else was checked: {ASK_ANOTHER}", *(one_line(each.what) for each in differences), REMEDY]
     context.explain("\n".join(lines))
-    return OPEN
+    return PROBLEMS_FOUND
 
 
-def _last_verification(client: Client) -> tuple[list[Finding], list[str]]:
+def _last_verification(client: Client, *, has_leader: bool = True) -> tuple[list[Finding], list[str]]:
     """Findings and notes from the servers' last comparison of their state. It starts no new one."""
     from pyconsul_cli import verification
     from pyconsul_cli.diagnostics import Finding
@@ -137,7 +152,8 @@ def _last_verification(client: Client) -> tuple[list[Finding], list[str]]:
         result = response.expect_ok().json_object()
     except ClientError as error:
         return [], [f"Whether all servers have the same state could not be read: {error}"]
-    findings = [Finding(what, verification.REMEDY) for what in verification.differences(result)]
+    remedy = verification.REMEDY if has_leader else verification.LEADERLESS_REMEDY
+    findings = [Finding(what, remedy) for what in verification.differences(result)]
     return findings, list(verification.notes(result))
 
 
@@ -150,7 +166,7 @@ def _gossip_keys(client: Client, self_info: Mapping[str, Any]) -> tuple[list[dic
     except StatusError as error:
         if error.code != 500:
             raise
-        return [], ["Gossip keys were not compared, as not all agents answer."]
+        return [], ["Gossip keys were not compared: that needs a leader, and an answer from every agent."]
 
 
 def _datacenters(client: Client, own: str) -> Datacenters:
@@ -215,6 +231,17 @@ def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[st
         {port: end for port, end in expiries.items() if end is not None},
         member,
     )
+
+
+def _settings_of(settings: Settings, agent: AgentProbe, local_info: Mapping[str, Any]) -> Settings:
+    """How an agent that has told its settings is reached. As in ``_self_info_of``, only TLS carries the token."""
+    from pyconsul.codec.host_port import join_host_port
+
+    if agent.name == local_info["Member"]["Name"]:
+        return settings
+    other = settings.at(join_host_port(agent.member["Addr"], settings.connect_port))
+    other.token, other.auth = settings.token if settings.scheme == "https" else "", ""
+    return other
 
 
 def _port(configured: object, default: int) -> int:
@@ -299,12 +326,13 @@ COMMANDS = {
         "unencrypted traffic, certificates that expire soon, old gossip keys, and permissions of the anonymous "
         "token.\n\n"
         "Health findings are servers that have failed, have a full or stalled disk, lag behind the leader, or had a "
-        "different state in the last verification; and agents that cannot sync to the catalog or share a node "
-        "name.\n\n"
+        "different state in the last verification; agents that cannot sync to the catalog or share a node name; and "
+        "DNS from which ACLs hide all services. That is only a note if DNS listens on loopback and got no query in "
+        "the agent's last 10 s of metrics.\n\n"
         "Capacity findings are servers whose disk, memory or quota is nearly used up, or whose last Raft snapshot has "
         "failed. A note then names the largest table and key prefix.\n\n"
-        "Configuration findings are mixed versions of pyconsul, a cluster that is mixed with one of Consul, "
-        "translate_wan_addrs on the servers only, and a primary_datacenter that is not in effect.\n\n"
+        "Configuration findings are mixed versions of pyconsul, servers of another cluster or of Consul in the "
+        "gossip pools, translate_wan_addrs on the servers only, and a primary_datacenter that is not in effect.\n\n"
         "Notes name the nodes and services with critical checks, what the token may not read, the servers that were "
         "not compared or were repaired, overdue backups, and Consul's agents. They also say whether the data format "
         "still allows a downgrade, and who can read former values of keys for how long.\n\n"

@@ -156,7 +156,7 @@ def test_a_cluster_secured_as_documented_renews_its_certificates_under_load(tmp_
             )
             said = operator.succeed(use)
             assert [name for name in NODES if f"\n{name} " in said] == list(NODES)
-            assert said.endswith("Checked docker1, docker2, docker3.\nNothing is open.\n")
+            assert said.endswith("Checked docker1, docker2, docker3.\nNo problems found.\n")
             refused = operator.run(". secured/use.sh; unset CONSUL_HTTP_TOKEN_FILE; pyconsul kv get x")
             assert refused.returncode == 1 and "Permission denied" in refused.stderr
             replace_all_while_written(operator, namespaces[0])
@@ -185,7 +185,7 @@ def replace_all_while_written(operator: Operator, namespace: str) -> None:
     assert len(keys) == count > 0
     assert packets > count
     assert found == {MARKER: 0, token: 0, **dict.fromkeys(NODES, 0), CONTROL: found[CONTROL]} and found[CONTROL]
-    assert "Nothing is open." in operator.succeed(". secured/use.sh; pyconsul doctor")
+    assert "No problems found." in operator.succeed(". secured/use.sh; pyconsul doctor")
 
 
 def assert_nobody_is_locked_out(operator: Operator) -> None:
@@ -238,7 +238,7 @@ def test_a_secured_cluster_on_one_machine_gets_a_client_agent(tmp_path: Path) ->
             wait_for("the client agent is registered", lambda: "web1 " in run("catalog nodes").stdout)
             done = run("doctor")
             note, _, rest = done.stdout.rpartition("\n\n")
-            assert (done.returncode, rest) == (0, "Checked node1, node2, web1.\nNothing is open.\n"), done
+            assert (done.returncode, rest) == (0, "Checked node1, node2, web1.\nNo problems found.\n"), done
             assert "for up to 30 days" in note and "Every token that may write the key" in note
     finally:
         cluster.send_signal(signal.SIGINT)

@@ -76,7 +76,7 @@ def agent() -> Iterator[CannedAgent]:
 
 @pytest.fixture
 def closed(agent: CannedAgent) -> CannedAgent:
-    """An agent at which ``doctor`` finds nothing open."""
+    """An agent at which ``doctor`` finds no problem."""
     own = {"Member": {"Name": "a"}, "DebugConfig": {}, "Stats": {"serf_lan": {"encrypted": "false"}}}
     agent.says("GET /v1/agent/self", own)
     agent.says("GET /v1/agent/members", [])

@@ -168,7 +168,7 @@ def test_why_there_is_no_leader_comes_first(run: Run, agent: CannedAgent) -> Non
     agent.says("GET /v1/operator/keyring", b"No cluster leader", 500)
     code, stdout, stderr = run("doctor", environ=agent.environ)
     assert (code, stderr) == (2, "")
-    assert stdout.startswith(first)
+    assert stdout.startswith(first) and stdout.splitlines()[-1].startswith("The cluster has no leader")
     agent.says("GET /v1/status/leaderless", b"No known Consul servers", 500)
     assert "pyconsul join ADDRESS" in run("doctor", environ=agent.environ)[1]
 
@@ -190,7 +190,7 @@ def test_the_exit_code_of_doctor_follows_its_findings(run: Run, agent: CannedAge
     code, stdout, stderr = run("doctor", environ=agent.environ)
     assert (code, stderr) == (2, "")
     assert "1. Everybody who reaches a over the network" in stdout
-    assert stdout.endswith("Checked a.\nNot checked, as they have failed: gone.\nSee above for what is open.\n")
+    assert stdout.endswith("a.\nThese agents have failed, and were not checked: gone.\nFound 1 problem: see above.\n")
 
 
 def test_datacenters_that_name_each_other_as_primary_are_a_finding() -> None:
@@ -237,7 +237,7 @@ def on_loopback(**changed: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("changed", "other", "expected"),
     [
-        ({}, "", ["Only this machine reaches a:", "Nothing is open."]),
+        ({}, "", ["Only this machine reaches a:", "No problems found."]),
         ({"HTTPAddrs": ["tcp://0.0.0.0:8500"], "ClientAddrs": ["0.0.0.0"]}, "", ["change everything", "client_addr"]),
         ({"HTTPSAddrs": ["tcp://192.0.2.1:8501"]}, "", ["change everything", 'addresses { https = "127.0.0.1" }']),
         ({"DNSAddrs": ["udp://[::]:53"]}, "", ["services by DNS", 'addresses { dns = "127.0.0.1" }']),

@@ -58,7 +58,7 @@ def test_the_history_note_is_not_a_finding_of_doctor(run: Run, agent: CannedAgen
     agent.says("GET /v1/operator/keyring", [])
     agent.says("GET /v1/history/", {})
     code, stdout, _ = run("doctor", environ=agent.environ)
-    assert code == 0 and "stay readable" in stdout and stdout.endswith("Nothing is open.\n")
+    assert code == 0 and "stay readable" in stdout and stdout.endswith("No problems found.\n")
 
 
 @pytest.mark.storage

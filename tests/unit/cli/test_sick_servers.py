@@ -9,7 +9,8 @@ import pytest
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
 from pyconsul.model.server_health import BEHIND, DISK_FULL, DISK_STALLED, OUT_OF_SERVICE
 from pyconsul_cli import capacity, critical_checks, sick_servers, verification
-from pyconsul_cli.sick_servers import NOT_CHECKED, PATH, REMEDIES, SEE, missing
+from pyconsul_cli.diagnostics import AgentProbe
+from pyconsul_cli.sick_servers import NOT_CHECKED, PATH, READ_LOG, REMEDIES, missing
 from tests.unit.cli.canned_agent import CannedAgent, Run
 from tests.unit.cli.canned_verification import DIFFERS, result
 
@@ -36,7 +37,8 @@ def test_doctor_fails_with_the_server_the_cause_its_beginning_and_the_remedy(
 ) -> None:
     code, stdout = doctor(run, agent, server(kind))
     assert code == 2
-    assert stdout.startswith(f"1. The server b is sick since {SINCE}: it is {kind}.\n   {REMEDIES.get(kind, SEE)}\n")
+    remedy = REMEDIES.get(kind, READ_LOG)
+    assert stdout.startswith(f"1. The server b is sick since {SINCE}: it is {kind}.\n   {remedy}\n")
 
 
 @pytest.mark.storage
@@ -127,9 +129,28 @@ def test_doctor_reports_a_failed_server_once(run: Run, agent: CannedAgent) -> No
 
 def test_a_server_that_has_left_is_a_finding_until_it_is_replaced() -> None:
     members = [member(ALIVE), member(ALIVE), member(LEFT), member(ALIVE, "node")]
-    (finding,) = missing(members)
+    (finding,) = missing(members, has_leader=True)
     assert finding.what.endswith("the cluster has 2 of its 3 servers.")
-    assert not list(missing([*members, member(ALIVE)]))
+    assert not list(missing([*members, member(ALIVE)], has_leader=True))
+
+
+def test_a_replaced_server_is_not_to_be_started_when_another_one_fails() -> None:
+    members = [member(ALIVE), member(ALIVE), member(LEFT) | {"Name": "replaced"}]
+    (finding,) = missing([*members, member(FAILED)], has_leader=True)
+    assert finding.what == "The server b has failed."
+    (finding,) = missing([*members, member(LEFT)], has_leader=True)
+    assert "servers replaced, b has left" in finding.what and "that has not been replaced" in finding.remedy
+
+
+def test_without_a_leader_doctor_recommends_only_what_needs_none(
+    run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul_cli.commands.doctor._probe", lambda *_: AgentProbe("a", "", None, {}, {}))
+    agent.says("GET /v1/status/leaderless", {"Cause": "1 of 2 servers is alive.", "Remedy": "", "Command": ""})
+    agent.says("GET /v1/agent/members", [member(LEFT), member(ALIVE) | {"Name": "a", "Addr": "127.0.0.1"}])
+    agent.says(f"GET {critical_checks.PATH}", [{"Node": "b", "CheckID": "serfHealth", "ServiceName": ""}])
+    stdout = run("doctor", environ=agent.environ)[1]
+    assert "See pyconsul health -stale." in stdout and "force-leave" not in stdout
 
 
 def test_failed_nodes_and_services_are_notes_of_doctor_and_maintenance_is_not(run: Run, agent: CannedAgent) -> None:
@@ -148,7 +169,7 @@ def test_failed_nodes_and_services_are_notes_of_doctor_and_maintenance_is_not(ru
 def test_doctor_says_that_acls_hide_agents_and_checks(run: Run, agent: CannedAgent) -> None:
     agent.more_headers["X-Consul-Results-Filtered-By-ACLs"] = "true"
     stdout = run("doctor", environ=agent.environ)[1]
-    assert critical_checks.HIDDEN in stdout and "lacks node:read" in stdout and "Nothing is open" not in stdout
+    assert critical_checks.HIDDEN in stdout and "lacks node:read" in stdout and "No problems found." not in stdout
     agent.says(f"GET {critical_checks.PATH}", b"Permission denied", 403)
     assert "Whether nodes and services are healthy could not be read" in run("doctor", environ=agent.environ)[1]
 

@@ -7,7 +7,7 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, SILENT, UNREACHED, explain
+from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, OUTDATED, SILENT, UNREACHED, explain
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 HERE = "10.0.0.97"
@@ -71,7 +71,13 @@ NO_VOTE = "than Raft knows, and so no vote."
             cluster("abc"),
             [server("a"), server("b")],
             0,
-            f"2 of 3 servers are alive, and none of them leads yet. {UNREACHED}",
+            f"2 of 3 servers are alive, and none of them leads yet. {OUTDATED.format('10.0.0.99')}",
+        ),
+        (
+            cluster("ab"),
+            [server("a"), server("b")],
+            0,
+            f"2 of 2 servers are alive, and none of them leads yet. {UNREACHED}",
         ),
         (
             NEW,

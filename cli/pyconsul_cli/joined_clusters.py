@@ -1,0 +1,93 @@
+"""Finds servers of another cluster in this one's gossip pools, for ``doctor``.
+
+The leader adds each server of its datacenter to Raft as soon as it joins, unless that server has a cluster of its own.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from pyconsul.client.http.client import Client
+from pyconsul.client.http.dial import connect_tcp
+from pyconsul.client.http.errors import ClientError, Failure
+from pyconsul.codec.host_port import join_host_port
+from pyconsul.gossip.member import ALIVE
+from pyconsul_cli.diagnostics import RPC_PORT, Finding
+from pyconsul_cli.hint_tools import TIMEOUT_SECONDS, lookup_client
+
+MEMBERS, PEERS = "/v1/agent/members", "/v1/operator/raft/configuration"
+RECHECK_SECONDS = 3.0
+"""A server that joins or leaves is in gossip, but not in Raft, for a moment."""
+MORE = 'More: "Separate two clusters" in docs/reference/recovery.md.'
+SEPARATE = (
+    "Stop the other cluster's {}, delete serf/*.snapshot in their data directories, and correct their {}. When "
+    "pyconsul members -wan at a server of this cluster shows none of them alive, run pyconsul force-leave -prune {} "
+    "there for each, and start them again."
+)
+LAN_REMEDY = (
+    f"{SEPARATE.format('agents', 'retry_join', 'NODE')} If there is no other cluster, the leader's log says why it "
+    f"adds no server. {MORE}"
+)
+WAN_REMEDY = f"{SEPARATE.format('servers', 'retry_join_wan', '-wan NODE.DATACENTER')} {MORE}"
+
+
+def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Finding], list[str]]:
+    """Findings and notes. It needs a leader. ``has_wan``: the agent is a server, and so knows the WAN pool."""
+    try:
+        lan, wan = _outsiders(client, datacenter, has_wan)
+        if lan or wan:
+            time.sleep(RECHECK_SECONDS)
+            still_lan, still_wan = _outsiders(client, datacenter, has_wan)
+            lan, wan = lan & still_lan, wan & still_wan
+    except ClientError as error:
+        return [], [f"Whether another cluster has joined this one could not be checked: {error}"]
+    return [
+        Finding(
+            f"Two clusters seem to be joined. These servers of {datacenter} are alive in the {pool} gossip pool, but "
+            f"are no Raft peers of this cluster: {', '.join(sorted(servers))}.",
+            remedy,
+        )
+        for pool, servers, remedy in (("LAN", lan, LAN_REMEDY), ("WAN", wan, WAN_REMEDY))
+        if servers
+    ], []
+
+
+def _outsiders(client: Client, datacenter: str, has_wan: bool) -> tuple[set[str], set[str]]:
+    """The alive servers of the datacenter that Raft lacks: those in the LAN pool, and those only in the WAN pool."""
+    with lookup_client(client) as lookup:
+        lan = _servers(lookup.get(MEMBERS).json_objects(), datacenter)
+        wan = _servers(lookup.get(MEMBERS, [("wan", "1")]).json_objects(), datacenter) if has_wan else {}
+        peers = lookup.get(PEERS).json_object()["Servers"] if lan or wan else []
+    ids, addresses = {peer["ID"] for peer in peers}, {peer["Address"] for peer in peers}
+    # The WAN pool takes a minute to notice that a removed server has stopped, and its successor may have its address.
+    only_wan = [wan[id_] for id_ in wan.keys() - lan.keys() - ids]
+    running = [each for each in only_wan if join_host_port(*_rpc_address(each)) not in addresses and _listens(each)]
+    return {_described(lan[id_]) for id_ in lan.keys() - ids}, set(map(_described, running))
+
+
+def _servers(members: list[dict[str, Any]], datacenter: str) -> dict[str, Mapping[str, Any]]:
+    """The alive servers of the datacenter, by node ID."""
+    return {
+        tags["id"]: member
+        for member in members
+        if (tags := member.get("Tags") or {}).get("role") == "consul"
+        if member["Status"] == ALIVE and tags.get("dc") == datacenter and "id" in tags
+    }
+
+
+def _rpc_address(server: Mapping[str, Any]) -> tuple[str, int]:
+    return server["Addr"], int(server["Tags"].get("port", RPC_PORT))
+
+
+def _listens(server: Mapping[str, Any]) -> bool:
+    try:
+        with connect_tcp(*_rpc_address(server), TIMEOUT_SECONDS):
+            return True
+    except (Failure, OSError):
+        return False
+
+
+def _described(server: Mapping[str, Any]) -> str:
+    return f"{server['Name']} ({server['Addr']})"

@@ -1,0 +1,70 @@
+"""``doctor`` says that ACLs hide all services from DNS exactly when DNS finds none."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import dns.message
+import dns.query
+import pytest
+
+from tests.kit.processes import (
+    MANAGEMENT,
+    AgentProcess,
+    acl_flags,
+    call_api,
+    new_token,
+    run_command,
+    wait_for,
+    whole_cluster,
+)
+
+pytestmark = pytest.mark.access_control
+
+BLIND = "DNS at docker1 finds none of the registered services"
+SERVICES, NODES = 'service_prefix "" { policy = "read" }', 'node_prefix "" { policy = "read" }'
+
+
+def doctor(agent: AgentProcess) -> tuple[int, str]:
+    done = run_command("doctor", f"-token={MANAGEMENT}", address=agent.address)
+    return done.returncode, done.stdout
+
+
+def resolves(agent: AgentProcess) -> bool:
+    return bool(dns.query.tcp(dns.message.make_query("web.service.consul", "A"), agent.address, 30, 8600).answer)
+
+
+def register(agent: AgentProcess) -> None:
+    call_api(agent, "PUT", "/v1/catalog/register", {"Node": "n", "Address": "127.0.0.9", "Service": {"Service": "web"}})
+
+
+def test_hidden_services_are_a_note_until_dns_has_a_token_for_services_and_nodes(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
+        (server,) = cluster.agents
+        assert "DNS" not in doctor(server)[1]
+        register(server)
+        code, said = doctor(server)
+        assert code == 0 and f"Note: {BLIND}" in said
+        for token, works in (
+            ("99999999-2222-3333-4444-555555555555", False),
+            (new_token(server, "services", SERVICES), False),
+            (new_token(server, "both", f"{SERVICES} {NODES}"), True),
+        ):
+            call_api(server, "PUT", "/v1/agent/token/default", {"Token": token})
+            assert (resolves(server), BLIND not in doctor(server)[1]) == (works, works)
+
+
+def test_hidden_services_are_not_reported_if_dns_is_off(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1, [*acl_flags(), "-dns-port=-1"], MANAGEMENT) as cluster:
+        register(cluster.agents[0])
+        code, said = doctor(cluster.agents[0])
+        assert code == 0 and "DNS" not in said
+
+
+@pytest.mark.slow
+@pytest.mark.explore
+def test_hidden_services_are_a_finding_while_dns_is_queried(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
+        (server,) = cluster.agents
+        register(server)
+        wait_for("doctor names the cause", lambda: not resolves(server) and f"1. {BLIND}" in doctor(server)[1])
