@@ -177,7 +177,7 @@ def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], d
     if not all(is_host_name(member["Name"]) and not listeners.is_loopback(member["Addr"]) for member in members):
         return ""
     where = "" if datacenter in ("", "dc1") else f" -datacenter {shlex.quote(datacenter)}"
-    text = f"{', '.join(numbers[:-1])} and {numbers[-1]} are mended at once by files for each host, which this makes:\n"
+    text = f"To fix problems {', '.join(numbers[:-1])} and {numbers[-1]} at once, generate files for each host:\n"
     text += f"    pyconsul secure secured{where}{''.join(hosts['-host'])}"
     if hosts["-client"]:
         text += f"\nand when the servers run with them:\n    pyconsul secure secured{''.join(hosts['-client'])}"

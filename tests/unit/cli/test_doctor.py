@@ -126,7 +126,7 @@ def test_several_findings_are_mended_at_once() -> None:
     assert len(findings) == 4
     members = [member("a", "consul"), member("b", "consul"), member("c", "node")]
     assert secured(findings, members, "dc1").splitlines() == [
-        "1, 2 and 3 are mended at once by files for each host, which this makes:",
+        "To fix problems 1, 2 and 3 at once, generate files for each host:",
         "    pyconsul secure secured -host a=10.0.0.97 -host b=10.0.0.98",
         "and when the servers run with them:",
         "    pyconsul secure secured -client c=10.0.0.99",
