@@ -1,0 +1,178 @@
+"""Recovering a lost quorum and separating two clusters (recovery.md), and breaking a lock (repair.md)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.kit.processes import (
+    AgentProcess,
+    Cluster,
+    call_api,
+    command_output,
+    run_command,
+    wait_for,
+    wait_for_log,
+    wan_members,
+    whole_cluster,
+)
+from tests.process.procedures.bystander import DNS, KINDS, LOCK, WRITE, Bystander
+from tests.process.procedures.page import Procedure
+
+pytestmark = pytest.mark.consensus
+
+PAGE = "reference/recovery.md"
+DEADLINE_SECONDS = 300
+JOINED = "Two clusters seem to be joined"
+
+
+@contextmanager
+def cluster_with_client(folder: Path, size: int, name: str) -> Iterator[Cluster]:
+    """Its node names begin with ``name``, and all agents have ``retry_join``."""
+    with Cluster(folder / name, size) as cluster:
+        for server in cluster.agents:
+            server.name = name + server.name
+            server.arguments += [f"-node={server.name}", f"-data-dir={server.data_dir}", "-retry-interval=1s"]
+            server.arguments += [f"-retry-join={each.address}" for each in cluster.agents]
+        cluster.start()
+        cluster.new_client(9, ["-retry-interval=1s"], f"{name}client").start()
+        cluster.wait_until_whole()
+        yield cluster
+    cluster.assert_no_tracebacks()
+
+
+def doctor(agent: AgentProcess) -> str:
+    return run_command("doctor", address=agent.address).stdout
+
+
+@pytest.mark.slow
+@pytest.mark.explore
+@pytest.mark.timeout(900)
+def test_one_of_three_servers_recovers_the_quorum_with_peers_json(tmp_path: Path) -> None:
+    with cluster_with_client(tmp_path, 3, "a") as cluster:
+        cluster.leader().kv_put("kept", b"1")
+        survivor = cluster.followers()[0]
+        wait_for("the survivor has the key", lambda: survivor.kv_get("kept", "stale"))
+        placeholders = {
+            "<data-dir>": survivor.data_dir,
+            "adf4238a-882b-9ddc-4a9d-5b6758e4159e": (survivor.data_dir / "node-id").read_text().strip(),
+            "10.1.0.1": survivor.address,
+        }
+        page = Procedure(PAGE, "Recover a lost quorum with peers.json", tmp_path, placeholders)
+        with page, Bystander(cluster.clients[0], page) as bystander:
+            bystander.allow(WRITE, "Writes fail until step 3 has a leader", steps=(0, 1, 2, 3))
+            bystander.allow(DNS, "DNS fails while no server runs", steps=(0, 1, 2, 3))
+            bystander.allow(LOCK, "Locks can be lost", steps=(3,))
+            for server in cluster.agents:
+                if server is not survivor:
+                    server.kill9()
+            bystander.step(1)
+            assert page.span("last_log_index") in page.run("pyconsul info", at=survivor)
+            survivor.terminate()
+            bystander.step(2)
+            peers = Path(page.span("peers.json"))
+            assert peers.name in peers.with_name("peers.info").read_text()
+            peers.write_text(page.configuration())
+            bystander.step(3)
+            survivor.start()
+            wait_for_log(survivor, page.span("found peers.json"))
+            survivor.wait_for_leader()
+            assert not peers.exists()
+            bystander.wait_until_served()
+            bystander.step(4)
+            assert re.search(rf"{survivor.name} .* leader", page.run("list-peers", at=survivor))
+            new = [cluster.add(cluster.new_agent(number, [f"-retry-join={survivor.address}"])) for number in (4, 5)]
+            for server in new:
+                server.start()
+            names = {server.name for server in (survivor, *new)}
+            wait_for("three servers vote", lambda: survivor.voters() == names, DEADLINE_SECONDS)
+        survivor.restart()
+        wait_for("the key is kept", lambda: survivor.kv_get("kept") == b"1")
+
+
+def alive_in(listing: str, agents: Sequence[AgentProcess]) -> list[str]:
+    """``listing``: the output of ``members``."""
+    return [agent.name for agent in agents if re.search(rf"(?m)^{agent.name}\b.* alive ", listing)]
+
+
+@pytest.mark.slow
+@pytest.mark.explore
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("pool", ["LAN", "WAN"])
+def test_two_joined_clusters_are_separated_in_both_gossip_pools(tmp_path: Path, pool: str) -> None:
+    with cluster_with_client(tmp_path, 2, "a") as kept, cluster_with_client(tmp_path, 1, "b") as stopped:
+        for cluster in (kept, stopped):
+            cluster.leader().kv_put("whose", cluster.folder.name.encode())
+        server, others = kept.agents[0], [*stopped.clients, *stopped.agents]
+        page = Procedure(PAGE, "Separate two clusters", tmp_path)
+        with page, Bystander(kept.clients[0], page) as staying, Bystander(stopped.clients[0], page) as stopping:
+            if pool == "LAN":
+                staying.allow(KINDS, "DNS, writes and locks can fail at both", steps=(0, 1))
+                stopping.allow(KINDS, "DNS, writes and locks can fail at both")
+            stopping.allow(KINDS, "its programs get no answers, and they lose their locks", steps=range(1, 6))
+            command_output(stopped.agents[0], "join", *(["-wan"] if pool == "WAN" else []), server.address)
+            finding = re.compile(rf"{JOINED}.* in the {pool} gossip pool")
+            for each in (*kept.agents, *stopped.agents):
+                wait_for(f"{each.name} is in one WAN pool with all", lambda each=each: len(wan_members(each)) == 3)
+                wait_for(f"doctor at {each.name} finds them", lambda each=each: finding.search(doctor(each)))
+            page.step = 1
+            for agent in others:
+                agent.terminate()
+            staying.wait_until_served()
+            staying.step(2)
+            for agent in others:
+                page.folder = agent.data_dir
+                page.run("rm ")
+            staying.step(3)
+
+            def listings() -> str:
+                return page.run("pyconsul members", at=server) + page.run("members -wan", at=server)
+
+            wait_for("none of them is alive", lambda: not alive_in(listings(), others), DEADLINE_SECONDS)
+            staying.step(4)
+            used, unused = ("-prune NODE", "-wan") if pool == "LAN" else ("-wan", "-prune NODE")
+            page.leave_out(unused, because=f"they were joined in the {pool} pool")
+            for agent in others if pool == "LAN" else stopped.agents:
+                page.placeholders["NODE"] = agent.name
+                page.run(used, at=server)
+            staying.step(5)
+            for agent in reversed(others):
+                agent.start()
+            stopping.wait_until_served()
+            for cluster in (kept, stopped):
+                assert_is_alone(cluster)
+                wait_for("doctor finds no problem", partial(page.run, "doctor", at=cluster.agents[0]))
+
+
+def assert_is_alone(cluster: Cluster) -> None:
+    """No server remembers a member of the other cluster, which it would try to reconnect to."""
+    servers = {f"{server.name}.dc1" for server in cluster.agents}
+    nodes = {agent.name for agent in (*cluster.agents, *cluster.clients)}
+    for server in cluster.agents:
+        wait_for("it knows only its own nodes", lambda server=server: server.members().keys() == nodes)
+        wait_for("it knows only its own servers", lambda server=server: wan_members(server).keys() == servers)
+        assert server.kv_get("whose") == cluster.folder.name.encode()
+
+
+def test_the_holder_of_a_stuck_lock_is_found_and_its_lock_is_broken(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 1) as cluster:
+        (server,) = cluster.agents
+        stuck, waiting = (
+            call_api(server, "PUT", "/v1/session/create", {"Name": name, "LockDelay": "1ms"})["ID"]
+            for name in ("stuck job", "next job")
+        )
+        assert call_api(server, "PUT", f"/v1/kv/job/.lock?acquire={stuck}")
+        placeholders = {"KEY": "job/.lock", "localhost": server.address}
+        with Procedure("reference/repair.md", "A lock is stuck", tmp_path, placeholders) as page:
+            page.environment["no_proxy"] = "*"
+            (page.placeholders["SESSION"],) = re.findall(r"Session +(\S+)", page.run("kv get", at=server))
+            holder = page.run("session/info")
+            assert "stuck job" in holder and server.name in holder
+            assert not call_api(server, "PUT", f"/v1/kv/job/.lock?acquire={waiting}")
+            page.run("session/destroy")
+        wait_for("the next job has the lock", lambda: call_api(server, "PUT", f"/v1/kv/job/.lock?acquire={waiting}"))
