@@ -66,7 +66,7 @@ def test_one_of_three_servers_recovers_the_quorum_with_peers_json(tmp_path: Path
         page = Procedure(PAGE, "Recover a lost quorum with peers.json", tmp_path, placeholders)
         with page, Bystander(cluster.clients[0], page) as bystander:
             bystander.allow(WRITE, "Writes fail until step 3 has a leader", steps=(0, 1, 2, 3))
-            bystander.allow(DNS, "DNS fails while no server runs", steps=(0, 1, 2, 3))
+            bystander.allow(DNS, "and so does DNS from step 1", steps=(0, 1, 2, 3))
             bystander.allow(LOCK, "Locks can be lost", steps=(3,))
             for server in cluster.agents:
                 if server is not survivor:
