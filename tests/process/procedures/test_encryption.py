@@ -15,7 +15,7 @@ from tests.process.procedures.bystander import Bystander
 from tests.process.procedures.configured_cluster import ConfiguredCluster, configured_cluster
 from tests.process.procedures.page import Procedure
 
-pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.timeout(900)]
 
 PAGE = "reference/tls.md"
 CA = "consul-agent-ca.pem"
@@ -86,6 +86,7 @@ def replace_ca(cluster: ConfiguredCluster, page: Procedure, bystander: Bystander
     wait_for("an agent that knows only the new CA is served", lambda: newcomer.kv_get("bystander/key"))
 
 
+@pytest.mark.explore
 def test_gossip_is_encrypted_and_its_key_rotated_with_only_the_named_interruptions(tmp_path: Path) -> None:
     with configured_cluster(tmp_path) as cluster:
         with Procedure(PAGE, "Gossip encryption", tmp_path) as page, Bystander(cluster.client, page) as bystander:

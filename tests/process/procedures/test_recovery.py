@@ -51,7 +51,6 @@ def doctor(agent: AgentProcess) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.explore
 @pytest.mark.timeout(900)
 def test_one_of_three_servers_recovers_the_quorum_with_peers_json(tmp_path: Path) -> None:
     with cluster_with_client(tmp_path, 3, "a") as cluster:

@@ -163,7 +163,9 @@ def connect(site: Site, bystander: Bystander) -> None:
     acls.environment |= site.environ(site.client)
     acls.step = 5
     acls.run("policy create")
-    acls.run("token update")
+    with Procedure("reference/dns.md", "With ACLs", site.folder) as dns:
+        dns.environment = acls.environment
+        dns.run("token update")
 
 
 def renew_and_rotate(site: Site, page: Procedure) -> None:
