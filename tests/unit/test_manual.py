@@ -8,6 +8,7 @@ import pytest
 from tests.support.paths import ROOT
 
 WORDS_MAX = 3000
+MANUAL_WORDS_MAX = 78_600
 GENERATED = re.compile(r"<!--[^>]*do not edit\. -->.*", re.DOTALL)
 SOURCE_FOLDERS = ("pyconsul", "cli", "packaging", "ui/src", "compat", "tests", ".ci")
 SOURCE_SUFFIXES = {"", ".py", ".md", ".yml", ".yaml", ".go", ".js", ".ts", ".tsx", ".service"}
@@ -87,6 +88,11 @@ def long_pages(root):
 @pytest.mark.parametrize("find", [pages_outside_the_index, dead_links, dead_paths_in_source, unused_images, long_pages])
 def test_the_manual_is_free_of(find):
     assert not find(ROOT), "\n".join(map(str, find(ROOT)))
+
+
+def test_the_hand_written_manual_does_not_grow():
+    words = sum(len(GENERATED.sub("", page.read_text()).split()) for page in ROOT.glob("docs/**/*.md"))
+    assert words <= MANUAL_WORDS_MAX, "cut as much as you add"
 
 
 @pytest.mark.parametrize(

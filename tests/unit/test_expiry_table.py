@@ -1,4 +1,4 @@
-"""The tables of docs/reference/expiry.md name tests that exist."""
+"""The table about expiry in tests/README.md names tests that exist."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.paths import ROOT
 
-PAGE = (ROOT / "docs" / "reference" / "expiry.md").read_text()
+PAGE = (ROOT / "tests/README.md").read_text().partition("## [Expiry]")[2]
 ROWS = [
     line.strip("|").split("|") for table in re.findall(r"(?m)(?:^\|.*\n)+", PAGE) for line in table.splitlines()[2:]
 ]
