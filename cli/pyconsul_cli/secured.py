@@ -87,7 +87,8 @@ class SecuredFolder:
     def __init__(self, path: Path, cluster: ClusterFile) -> None:
         self.path = path
         self.cluster = cluster
-        self._removed: list[str] = []
+        self.removed: dict[str, SecuredDatacenter] = {}
+        """The hosts that were taken out since the folder was opened, each with its datacenter."""
 
     @classmethod
     def open(cls, path: Path) -> SecuredFolder | None:
@@ -128,22 +129,24 @@ class SecuredFolder:
 
     def missing(self) -> list[str]:
         """Names of the hosts whose folders are missing or incomplete."""
-        return [
-            name for name in self.cluster.all if name in self._removed or not (self.path / name / SETTINGS).exists()
-        ]
+        return [name for name in self.cluster.all if name in self.removed or not (self.path / name / SETTINGS).exists()]
 
     def remove(self, name: str) -> None:
         """Takes a host out of the cluster; ``write`` deletes its files. Raises CommandError."""
         cluster = self.cluster
         if name not in cluster.all:
-            raise CommandError(f"-remove {name}: there is no such host. {self.path} has {', '.join(cluster.all)}")
+            known = ", ".join([*self.removed, *cluster.all])
+            raise CommandError(f"-remove {name}: there is no such host. {self.path} has {known}")
         part = cluster.datacenter_of(name)
         if list(part.hosts) == [name]:
-            raise CommandError(f"-remove {name}: it is the only server of {part.datacenter}. Add another one first")
+            raise CommandError(
+                f"-remove {name}: it is the only server of {part.datacenter}, so a successor would get no data. First "
+                "add a server with another name and address, and start it"
+            )
         if name in part.hosts:  # its successor must not count as a founder, which could bootstrap a second cluster
             (cluster if name in cluster.hosts else part).founders = 0
         del (part.hosts if name in part.hosts else part.clients)[name]
-        self._removed.append(name)
+        self.removed[name] = part
 
     def without_require_write(self) -> list[str]:
         """The servers whose files do not mention ``require_write``, as those of older versions. Raises CommandError."""
@@ -173,7 +176,7 @@ class SecuredFolder:
         with writing(self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.path.chmod(0o700)
-            for name in self._removed:
+            for name in self.removed:
                 self._delete_host(name)
             self._save()
             if is_new:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from pyconsul.client.http.client import Client
     from pyconsul.codec.go_flags import ParsedFlags
-    from pyconsul_cli.secured import ClusterFile, SecuredDatacenter, SecuredFolder
+    from pyconsul_cli.secured import SecuredDatacenter, SecuredFolder
 
 NAME_MAX = 63
 REPLICATION = "replication"
@@ -36,7 +36,7 @@ def run(context: Context) -> int:
     flags = context.flags
     hosts, clients = _hosts(flags, "host"), _hosts(flags, "client")
     folder = SecuredFolder.open(path)
-    for name in flags.strings("remove"):
+    for name in dict.fromkeys(flags.strings("remove")):
         if flags.boolean("renew") or flags.boolean("rotate"):
             raise CommandError("-remove cannot be combined with -renew or -rotate. Run it first, by itself")
         _existing(folder, path).remove(name)
@@ -58,7 +58,7 @@ def run(context: Context) -> int:
 
 def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients: dict[str, str]) -> int:
     cluster = folder.cluster
-    part = _datacenter(context, cluster, hosts)
+    part = _datacenter(context, folder, hosts, clients)
     for flag, group, new in (("host", part.hosts, hosts), ("client", part.clients, clients)):
         for name, address in new.items():
             _check_free(flag, name, address, cluster.all, ". To replace that host, add -remove {}")
@@ -66,16 +66,18 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
                 place = "as another kind of agent" if name in part.all else "in another datacenter"
                 raise CommandError(f"-{flag} {name}={address}: {name} is there already, {place}")
             group[name] = address
-    missing, removed = folder.missing(), context.flags.strings("remove")
-    if not missing and not removed:
+    missing = folder.missing()
+    if not missing and not folder.removed:
         context.out(f"{folder.path} has all of {', '.join(cluster.all)} already. Nothing was changed.")
         _print_history(context, folder, ())
         return 0
     folder.write(_tokens(context, folder, missing))
-    for name in removed:
+    for name, former in folder.removed.items():
+        is_primary = former.datacenter == cluster.datacenter  # use.sh names a server of the primary
+        at = "" if is_primary else f" -http-addr={folder.url(next(iter(former.hosts)))}"
         context.out(
             f"Removed {name} from {folder.path}. Its certificate and tokens stay valid, and the files of other hosts "
-            f"may name it in retry_join.\nStop its old agent for good, and run: pyconsul force-leave -prune {name}\n"
+            f"may name it in retry_join.\nDisable its old agent, and run: pyconsul force-leave{at} -prune {name}\n"
         )
     if missing:
         context.out(f"Made in {folder.path}: {', '.join(missing)}. What was there is as it was.\n")
@@ -84,11 +86,21 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
     return 0
 
 
-def _datacenter(context: Context, cluster: ClusterFile, hosts: Mapping[str, str]) -> SecuredDatacenter:
-    """The datacenter of the new hosts. If it is new, too, they bootstrap it. Raises CommandError."""
+def _datacenter(
+    context: Context, folder: SecuredFolder, hosts: Mapping[str, str], clients: Mapping[str, str]
+) -> SecuredDatacenter:
+    """The datacenter of the new hosts: by default that of the removed ones, or else the primary.
+
+    If it is new, too, they bootstrap it. Raises CommandError.
+    """
     from pyconsul_cli.secured import SecuredDatacenter
 
-    wanted = context.flags.string("datacenter") if "datacenter" in context.flags.given else cluster.datacenter
+    cluster = folder.cluster
+    wanted, *others = sorted({part.datacenter for part in folder.removed.values()}) or [cluster.datacenter]
+    if "datacenter" in context.flags.given:
+        wanted = context.flags.string("datacenter")
+    elif others and (hosts or clients):
+        raise CommandError(f"The removed hosts are in {wanted} and {others[0]}. Name that of the new ones: -datacenter")
     part = next((each for each in cluster.datacenters if each.datacenter == wanted), None)
     if part is None:
         if not hosts:
@@ -309,8 +321,8 @@ COMMANDS = {
             Flag(
                 "datacenter",
                 STRING,
-                "Datacenter of the new hosts. If DIR has a cluster already, they join its primary datacenter unless "
-                "this flag is given.",
+                "Datacenter of the new hosts. If DIR has a cluster already, the default is that of the hosts in "
+                "-remove, or else the primary.",
                 "dc1",
                 value_name="dc",
             ),

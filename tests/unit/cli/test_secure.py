@@ -226,6 +226,21 @@ def test_a_host_is_replaced_only_with_remove(
     assert all(contents(folder)[path] == data for path, data in before.items() if path.startswith("docker2/"))
 
 
+def test_a_successor_gets_the_datacenter_of_the_removed_host(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul_cli.commands.secure._tokens", lambda _, __, names: dict.fromkeys(names, "secret"))
+    folder = tmp_path / "secured"
+    secured(run, folder, *THREE)
+    secured(run, folder, "-datacenter=dc2", "-host=paris1=192.0.2.11", "-host=paris2=192.0.2.12")
+    code, _, stderr = run("secure", str(folder), "-remove=docker1", "-remove=paris1", "-host=new=192.0.2.13")
+    assert (code, stderr) == (1, "The removed hosts are in dc1 and dc2. Name that of the new ones: -datacenter\n")
+    advice = secured(run, folder, "-remove=paris1", "-host=paris1=192.0.2.13")
+    assert "pyconsul force-leave -http-addr=https://192.0.2.12:8501 -prune paris1\n" in advice
+    config = load([f"-config-dir={folder}/paris1/etc/pyconsul.d"])
+    assert (config.datacenter, config.bootstrap_expect, config.join.retry) == ("dc2", 0, ("192.0.2.12",))
+
+
 def test_a_removed_host_gets_no_certificates_and_keeps_only_the_files_of_the_user(run: Run, tmp_path: Path) -> None:
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
