@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -158,6 +159,7 @@ def assert_is_alone(cluster: Cluster) -> None:
         assert server.kv_get("whose") == cluster.folder.name.encode()
 
 
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not on this machine")
 def test_the_holder_of_a_stuck_lock_is_found_and_its_lock_is_broken(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
         (server,) = cluster.agents
