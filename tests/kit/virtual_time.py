@@ -87,6 +87,10 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         job.add_done_callback(self._virtual.jobs.discard)
         return job
 
+    async def shutdown_default_executor(self, timeout: float | None = None) -> None:
+        """Without the timeout that Python passes from 3.12 on: the clock would jump there before the threads end."""
+        await super().shutdown_default_executor()
+
     def block(self, seconds: float) -> None:
         self._virtual.now += seconds
 
