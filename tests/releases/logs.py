@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from pyconsul.formats import FORMAT, RELEASES
+from pyconsul.formats import LOG_FORMAT, RELEASES
 from pyconsul.model.acl import WEAK, AuthMethod, BindingRule, Policy, Role, Rule, Token
 from pyconsul.model.ca import CaState, Root
 from pyconsul.model.catalog import Check, Node, Service
@@ -62,7 +62,7 @@ class Walk:
 
     def entries(self) -> Iterator[bytes]:
         yield c.encode(c.Register(Node("", "server", "10.0.0.1", "dc1")))
-        yield c.encode(c.FormatSet(FORMAT, RELEASES[FORMAT]))
+        yield c.encode(c.FormatSet(LOG_FORMAT, RELEASES[LOG_FORMAT]))
         yield c.encode(c.HistoryKeep(True, at=BEGIN_MS))
         yield c.encode(self._timeline())
         makers = [

@@ -27,6 +27,10 @@ def test_data_formats_never_count_down() -> None:
     assert all(release.format in formats.RELEASES for release in RELEASES)
 
 
+def test_each_data_format_names_a_released_version_or_this_one() -> None:
+    assert set(formats.RELEASES.values()) <= {VERSION, *(release.version for release in RELEASES)}
+
+
 def test_the_program_tells_both() -> None:
     said = subprocess.run([*PYCONSUL, "version"], capture_output=True, text=True, check=True).stdout
     assert f"Revision pyconsul-{VERSION}\n" in said

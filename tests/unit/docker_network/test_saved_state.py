@@ -6,6 +6,7 @@ from pyconsul.docker_network import saved_state
 from pyconsul.docker_network.overlay.view import HOSTS, View
 from pyconsul.docker_network.saved_state import load_addresses, load_view, save_addresses, save_view
 from pyconsul.model.kv import KVEntry
+from tests.support.paths import ROOT
 
 VIEW = View([KVEntry(f"{HOSTS}docker1".encode(), b'{"address": "192.0.2.1"}', 0, 1, 2, 1, "session")])
 
@@ -36,3 +37,10 @@ def test_saved_addresses_keep_their_order_and_a_damaged_list_is_ignored(tmp_path
     save_addresses(tmp_path, [(7, "10.77.0")])
     assert load_addresses(tmp_path) == []
     assert "Ignoring a damaged file" in caplog.text
+
+
+@pytest.mark.storage
+def test_the_files_that_a_plugin_of_format_6_saved_are_loaded():
+    folder = ROOT / "tests/releases/docker-network/246c517e"
+    assert load_view(folder).entries() == VIEW.entries()
+    assert load_addresses(folder) == [(7, "10.77.0.9"), (7, "fd00:5::2")]

@@ -10,12 +10,14 @@ from unittest import mock
 import pytest
 
 from pyconsul.errors import DiskFullError
-from pyconsul.model.verification import AGREES, DIFFERS
+from pyconsul.formats import FORMAT
+from pyconsul.model.verification import AGREES, DIFFERS, Verification
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.state.archive.container import ArchiveReader, state_in
 from pyconsul.storage.quarantine import QuarantineFiles
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until
+from tests.releases import layouts
 from tests.unit.server.verification.harness import NO_REPAIR, corrupt, repaired, start_with_key, value
 
 pytestmark = pytest.mark.virtual_time
@@ -138,3 +140,7 @@ async def test_a_repair_replaces_nothing_once_its_donors_are_in_a_dispute(cluste
     repair.start()
     await until(lambda: not repair.is_running, "the end of the repair")
     assert "without a majority" in repair.error and repair.is_quarantined and not leader.raft.out_of_service
+
+
+def test_the_file_of_a_dispute_keeps_its_released_layout() -> None:
+    layouts.check("dispute", {"raft/dispute": Verification}, FORMAT)
