@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from pyconsul.gossip.member import ALIVE
+from pyconsul.model.catalog import Coordinate
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import Request
 from pyconsul.rpc.wire.router import WanRouter
@@ -44,7 +45,16 @@ class FederatedAgent(MemoryAgent):
 
 
 async def server_of_dc2() -> FederatedAgent:
-    return await FederatedAgent(backend=LocalBackend(datacenter="dc2")).with_acls()
+    """It writes a coordinate at once. After the usual delay, the indexes of other writes would depend on the time."""
+    backend = LocalBackend(datacenter="dc2")
+    gather = backend.agent.update_coordinate
+
+    def write(coordinate: Coordinate) -> None:
+        gather(coordinate)
+        backend.agent.write_coordinates_now()
+
+    backend.agent.update_coordinate = write
+    return await FederatedAgent(backend=backend).with_acls()
 
 
 @asynccontextmanager

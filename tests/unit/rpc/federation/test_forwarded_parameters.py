@@ -221,7 +221,6 @@ async def filled_server() -> FederatedAgent:
     for method, target, body in DATA:
         response = await direct.fetch(method, target, body_for(target, body))
         assert response.status == 200, (target, response.body)
-        remote.agent.write_coordinates_now()  # or a timer would, and the indexes would depend on the time
         if target in IDS:
             direct.ids[target] = json.loads(response.body)["ID"]
     remote.consensus.apply(CoordinateBatch([(f"n{at}", [float(at * at)] * 8, 1.5, 0.0, 1e-5) for at in (1, 2, 3)]))
