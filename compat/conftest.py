@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from pyconsul.testing.fixtures import three_servers
-from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, Cluster, whole_cluster
 from tests.kit.processes_forking import forked_agents
 
 __all__ = ["forked_agents", "three_servers"]
@@ -13,25 +13,18 @@ __all__ = ["forked_agents", "three_servers"]
 AS_RECORDED = ["-hcl", "connect { enabled = false }"]
 
 
-def described(cluster: Cluster) -> Cluster:
-    """The cluster, once all agents have told the catalog about their nodes: recordings show these facts."""
-    leader = cluster.leader()
-    wait_for("all nodes are synced", lambda: len(leader.synced_nodes()) == len(cluster.agents))
-    return cluster
-
-
 @pytest.fixture(scope="module")
 def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """One server, configured as Consul was for the recordings."""
     with whole_cluster(tmp_path_factory.mktemp("server"), 1, AS_RECORDED) as cluster:
-        yield described(cluster)
+        yield cluster
 
 
 @pytest.fixture(scope="module")
 def shared_servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three of them."""
     with whole_cluster(tmp_path_factory.mktemp("servers"), 3, AS_RECORDED) as cluster:
-        yield described(cluster)
+        yield cluster
 
 
 @pytest.fixture(scope="module")

@@ -61,7 +61,7 @@ def fleet(consul: str, tmp_path: Path) -> Iterator[Fleet]:
         "connect": {"enabled": True, "ca_config": {"leaf_cert_ttl": f"{LEAF_S}s"}},
     }
     flags = ["-hcl", json.dumps(config), "-hcl", SETTINGS.format(folder=files, kind="server")]
-    with Cluster(tmp_path, 3, flags, token=MANAGEMENT) as servers, ExitStack() as stack:
+    with Cluster(tmp_path, 3, flags, token=MANAGEMENT, failover=True) as servers, ExitStack() as stack:
         for server in servers.agents:
             server.command = [*behind.program, "agent"]
         servers.start()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from compat.replay.dns_player import AGENTS, ENTRIES, Player, outside_server
-from tests.kit.processes import AgentProcess, sees, wait_for, whole_cluster
+from tests.kit.processes import AgentProcess, whole_cluster
 
 BETTER = ("reverse: unknown",)
 """Answers that differ on purpose: docs/compatibility.md."""
@@ -39,7 +39,5 @@ def test_dns_recordings_match_on_a_server_and_a_client_agent(tmp_path: Path) -> 
     with whole_cluster(tmp_path, 1) as cluster:
         server = cluster.agents[0]
         play_all("default", server, server)
-        client = cluster.new_client(2)
-        client.start()
-        wait_for("the client agent knows the server", lambda: sees(client, {server.name}))
+        client = cluster.start_client(2)
         play_all("default", client, server)

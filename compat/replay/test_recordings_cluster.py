@@ -90,7 +90,7 @@ def test_before_there_is_a_leader(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_after_the_quorum_was_lost(tmp_path: Path) -> None:
-    with Cluster(tmp_path, size=3) as cluster:
+    with Cluster(tmp_path, size=3, failover=True) as cluster:
         cluster.start()
         cluster.agents[0].kv_put("quorum/kept", b"v")
         last = cluster.agents[2]

@@ -100,7 +100,7 @@ def test_one_server_with_encryption(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_operator_recordings_match_on_three_servers(tmp_path: Path) -> None:
-    with Cluster(tmp_path, size=3) as cluster:
+    with Cluster(tmp_path, size=3, failover=True) as cluster:
         named(cluster, ["op-1", "op-2", "op-3"])
         cluster.start()
         wait_until_healthy(cluster.agents[0])

@@ -2,13 +2,14 @@
 
     def test_a_client_agent_sees_a_write(tmp_path):
         with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
-            client = cluster.new_client(2)
-            client.start()
+            client = cluster.start_client(2)
             call_api(cluster.leader(), "PUT", "/v1/kv/a", b"1")
             wait_for("the client reads it", lambda: client.kv_get("a") == b"1")
 
 plain servers       fixtures: ``one_server``, ``three_servers``; per module, ``shared_server``, ``shared_servers``
 servers with flags  ``whole_cluster``; ``Cluster`` to change or start them one by one
+elections           ``three_servers``, or ``failover=True``; all other clusters are patient with a starved server
+client agents       ``Cluster.start_client``; ``new_client`` to change it first, or if it is not meant to join
 any other layout    ``agent_at`` on an ``AddressBlock``, in ``closing_agents``
 ACLs and TLS        ``acl_flags``, ``new_token``, ``create_certificates``
 requests            ``call_api``, ``json_or_none``; ``AgentProcess.request`` for the status and the headers
@@ -39,7 +40,6 @@ from pyconsul.testing.processes import (
     PYCONSUL,
     AddressBlock,
     AgentProcess,
-    Cluster,
     Response,
     WaitedTooLong,
     closing_agents,
@@ -47,8 +47,8 @@ from pyconsul.testing.processes import (
     run_command,
     sees,
     wait_for,
-    whole_cluster,
 )
+from tests.kit.processes_cluster import Cluster, whole_cluster
 
 __all__ = [
     "CLOCK", "HTTP_PORT", "LOG_TAIL_LINES", "MANAGEMENT", "POLL_EVERY_S", "PYCONSUL", "AddressBlock", "AgentProcess",

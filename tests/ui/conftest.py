@@ -44,7 +44,7 @@ def seeded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def fresh(tmp_path: Path) -> Iterator[Cluster]:
     """Three servers for a test that stops some of them."""
-    with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
+    with Cluster(tmp_path, size=3, extra=["-ui"], failover=True) as cluster:
         cluster.start()
         seed_docker(cluster)
         yield cluster

@@ -84,7 +84,7 @@ def test_the_tree_of_folders(browser: Any, tmp_path: Path) -> None:
 
 
 def test_a_client_agents_page_shows_the_cluster(browser: Any, tmp_path: Path) -> None:
-    with Cluster(tmp_path, size=3) as cluster:
+    with Cluster(tmp_path, size=3, failover=True) as cluster:
         cluster.start()
         seed_docker(cluster)
         client = cluster.add(cluster.new_agent(4))

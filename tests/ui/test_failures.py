@@ -38,10 +38,9 @@ def test_a_killed_leader_is_followed_by_another_while_the_page_is_open(browser: 
 
 @pytest.mark.explore
 def test_a_dead_server_is_named_after_its_removal_until_it_is_replaced(browser: Any, tmp_path: Path) -> None:
-    with whole_cluster(tmp_path, 3, ["-ui"]) as cluster:
+    with whole_cluster(tmp_path, 3, ["-ui"], failover=True) as cluster:
         watched, _, dead = cluster.agents
-        client = cluster.new_client(9)
-        client.start()
+        client = cluster.start_client(9)
         cluster.wait_until_whole()
         dead.kill9()
         wait_for("autopilot has removed it", lambda: watched.members()[dead.name] == LEFT, deadline_s=180)
@@ -57,7 +56,7 @@ def test_a_dead_server_is_named_after_its_removal_until_it_is_replaced(browser: 
 
 @pytest.mark.explore
 def test_a_server_that_has_left_is_not_named_as_dead(browser: Any, tmp_path: Path) -> None:
-    with whole_cluster(tmp_path, 3, ["-ui"]) as cluster:
+    with whole_cluster(tmp_path, 3, ["-ui"], failover=True) as cluster:
         watched, leaving = cluster.followers()
         wait_for("all are in the WAN pool", lambda: len(wan_members(watched)) == 3)
         call_api(leaving, "PUT", "/v1/agent/leave")

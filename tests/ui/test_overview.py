@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api, wait_for
+from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, call_api
 from tests.support.browser_settings import DESKTOP, PHONE
 from tests.ui.accessibility import OF_COLOURS, RULES, look_at, violations
 from tests.ui.seeding import LONG_TAG, check, get, maintenance, put, register, seed_services, session
@@ -57,9 +57,7 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     (folder / "acl.json").write_text(json.dumps({"acl": acl}))
     with Cluster(folder, size=1, extra=["-ui", f"-config-file={folder / 'acl.json'}"]) as cluster:
         cluster.start()
-        client = cluster.new_client(2)
-        client.start()
-        wait_for("the client is in the catalog", lambda: client.name in client.healthy_nodes())
+        client = cluster.start_client(2)
         yield client
     cluster.assert_no_tracebacks()
 

@@ -21,7 +21,7 @@ STALLED = "this server's disk is stalled"
 
 @pytest.mark.storage
 def test_a_hung_disk_is_an_alarm_until_it_recovers(browser: Any, tmp_path: Path) -> None:
-    with Cluster(tmp_path, size=3, extra=["-ui"]) as cluster:
+    with Cluster(tmp_path, size=3, extra=["-ui"], failover=True) as cluster:
         for agent in cluster.agents:
             agent.command = hanging_disk_agent.command(agent.data_dir)
         cluster.start()

@@ -204,9 +204,7 @@ def test_a_stream_reaches_the_python_client_through_a_client_agent(
     links: RealLinks, transport: Transport, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with whole_cluster(tmp_path, 1, transport.agent_flags()) as cluster:
-        server, agent = cluster.leader(), cluster.new_client(2)
-        agent.start()
-        agent.wait_for_leader()
+        server, agent = cluster.leader(), cluster.start_client(2)
         for name, value in transport.environment(agent).items():
             monkeypatch.setenv(name, value)
         server.kv_put("app/0", VALUE)
@@ -264,5 +262,5 @@ def test_large_writes_that_fill_the_leaders_link_cause_no_election(transport: Tr
 
     # Two values of the default limit take too long as well, but only if they happen to share a message.
     flags = ["-hcl=limits { kv_max_value_size = 2000000 }", *transport.agent_flags()]
-    with whole_cluster(tmp_path, 3, flags) as cluster, ThreadPoolExecutor(3) as pool:
+    with whole_cluster(tmp_path, 3, flags, failover=True) as cluster, ThreadPoolExecutor(3) as pool:
         assert all_succeed() or all_succeed()  # measured again: a busy machine may pause the links' own threads

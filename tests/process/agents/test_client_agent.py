@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import signal
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,18 +17,20 @@ import pytest
 
 from pyconsul.server.leaderless import JOIN, LOCAL
 from pyconsul.testing.connections import connected_to
-from tests.kit.processes import AgentProcess, Cluster, Response, run_command, sees, wait_for
+from tests.kit.processes import AgentProcess, Cluster, Response, run_command, sees, wait_for, whole_cluster
 
 RPC_PORT = 8300
 
 
 @pytest.fixture(scope="module")
+def shared_servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with whole_cluster(tmp_path_factory.mktemp("servers"), failover=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
 def client(shared_servers: Cluster) -> AgentProcess:
-    agent = shared_servers.new_client(9)
-    agent.start()
-    agent.wait_for_leader()
-    wait_for("the client is in the catalog", lambda: "client9" in shared_servers.agents[0].catalog())
-    return agent
+    return shared_servers.start_client(9)
 
 
 class Background:
@@ -172,13 +174,8 @@ def test_a_client_agent_fails_over_when_its_server_is_killed(shared_servers: Clu
 
 
 def test_a_client_agent_leaves_the_cluster_on_shutdown(shared_servers: Cluster) -> None:
-    agents = [shared_servers.new_client(number) for number in (21, 22, 23)]
+    agents = [shared_servers.start_client(number) for number in (21, 22, 23)]
     first = shared_servers.agents[0]
-    for agent in agents:
-        agent.start()
-    for agent in agents:
-        wait_for("it is registered", lambda name=agent.name: name in first.catalog())  # type: ignore[misc]
-        agent.wait_for_leader()  # the server may register it before its join has ended, and it knows whom to tell
     agents[0].signal(signal.SIGTERM)
     agents[1].signal(signal.SIGINT)
     assert agents[2].request("PUT", "/v1/agent/leave", timeout_s=30).status == 200

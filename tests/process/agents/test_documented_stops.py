@@ -53,7 +53,7 @@ def test_a_log_that_is_truncated_after_a_clean_stop_is_refused_until_the_loss_is
 
 
 def test_a_server_whose_recovered_log_contradicts_the_leaders_exits_and_names_the_remedy(tmp_path: Path) -> None:
-    with whole_cluster(tmp_path) as cluster:
+    with whole_cluster(tmp_path, failover=True) as cluster:
         *others, late = cluster.agents
         peers = [
             {"id": (agent.data_dir / "node-id").read_text().strip(), "address": f"{agent.address}:8300"}

@@ -37,9 +37,7 @@ def test_metadata_and_addresses_of_a_server_and_a_client(tmp_path: Path) -> None
     with whole_cluster(tmp_path, 1, ["-node-meta=room:cellar"]) as cluster:
         server = cluster.agents[0]
         more = ["-node-meta=rack:1", "-hcl", 'tagged_addresses { backbone = "192.0.2.9" }', "-advertise-wan=192.0.2.8"]
-        client = cluster.new_client(2, more)
-        client.start()
-        client.wait_for_leader()
+        client = cluster.start_client(2, more)
         both = {"docker1": {**OWN, "room": "cellar"}, "client2": {**OWN, "room": "cellar", "rack": "1"}}
         wait_for_meta(cluster, both)
         for agent in (server, client):

@@ -23,8 +23,7 @@ def doctor(agent: AgentProcess) -> str:
 def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
-        server, live = cluster.agents[0], cluster.new_client(2, name="app")
-        live.start()
+        server, live = cluster.agents[0], cluster.start_client(2, name="app")
         live.request("PUT", "/v1/agent/service/register", WEB)
         before = wait_for("web passes", lambda: server.request("GET", "/v1/health/service/web?passing").json())
         clone = cluster.new_client(3, ["-node", "app", "-node-id", (live.data_dir / "node-id").read_text()])
@@ -41,9 +40,7 @@ def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path
 def test_with_a_foreign_address_in_the_catalog_the_member_syncs_and_its_clone_does_not(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
-        server, live = cluster.agents[0], cluster.new_client(2, name="app")
-        live.start()
-        wait_for("the client is in the catalog", lambda: live.name in server.synced_nodes())
+        server, live = cluster.agents[0], cluster.start_client(2, name="app")
         clone = cluster.new_client(3, ["-node", "app", "-node-id", (live.data_dir / "node-id").read_text()])
         misaddress = partial(server.request, "PUT", "/v1/catalog/register", b'{"Node": "app", "Address": "127.0.0.1"}')
         misaddress()
@@ -69,8 +66,8 @@ def test_checks_need_their_own_tokens_and_a_failing_disk_is_reported(tmp_path: P
     config.write_text(json.dumps({"service": {"name": "web", "token": MANAGEMENT}, "checks": checks}))
     with Cluster(tmp_path, size=1, extra=[*acl_flags(), "-hcl", PROMETHEUS], token=MANAGEMENT) as cluster:
         cluster.start()
-        server, client = cluster.agents[0], cluster.new_client(2, ["-config-file", str(config)])
-        client.start()
+        server = cluster.agents[0]
+        cluster.start_client(2, ["-config-file", str(config)])
         [web] = wait_for("web is listed", lambda: server.request("GET", "/v1/health/service/web").json())
         created = {each["CheckID"]: each["CreateIndex"] for each in web["Checks"] if each["ServiceID"]}
         assert created == {"allowed": web["Service"]["CreateIndex"]}
@@ -89,9 +86,7 @@ def test_checks_need_their_own_tokens_and_a_failing_disk_is_reported(tmp_path: P
 def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
-        server, client = cluster.agents[0], cluster.new_client(2, ["-hcl", PROMETHEUS])
-        client.start()
-        wait_for("the client is in the catalog", lambda: client.name in server.synced_nodes())
+        server, client = cluster.agents[0], cluster.start_client(2, ["-hcl", PROMETHEUS])
         made = server.request("PUT", "/v1/acl/token", b'{"ServiceIdentities": [{"ServiceName": "web"}]}').json()
         client.token = made["SecretID"]
         assert client.request("PUT", "/v1/agent/service/register", WEB).status == 200

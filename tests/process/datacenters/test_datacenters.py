@@ -64,7 +64,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, Cl
     first, second = tmp_path_factory.mktemp("dc1"), tmp_path_factory.mktemp("dc2")
     keys = tmp_path_factory.mktemp("keys")
     with whole_cluster(first, 1, secured(keys, "dc1")) as dc1, whole_cluster(second, 2, secured(keys, "dc2")) as dc2:
-        dc1.new_client(9).start()
+        dc1.start_client(9)
         done = run_command("join", "-wan", dc1.agents[0].address, address=dc2.agents[0].address)
         assert done.returncode == 0, done
         names = {"docker1.dc1", "docker1.dc2", "docker2.dc2"}

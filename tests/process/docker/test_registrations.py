@@ -9,7 +9,10 @@ from typing import Any
 
 import pytest
 
+from pyconsul.testing.fixtures import shared_servers
 from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
+
+__all__ = ["shared_servers"]  # with the default timings, for failovers
 
 pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
@@ -115,7 +118,7 @@ def test_engines_stay_registered_while_servers_restart_one_after_the_other(tmp_p
 
     They wait for it for minutes here, since a start may take long on a busy machine.
     """
-    with whole_cluster(tmp_path, 3, ["-hcl", "gossip_lan { suspicion_mult = 100 }"]) as cluster:
+    with whole_cluster(tmp_path, 3, ["-hcl", "gossip_lan { suspicion_mult = 100 }"], failover=True) as cluster:
         agents = cluster.agents
         sessions = {key_of(agent): register(agent) for agent in agents}
         for agent in agents:

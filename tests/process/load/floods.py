@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pyconsul.logs.loop_watchdog import MESSAGE
-from pyconsul.testing.processes import CLOCK, HTTP_PORT, AgentProcess, Cluster
-from tests.kit.processes import raft_stats
+from tests.kit.processes import CLOCK, HTTP_PORT, AgentProcess, Cluster, raft_stats
 
 LISTED = 80_000
 """Keys below list/, whose list has 20 MB."""
@@ -191,7 +190,7 @@ def fill(agent: AgentProcess) -> None:
 
 def costs(folder: Path, names: Sequence[str], seconds: float) -> Iterator[tuple[str, Cost]]:
     """Of each flood, one after another, on three new servers."""
-    with closing(Cluster(folder, 3, ["-hcl", SETTINGS])) as cluster:
+    with closing(Cluster(folder, 3, ["-hcl", SETTINGS], failover=True)) as cluster:
         cluster.start()
         fill(cluster.leader())
         for name in names:

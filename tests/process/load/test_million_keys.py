@@ -82,8 +82,7 @@ def test_a_million_keys_need_little_memory_beyond_the_state(tmp_path: Path) -> N
     write_archive(archive)
     with whole_cluster(tmp_path, 1) as cluster:
         server = cluster.agents[0]
-        client = cluster.new_client(2)
-        client.start()
+        client = cluster.start_client(2)
         # The second time, the old state has all that the new one has.
         for command, file in (("restore", archive), ("restore", archive), ("save", again)):
             with others_wait(server, command):

@@ -29,7 +29,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     folder = tmp_path_factory.mktemp("limits")
     flags = [*acl_flags(), *limit_flags(folder), '-hcl=session_ttl_min = "1s"']
     with whole_cluster(folder, 3, flags, MANAGEMENT) as cluster:
-        cluster.new_client(4, ['-hcl=performance { rpc_hold_timeout = "1s" }']).start()
+        cluster.start_client(4, ['-hcl=performance { rpc_hold_timeout = "1s" }'])
         cluster.wait_until_whole()
         yield cluster
 

@@ -94,7 +94,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Monitored]:
     if shutil.which("prometheus") is None:
         pytest.skip("needs Debian's package prometheus")
     folder = create_certificates(tmp_path_factory.mktemp("monitoring"), "-server", "-server -days=7")
-    with Cluster(folder, 3, [*acl_flags(), "-hcl", documented("hcl")], token=MANAGEMENT) as cluster:
+    with Cluster(folder, 3, [*acl_flags(), "-hcl", documented("hcl")], token=MANAGEMENT, failover=True) as cluster:
         client = cluster.new_client(4)
         agents = [*cluster.agents, client]
         for agent in agents:

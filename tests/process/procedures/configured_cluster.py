@@ -18,7 +18,7 @@ CLIENT_RESTART = (
 
 class ConfiguredCluster(Cluster):
     def __init__(self, folder: Path, extra: Sequence[str], token: str) -> None:
-        super().__init__(folder, 3, extra, token=token)
+        super().__init__(folder, 3, extra, token=token, failover=True)
         self.client = self.new_client(9)
         self.everyone = [*self.agents, self.client]
         for agent in self.everyone:

@@ -93,8 +93,7 @@ def test_quoted_words_must_be_in_the_section(page: Procedure) -> None:
 @pytest.mark.explore
 def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(page: Procedure, tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1) as cluster:
-        client = cluster.new_client(2)
-        client.start()
+        client = cluster.start_client(2)
         cluster.wait_until_whole()
         with pytest.raises(AssertionError, match="does not name") as failure, Bystander(client, page) as bystander:
             bystander.step(1)

@@ -24,7 +24,7 @@ def test_a_server_keeps_its_data_and_its_identity_on_a_new_disk(tmp_path: Path) 
     disk.mkdir()
     mnt.mkdir()
     hold_namespace = ["unshare", "--mount", "sh", "-c", f"touch {ready}; exec sleep infinity"]
-    with running(hold_namespace, tmp_path / "host.log") as host, Cluster(tmp_path, 3) as cluster:
+    with running(hold_namespace, tmp_path / "host.log") as host, Cluster(tmp_path, 3, failover=True) as cluster:
         wait_for("the namespace exists", ready.exists)
         enter = ["nsenter", f"--target={host.pid}", "--mount"]
         server, client = cluster.agents[0], cluster.new_client(9)

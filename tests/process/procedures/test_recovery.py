@@ -35,13 +35,13 @@ JOINED = "Two clusters seem to be joined"
 @contextmanager
 def cluster_with_client(folder: Path, size: int, name: str) -> Iterator[Cluster]:
     """Its node names begin with ``name``, and all agents have ``retry_join``."""
-    with Cluster(folder / name, size) as cluster:
+    with Cluster(folder / name, size, failover=True) as cluster:
         for server in cluster.agents:
             server.name = name + server.name
             server.arguments += [f"-node={server.name}", f"-data-dir={server.data_dir}", "-retry-interval=1s"]
             server.arguments += [f"-retry-join={each.address}" for each in cluster.agents]
         cluster.start()
-        cluster.new_client(9, ["-retry-interval=1s"], f"{name}client").start()
+        cluster.start_client(9, ["-retry-interval=1s"], f"{name}client")
         cluster.wait_until_whole()
         yield cluster
     cluster.assert_no_tracebacks()

@@ -35,8 +35,7 @@ FIRST_TOKEN = f'-hcl=acl {{ tokens {{ initial_management = "{MANAGEMENT}" }} }}'
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Three servers and a client agent with ACLs. backup.snap has the keys app/a and other, but not the bystander."""
     with whole_cluster(tmp_path, 3, ["-hcl", ACLS, FIRST_TOKEN], MANAGEMENT) as cluster:
-        client = cluster.new_client(9)
-        client.start()
+        client = cluster.start_client(9)
         cluster.wait_until_whole()
         rules = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }'
         call_api(client, "PUT", "/v1/acl/policy", {"Name": "dns", "Rules": rules})

@@ -23,8 +23,8 @@ DEADLINE_SECONDS = 240
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Three servers and a client agent."""
-    with whole_cluster(tmp_path, 3) as cluster:
-        cluster.new_client(9).start()
+    with whole_cluster(tmp_path, 3, failover=True) as cluster:
+        cluster.start_client(9)
         cluster.wait_until_whole()
         yield cluster
 

@@ -14,12 +14,14 @@ from pyconsul.formats import LOG_FORMAT
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, call_api, command_output, wait_for
 from tests.process.procedures.bystander import DNS, LOCK, WRITE, Bystander
 from tests.process.procedures.page import Procedure
-from tests.releases.released import RELEASES
+from tests.releases.released import RELEASES, Release
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 
 PAGE = "reference/upgrading.md"
 LAST = RELEASES[-1]
+OLDEST_READER = next(release for release in RELEASES if release.format >= LOG_FORMAT)
+"""The oldest release that reads the data of a new cluster."""
 TOO_OLD = [release for release in RELEASES if release.format < LOG_FORMAT][-1]
 """The newest release that cannot read the data of a new cluster."""
 
@@ -29,7 +31,7 @@ def cluster_of(program: Sequence[str], folder: Path) -> Iterator[Cluster]:
     """Three servers and a client agent, which read the directory ``config`` and have the key ``kept``."""
     (folder / "config").mkdir()
     (folder / "config/agent.hcl").write_text(f'data_dir = "{folder}/unused"\nbind_addr = "127.0.0.1"')
-    with Cluster(folder, 3, [f"-config-dir={folder}/config"]) as cluster:
+    with Cluster(folder, 3, [f"-config-dir={folder}/config"], failover=True) as cluster:
         for server in cluster.agents:
             server.arguments += [f"-retry-join={each.address}" for each in cluster.agents]
         client = cluster.new_client(9)
@@ -116,14 +118,22 @@ def test_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
 
 
 def test_a_rollback_to_the_last_release(tmp_path: Path) -> None:
-    older = LAST.program(tmp_path / "release")
+    roll_back(tmp_path, LAST, "key_of_a_later_version")
+
+
+def test_a_rollback_to_the_oldest_release_that_reads_the_data(tmp_path: Path) -> None:
+    roll_back(tmp_path, OLDEST_READER, "format_upgrade_delay")
+
+
+def roll_back(tmp_path: Path, release: Release, unknown_key: str) -> None:
+    older = release.program(tmp_path / "release")
     with cluster_of(PYCONSUL, tmp_path) as cluster:
         [client] = cluster.clients
         with Procedure(PAGE, "Rolling back", tmp_path, {"/etc/pyconsul.d": "config"}) as page:
-            assert f"closed to versions before {LAST.version}" in page.run("autopilot state", at=client)
+            assert f"closed to versions before {OLDEST_READER.version}" in page.run("autopilot state", at=client)
             validate = page.command("validate").replace("pyconsul", shlex.join(older), 1)
-            (tmp_path / "config/new.hcl").write_text('format_upgrade_delay = "1h"')
-            assert "format_upgrade_delay" in page.shell(validate).stderr
+            (tmp_path / "config/new.hcl").write_text(f'{unknown_key} = "1h"')
+            assert unknown_key in page.shell(validate).stderr
             (tmp_path / "config/new.hcl").unlink()
             assert page.shell(validate).returncode == 0
             page.says("restart each agent, in the order and with the interruptions of an upgrade")
@@ -131,7 +141,7 @@ def test_a_rollback_to_the_last_release(tmp_path: Path) -> None:
         with Bystander(client, upgrade) as bystander:
             restart_servers(older, cluster, upgrade, bystander)
             restart_client(older, cluster, upgrade, bystander)
-        wait_for("all have the older version", lambda: versions(client) == {LAST.version})
+        wait_for("all have the older version", lambda: versions(client) == {release.version})
         assert client.kv_get("kept") == b"1"
 
 

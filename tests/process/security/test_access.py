@@ -67,8 +67,7 @@ def complaints(agent: AgentProcess, secrets: dict[str, str], ids: dict[str, str]
 def test_every_endpoint_enforces_acls_at_every_kind_of_agent(tmp_path: Path) -> None:
     with Cluster(tmp_path, 3, FLAGS, token=MANAGEMENT) as cluster:
         cluster.start()
-        client = cluster.new_client(9)
-        client.start()
+        client = cluster.start_client(9)
         leader = cluster.leader()
         secrets = {name: new_token(leader, name, rules) for name, rules in TOKENS.items()}
         for agent in (leader, cluster.followers()[0], client):
@@ -89,8 +88,7 @@ def test_a_revoked_token_stops_working_everywhere_and_a_client_agent_lasts_witho
             services {{ name = "without-token" }}
             services {{ name = "web-of-a-file" token = "{secret}" }}
         """
-        client = cluster.new_client(9, ["-hcl", files])
-        client.start()
+        client = cluster.start_client(9, ["-hcl", files])
         found = "/v1/catalog/service/web-of-a-file"
         wait_for("the token of the file was used", lambda: server.request("GET", found).json())
         wait_for_log(client, "Registration of service without-token blocked")
@@ -112,7 +110,7 @@ def test_a_revoked_token_stops_working_everywhere_and_a_client_agent_lasts_witho
 @pytest.mark.slow
 def test_a_leader_that_dies_during_the_bootstrap_leaves_one_management_token(tmp_path: Path) -> None:
     allowing = ("-hcl", 'acl { enabled = true default_policy = "allow" }')
-    with whole_cluster(tmp_path, 3, allowing) as cluster:
+    with whole_cluster(tmp_path, 3, allowing, failover=True) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         with ThreadPoolExecutor(8) as pool:
             asking = [pool.submit(followers[n % 2].request, "PUT", "/v1/acl/bootstrap", b"", 60.0) for n in range(8)]

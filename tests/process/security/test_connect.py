@@ -15,10 +15,7 @@ LEAF = "/v1/agent/connect/ca/leaf/web"
 
 @pytest.fixture
 def client(shared_servers: Cluster) -> AgentProcess:
-    agent = shared_servers.new_client(9)
-    agent.start()
-    agent.wait_for_leader()
-    return agent
+    return shared_servers.start_client(9)
 
 
 def roots(agent: AgentProcess) -> Any:

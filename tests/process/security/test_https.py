@@ -43,7 +43,9 @@ def test_a_thousand_handshakes_at_once_do_not_disturb_the_leader(tmp_path: Path,
     create_certificates(folder, "-server")
     files = f'cert_file = "{folder}/dc1-server-consul-0.pem" key_file = "{folder}/dc1-server-consul-0-key.pem"'
     limits = 'limits { https_handshake_timeout = "120s" }'
-    with Cluster(tmp_path, 3, ["-https-port=8501", "-hcl", f"tls {{ https {{ {files} }} }} {limits}"]) as cluster:
+    with Cluster(
+        tmp_path, 3, ["-https-port=8501", "-hcl", f"tls {{ https {{ {files} }} }} {limits}"], failover=True
+    ) as cluster:
         cluster.start()
 
         def is_undisturbed() -> bool:

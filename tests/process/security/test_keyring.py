@@ -20,8 +20,7 @@ FOREIGN = "MTIzNDU2Nzg5MDEyMzQ1Ng=="
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Two servers and a client."""
     with whole_cluster(tmp_path_factory.mktemp("keyring"), 2, ["-encrypt", OLD]) as cluster:
-        client = cluster.new_client(9)
-        client.start()
+        client = cluster.start_client(9)
         wait_for("the client is a member", lambda: cluster.agents[1].members().get("client9") == 1)
         wait_for("both servers are in the WAN pool", lambda: alive_in_wan(cluster) == {"docker1.dc1", "docker2.dc1"})
         yield cluster

@@ -25,7 +25,7 @@ def voter_hosts(agent: AgentProcess) -> set[str]:
 
 
 def test_a_moved_server_votes_and_the_clone_of_a_paused_one_does_not(tmp_path: Path) -> None:
-    with whole_cluster(tmp_path, extra=["-hcl", "autopilot { min_quorum = 3 }"]) as cluster:
+    with whole_cluster(tmp_path, extra=["-hcl", "autopilot { min_quorum = 3 }"], failover=True) as cluster:
         leader, (first, second) = cluster.leader(), cluster.followers()
         first.terminate()
         moved = start_copy(cluster, first, 4)

@@ -345,7 +345,9 @@ class TestLife:
 
     @pytest.mark.slow
     def test_leave_ends_the_agent_with_exit_code_zero(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path, size=3, extra=["-hcl", 'performance { leave_drain_time = "100ms" }']) as cluster:
+        with Cluster(
+            tmp_path, size=3, extra=["-hcl", 'performance { leave_drain_time = "100ms" }'], failover=True
+        ) as cluster:
             cluster.start()
             leaving = cluster.followers()[0]
             done = run_command("leave", address=leaving.address)
@@ -424,7 +426,9 @@ class TestReplication:
 
     def test_only_stale_reads_succeed_without_a_leader(self, tmp_path: Path) -> None:
         """Without a majority: 500 after the hold time, never a 404 or an empty list; with it again, all goes on."""
-        with Cluster(tmp_path, size=3, extra=["-hcl", 'performance { rpc_hold_timeout = "1s" }']) as three_servers:
+        with Cluster(
+            tmp_path, size=3, extra=["-hcl", 'performance { rpc_hold_timeout = "1s" }'], failover=True
+        ) as three_servers:
             three_servers.start()
             self.without_a_majority(three_servers)
         three_servers.assert_no_tracebacks()

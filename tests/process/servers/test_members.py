@@ -32,7 +32,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A server and two clients that stay."""
     with whole_cluster(tmp_path_factory.mktemp("members"), 1) as cluster:
         for number in (8, 9):
-            cluster.new_client(number).start()
+            cluster.start_client(number)
         for agent in [cluster.agents[0], *cluster.clients]:
             wait_for("all know each other", lambda agent=agent: sees(agent, {"docker1", "client8", "client9"}))  # type: ignore[misc]
         yield cluster
@@ -62,11 +62,7 @@ def test_the_members_command_shows_details(server: AgentProcess) -> None:
 
 @pytest.mark.slow
 def test_a_failed_member_is_forced_to_leave(cluster: Cluster, server: AgentProcess) -> None:
-    gone = [cluster.new_client(number) for number in (21, 22)]
-    for agent in gone:
-        agent.start()
-    for agent in gone:
-        wait_for(f"{agent.name} is there", lambda agent=agent: agent.name in server.catalog())  # type: ignore[misc]
+    gone = [cluster.start_client(number) for number in (21, 22)]
     for agent in gone:
         agent.kill9()
     names = {agent.name for agent in gone}
@@ -227,7 +223,7 @@ def test_agents_send_their_coordinates_to_the_servers(cluster: Cluster, server: 
 def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None:
     """A newcomer waits for the stabilization time, here an hour. But two servers alone cannot lose one."""
     settings = ["-hcl", 'autopilot { server_stabilization_time = "1h" }']
-    with Cluster(tmp_path, size=2, extra=settings) as cluster:
+    with Cluster(tmp_path, size=2, extra=settings, failover=True) as cluster:
         cluster.start()
         third = cluster.new_agent(3, ["-retry-join", cluster.agents[0].address])
         cluster.agents.append(third)

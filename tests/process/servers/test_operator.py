@@ -87,7 +87,7 @@ class TestAutopilot:
     @pytest.mark.slow
     @pytest.mark.timeout(600)
     def test_dead_server_is_removed_and_comes_back(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path, size=3) as cluster:
+        with Cluster(tmp_path, size=3, failover=True) as cluster:
             cluster.start()
             dead, other = cluster.followers()
             known = dead.data_dir / "serf" / "local.snapshot"
@@ -106,7 +106,7 @@ class TestAutopilot:
     @pytest.mark.slow
     @pytest.mark.timeout(600)
     def test_dead_servers_stay_where_the_configuration_says_so(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path, size=3, extra=["-hcl", "autopilot { min_quorum = 3 }"]) as cluster:
+        with Cluster(tmp_path, size=3, extra=["-hcl", "autopilot { min_quorum = 3 }"], failover=True) as cluster:
             cluster.start()
             dead, other = cluster.followers()
             dead.kill9()
@@ -134,7 +134,7 @@ class TestRaftPeers:
     @pytest.mark.slow
     @pytest.mark.timeout(600)
     def test_removed_peer_that_lives_comes_back(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path, size=3) as cluster:
+        with Cluster(tmp_path, size=3, failover=True) as cluster:
             cluster.start()
             removed, asked = cluster.followers()
             address = f"{removed.address}:8300"
@@ -169,7 +169,7 @@ class TestLeadership:
     @pytest.mark.slow
     def test_leader_that_leaves_hands_over(self, tmp_path: Path) -> None:
         drain = ["-hcl", 'performance { leave_drain_time = "100ms" }']
-        with Cluster(tmp_path, size=3, extra=drain) as cluster:
+        with Cluster(tmp_path, size=3, extra=drain, failover=True) as cluster:
             cluster.start()
             leader = cluster.leader()
             left = cluster.followers()

@@ -57,7 +57,7 @@ def test_the_command_waits_for_an_agent_that_does_not_listen_yet(tmp_path: Path)
 
 
 def test_servers_and_a_client_agent_from_their_start_to_a_leave(tmp_path: Path) -> None:
-    with ThreadPoolExecutor() as threads, Cluster(tmp_path, 2, ["-hcl", ACLS], token=SECRET) as cluster:
+    with ThreadPoolExecutor() as threads, Cluster(tmp_path, 2, ["-hcl", ACLS], token=SECRET, failover=True) as cluster:
         first, second = cluster.agents
         client = cluster.new_client(9, ["-retry-interval", "100ms"])
         client.start(wait=False)

@@ -29,9 +29,7 @@ def test_a_difference_is_reported_at_every_agent(tmp_path: Path) -> None:
         good, other, faulty = cluster.agents
         faulty.command = list(key_dropping_agent.COMMAND)
         cluster.start()
-        client = cluster.new_client(4)
-        client.start()
-        client.wait_for_leader()
+        client = cluster.start_client(4)
         refused = verify(address=client.address)
         assert refused.returncode == 1 and "operator:write" in refused.stderr
         assert verify(token, address=client.address).returncode == 0
@@ -66,8 +64,7 @@ def test_a_verification_in_another_datacenter_has_no_timeout(tmp_path: Path) -> 
             cluster.start()
         here, there = near.agents[0], far.agents[0]
         assert here.request("PUT", f"/v1/agent/join/{there.address}?wan=1").status == 200
-        client = near.new_client(2)
-        client.start()
+        client = near.start_client(2)
         wait_for("the way to dc2", lambda: client.request("GET", f"{PATH}?dc=dc2").status == 200)
         found = verify("-datacenter=dc2", "-format=json", address=client.address)
         assert found.returncode == 0, found.stderr

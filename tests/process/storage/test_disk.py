@@ -130,7 +130,7 @@ class TestFullDisk:
         wait_for("writes are accepted again", lambda: agent.request("PUT", "/v1/kv/after", b"1").status == 200)
 
     def test_leader_with_a_full_disk_hands_over(self, tmp_path: Path) -> None:
-        with Cluster(tmp_path, size=3) as cluster:
+        with Cluster(tmp_path, size=3, failover=True) as cluster:
             for agent in cluster.agents:
                 mount(agent.data_dir, f"size={SMALL_MIB}m")
             try:

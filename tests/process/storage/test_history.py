@@ -37,7 +37,7 @@ def folder(agent: AgentProcess) -> dict[str, str]:
 
 
 def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tmp_path: Path) -> None:
-    with whole_cluster(tmp_path, 2, SNAPSHOTS_SOON) as cluster:
+    with whole_cluster(tmp_path, 2, SNAPSHOTS_SOON, failover=True) as cluster:
         first, second = cluster.agents
         wait_for("the history has begun", lambda: history_of(first) is not None)
         for number in range(KEYS):
@@ -61,7 +61,7 @@ def test_a_folder_deleted_by_mistake_is_back_whatever_happened_to_the_servers(tm
 
 def test_the_history_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> None:
     older = next(each for each in RELEASES if each.format == FORMAT_2).program(tmp_path / "release")
-    with Cluster(tmp_path, 3, extra=["-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
+    with Cluster(tmp_path, 3, extra=["-hcl", "autopilot { cleanup_dead_servers = false }"], failover=True) as cluster:
         for agent in cluster.agents:
             agent.command = [*older, "agent"]
         cluster.start()
@@ -85,7 +85,9 @@ def test_the_history_begins_when_the_last_server_is_upgraded(tmp_path: Path) -> 
 
 def test_the_history_of_the_last_release_opens_whole_and_stays_equal(tmp_path: Path) -> None:
     older = next(each for each in RELEASES if each.format == FORMAT_3).program(tmp_path / "release")
-    with Cluster(tmp_path, 3, extra=[*SNAPSHOTS_SOON, "-hcl", "autopilot { cleanup_dead_servers = false }"]) as cluster:
+    with Cluster(
+        tmp_path, 3, extra=[*SNAPSHOTS_SOON, "-hcl", "autopilot { cleanup_dead_servers = false }"], failover=True
+    ) as cluster:
         for agent in cluster.agents:
             agent.command = [*older, "agent"]
         cluster.start()

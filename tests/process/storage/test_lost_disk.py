@@ -30,7 +30,7 @@ def lose_log(agent: AgentProcess) -> None:
 
 
 def test_a_server_without_its_log_gets_it_from_the_leader(tmp_path: Path) -> None:
-    with whole_cluster(tmp_path) as cluster:
+    with whole_cluster(tmp_path, failover=True) as cluster:
         leader, (damaged, other) = cluster.leader(), cluster.followers()
         for number in range(KEYS):
             leader.kv_put(f"k/{number}", b"x")
@@ -46,7 +46,7 @@ def test_a_server_without_its_log_gets_it_from_the_leader(tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_without_the_data_of_a_majority_nobody_leads_until_an_operator_decides(tmp_path: Path) -> None:
-    with whole_cluster(tmp_path) as cluster:
+    with whole_cluster(tmp_path, failover=True) as cluster:
         leader = cluster.leader()
         lost = cluster.followers()
         leader.kv_put("k/1", b"x")

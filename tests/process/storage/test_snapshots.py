@@ -40,8 +40,7 @@ def save(agent: AgentProcess) -> bytes:
 @pytest.mark.slow
 def test_followers_and_client_agents_save_and_restore(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 3) as cluster:
-        client = cluster.add(cluster.new_client(4))
-        client.start()
+        client = cluster.start_client(4)
         write(cluster.leader(), b"1")
         for agent in (cluster.followers()[0], client):
             before, archive = values(agent), save(agent)
@@ -57,7 +56,7 @@ def test_followers_and_client_agents_save_and_restore(tmp_path: Path) -> None:
 @pytest.mark.timeout(600)
 def test_the_state_is_the_old_or_the_new_one_while_servers_die(tmp_path: Path) -> None:
     chance = seeded_random(7)
-    with whole_cluster(tmp_path, 3) as cluster:
+    with whole_cluster(tmp_path, 3, failover=True) as cluster:
         write(cluster.leader(), os.urandom(300))  # so that the log leaves the pieces on the disk
         old, old_archive = values(cluster.leader()), save(cluster.leader())
         write(cluster.leader(), os.urandom(300))

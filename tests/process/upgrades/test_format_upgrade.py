@@ -56,7 +56,7 @@ def test_no_restart_restore_or_recovery_prevents_a_downgrade(tmp_path: Path, rel
 
 def test_commands_and_the_log_show_the_way_back_at_each_step_of_an_upgrade(tmp_path: Path) -> None:
     program = LAST_WITHOUT_TIMELINE.program(tmp_path / "release")
-    with Cluster(tmp_path, 2) as cluster:
+    with Cluster(tmp_path, 2, failover=True) as cluster:
         for server in cluster.agents:
             server.command = [*program, "agent"]
         cluster.start()

@@ -56,7 +56,7 @@ def test_a_stream_at_a_client_agent_finds_the_newer_server_and_outlasts_its_abse
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     without_streams = next(each for each in RELEASES if each.format == FORMAT_3).program(tmp_path / "release")
-    with Cluster(tmp_path, 3) as cluster:
+    with Cluster(tmp_path, 3, failover=True) as cluster:
         for server in cluster.agents:
             server.command = [*without_streams, "agent"]
         older, _, upgraded = cluster.agents

@@ -111,7 +111,7 @@ def test_a_rolling_upgrade_keeps_the_cluster_serving(tmp_path: Path, release: Re
     book = history.Book()
     errors: list[str] = []
     excused = UNANSWERED if release.format >= FIRST_FORMAT_WITH_CLEAN_TRANSFER else (*UNANSWERED, LEADERSHIP_LOST)
-    with Cluster(tmp_path, extra=PATIENT) as cluster:
+    with Cluster(tmp_path, extra=PATIENT, failover=True) as cluster:
         upgrade = Upgrade(cluster, program)
         last = cluster.leader()
         first, second = cluster.followers()
