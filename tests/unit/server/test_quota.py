@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
@@ -13,21 +14,39 @@ from pyconsul.config.sections import Limits
 from pyconsul.config.setting import default
 from pyconsul.errors import ApplyError
 from pyconsul.formats import FORMAT_5
+from pyconsul.model.acl import Token
 from pyconsul.model.session import Session
 from pyconsul.server import quota
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.state.fsm.commands import KVDelete, KVLock, KVSet, RestorePiece, SessionCreate
+from pyconsul.state.fsm.commands import (
+    AclSet,
+    Command,
+    Deregister,
+    KVCas,
+    KVDelete,
+    KVDeleteCas,
+    KVDeleteTree,
+    KVLock,
+    KVOp,
+    KVSet,
+    KVUnlock,
+    RestorePiece,
+    SessionCreate,
+    SessionDestroy,
+    Txn,
+)
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS
 from pyconsul.storage.files import Files, Space
 from tests.kit.cluster import Cluster
-from tests.kit.virtual_time import until
+from tests.kit.virtual_time import settle, until
 
 pytestmark = pytest.mark.virtual_time
 
 STATE_BYTES = 100_000
 SHARED = Space(STATE_BYTES, 1 << 40)
 DEDICATED = Space(STATE_BYTES, 2 * STATE_BYTES)
+EXHAUSTED = Space(STATE_BYTES // 2, 2 * STATE_BYTES)
 SetDisks = Callable[[list[ConsensusServer], Space], "asyncio.Future[None]"]
 
 
@@ -51,6 +70,27 @@ async def filled(cluster: Cluster) -> tuple[ConsensusServer, list[ConsensusServe
     return leader, [server for server in cluster.running if server is not leader]
 
 
+def create_session(id_: str) -> SessionCreate:
+    return SessionCreate(Session(id_, "", "n0", 0, "release", "", None, None, []))
+
+
+async def filled_and_locked(cluster: Cluster) -> ConsensusServer:
+    """The leader. The session "holder" has the key "lock"."""
+    leader, _ = await filled(cluster)
+    await until(lambda: leader.consensus.store.catalog.node("n0"), "a node")
+    assert await leader.consensus.write(KVLock(b"lock", b"", 0, await leader.consensus.write(create_session("holder"))))
+    return leader
+
+
+async def refusal_of(server: ConsensusServer, command: Command[Any]) -> str:
+    """Empty if the write is committed."""
+    try:
+        await server.consensus.write(command)
+    except ApplyError as error:
+        return str(error)
+    return ""
+
+
 async def test_the_quota_refuses_growth_before_the_log_until_data_is_deleted(cluster: Cluster) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
     leader, (follower, _) = await filled(cluster)
@@ -60,11 +100,38 @@ async def test_the_quota_refuses_growth_before_the_log_until_data_is_deleted(clu
     assert not any(b"refused" in bytes(entry.data) for entry in leader.raft.core.log.entries)
     assert leader.capacity().refusal == quota.OVER_QUOTA and leader.capacity().state_bytes > STATE_BYTES
     await until(lambda: leader.consensus.store.catalog.node("n0"), "a node")
-    session = await follower.consensus.write(SessionCreate(Session("s", "", "n0", 0, "release", "", None, None, [])))
+    session = await follower.consensus.write(create_session("s"))
     assert await follower.consensus.write(KVLock(b"lock", b"holder", 0, session))
     assert await follower.consensus.write(KVSet(b"large", b"y" * STATE_BYTES))
     await follower.consensus.write(KVDelete(b"large"))
     assert await follower.consensus.write(KVSet(b"new", b""))
+
+
+@pytest.mark.parametrize(("writes", "accepted"), [(9, 9), (30, 10)])
+async def test_uncommitted_writes_count_towards_the_quota(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, writes: int, accepted: int
+) -> None:
+    cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
+    leader = await cluster.start_voters()
+    await leader.consensus.write(KVSet(b"first", b""))
+    refusals = []
+    with monkeypatch.context() as partition:
+        partition.setattr(type(leader.raft.peers), "send", lambda *_: None)
+        for number in range(writes):
+            command = KVSet(b"burst/%d" % number, bytes(STATE_BYTES // 10))
+            refusals.append(asyncio.create_task(refusal_of(leader, command)))
+            await settle()
+        assert not leader.consensus.store.kv.under(b"burst/")
+    assert await asyncio.gather(*refusals) == [""] * accepted + [quota.OVER_QUOTA] * (writes - accepted)
+    assert len(leader.consensus.store.kv.under(b"burst/")) == accepted
+
+
+@pytest.mark.parametrize(("primary", "refusal"), [("", quota.OVER_QUOTA), ("dc2", "")], ids=["primary", "secondary"])
+async def test_only_replicated_tokens_pass_the_quota(cluster: Cluster, primary: str, refusal: str) -> None:
+    cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES), primary_datacenter=primary)
+    leader, _ = await filled(cluster)
+    assert await refusal_of(leader, AclSet(Token("global", "global"))) == refusal
+    assert await refusal_of(leader, AclSet(Token("local", "local", local=True))) == quota.OVER_QUOTA
 
 
 async def test_a_reload_sets_and_lifts_the_quota(cluster: Cluster) -> None:
@@ -124,16 +191,70 @@ async def test_the_last_room_of_a_majority_of_dedicated_disks_is_kept_for_delete
     cluster: Cluster, set_disks: SetDisks, leads: bool
 ) -> None:
     leader, (first, second) = await filled(cluster)
-    await set_disks([leader if leads else first], exhausted := Space(STATE_BYTES // 2, 2 * STATE_BYTES))
+    await set_disks([leader if leads else first], EXHAUSTED)
     assert await leader.consensus.write(KVSet(b"new", b""))
-    await set_disks([second], exhausted)
+    await set_disks([second], EXHAUSTED)
     for command in (
         KVSet(b"large", b"y" * STATE_BYTES),
-        SessionCreate(Session("s", "", "n0", 0, "release", "", None, None, [])),
+        create_session("s"),
     ):
         with pytest.raises(ApplyError, match="cannot take another snapshot"):
             await leader.consensus.write(command)
     assert await leader.consensus.write(KVDelete(b"large"))
+
+
+@pytest.mark.parametrize(
+    ("space", "is_refused"),
+    [
+        pytest.param(EXHAUSTED, True, id="dedicated-exhausted"),
+        pytest.param(Space(EXHAUSTED.free, 29 * STATE_BYTES // 10), True, id="barely-dedicated-exhausted"),
+        pytest.param(Space(EXHAUSTED.free, 32 * STATE_BYTES // 10), False, id="barely-shared-exhausted"),
+        pytest.param(Space(0, SHARED.total), False, id="shared-exhausted"),
+        pytest.param(DEDICATED, False, id="dedicated-short"),
+        pytest.param(SHARED, False, id="shared-short"),
+    ],
+)
+async def test_only_exhausted_dedicated_disks_stop_sessions_locks_and_overwrites(
+    cluster: Cluster, set_disks: SetDisks, space: Space, is_refused: bool
+) -> None:
+    leader = await filled_and_locked(cluster)
+    await set_disks(cluster.running, space)
+    for command in (
+        create_session("new"),
+        KVLock(b"another lock", b"", 0, "holder"),
+        KVSet(b"lock", b""),
+        KVCas(b"lock", b"", 0, 1),
+        *(Txn([KVOp("delete", b"missing"), KVOp(verb, b"lock", session="holder")]) for verb in ("set", "cas", "lock")),
+    ):
+        assert await refusal_of(leader, command) == (quota.DISK_EXHAUSTED if is_refused else ""), command
+    assert await refusal_of(leader, KVSet(b"new", b"")) == (quota.DISK_EXHAUSTED if is_refused else quota.DISK_SHORT)
+
+
+RELEASES: dict[str, Callable[[int], Command[Any]]] = {
+    "unlock": lambda _: KVUnlock(b"lock", b"", 0, "holder"),
+    "delete": lambda _: KVDelete(b"lock"),
+    "delete-cas": lambda index: KVDeleteCas(b"lock", index),
+    "delete-tree": lambda _: KVDeleteTree(b"lock"),
+    "txn-unlock": lambda _: Txn([KVOp(verb, b"lock", session="holder") for verb in ("check-session", "unlock")]),
+    "txn-delete": lambda _: Txn([KVOp("get", b"lock"), KVOp("delete", b"lock")]),
+    "txn-delete-cas": lambda index: Txn([KVOp("delete-cas", b"lock", index=index)]),
+    "txn-delete-tree": lambda _: Txn([KVOp("delete-tree", b"lock")]),
+    "destroy-session": lambda _: SessionDestroy("holder"),
+    "deregister-node": lambda _: Deregister("n0"),
+}
+"""Each takes the key's modify index."""
+
+
+@pytest.mark.parametrize("verb", RELEASES)
+async def test_a_lock_can_be_released_or_deleted_on_exhausted_disks(
+    cluster: Cluster, set_disks: SetDisks, verb: str
+) -> None:
+    leader = await filled_and_locked(cluster)
+    await set_disks(cluster.running, EXHAUSTED)
+    assert await refusal_of(leader, create_session("new")) == quota.DISK_EXHAUSTED
+    kv = leader.consensus.store.kv
+    await leader.consensus.write(RELEASES[verb](kv.get(b"lock").modify_index))
+    assert [entry.session for entry in kv.under(b"lock")] == ([] if "delete" in verb else [""])
 
 
 async def test_a_restore_passes_the_quota_but_may_not_fill_the_disk(cluster: Cluster, set_disks: SetDisks) -> None:
