@@ -1,0 +1,103 @@
+"""Single calls of the engine to one host's controller. tests/sim/test_overlay_sim.py has the races."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from pyconsul.docker_network.overlay import records
+from pyconsul.docker_network.overlay.changes import AddressInUseError, Refused
+from pyconsul.docker_network.overlay.options import MTU
+from pyconsul.docker_network.overlay.view import HOSTS
+from pyconsul.formats import FORMAT_5, FORMAT_6
+from pyconsul.model.kv import KVEntry
+from tests.sim.overlay_cluster import Host, Runtime
+
+pytestmark = pytest.mark.virtual_time
+
+ADDRESSES = [f"10.5.0.{number}" for number in range(2, 7)]
+"""All that containers can have in the network."""
+
+
+class QuietHost(Host):
+    """Reconciles only on request. ``interfaces``: their addresses by VNI, as far as the kernel tells them."""
+
+    def __init__(self) -> None:
+        self.interfaces: dict[int, set[str]] = {}
+        super().__init__(Runtime(1), "docker1", "192.0.2.1")
+
+    async def attached(self, vni: int) -> set[str] | None:
+        return self.interfaces.get(vni)
+
+    def notice(self) -> None:
+        pass
+
+    @property
+    def vni(self) -> int:
+        return self.networks[0].shared.vni
+
+    def allocated(self) -> list[str]:
+        return sorted(self.runtime.view().addresses(self.vni))
+
+
+@pytest.fixture
+async def host() -> QuietHost:
+    host = QuietHost()
+    await host.create("db", "10.5.0.0/29")
+    await host.reconcile()
+    return host
+
+
+async def fill_and_restart_plugin(host: QuietHost) -> None:
+    for address in ADDRESSES:
+        await host.controller.add_endpoint(host.vni, address)
+    host.kill_plugin()
+
+
+@pytest.mark.parametrize("wanted", ["", ADDRESSES[0]], ids=["dynamic", "fixed"])
+@pytest.mark.parametrize("is_known", [False, True], ids=["interfaces-unknown", "interfaces-known"])
+async def test_an_address_that_may_have_an_interface_is_not_given_to_another_container(
+    host: QuietHost, wanted: str, is_known: bool
+) -> None:
+    await fill_and_restart_plugin(host)
+    if is_known:
+        host.interfaces[host.vni] = set(ADDRESSES)
+    with pytest.raises(AddressInUseError):
+        await host.controller.add_endpoint(host.vni, wanted)
+    assert host.allocated() == ADDRESSES
+
+
+@pytest.mark.parametrize("attached", [[], ADDRESSES[:2]], ids=["no-interfaces", "two-interfaces"])
+async def test_a_full_network_frees_all_addresses_without_an_interface(host: QuietHost, attached: list[str]) -> None:
+    await fill_and_restart_plugin(host)
+    host.interfaces[host.vni] = set(attached)
+    address = await host.controller.add_endpoint(host.vni)
+    assert host.allocated() == [*attached, address]
+
+
+async def test_a_fixed_address_without_an_interface_is_reused_and_frees_no_other(host: QuietHost) -> None:
+    await fill_and_restart_plugin(host)
+    host.interfaces[host.vni] = set()
+    assert await host.controller.add_endpoint(host.vni, ADDRESSES[2]) == ADDRESSES[2]
+    assert host.allocated() == ADDRESSES
+
+
+async def test_an_address_whose_interface_is_still_being_created_is_not_reused(host: QuietHost) -> None:
+    host.interfaces[host.vni] = set()
+    address = await host.controller.add_endpoint(host.vni)
+    with pytest.raises(AddressInUseError):
+        await host.controller.add_endpoint(host.vni, address)
+    assert host.allocated() == [address]
+
+
+async def test_the_mtu_option_is_refused_until_all_plugins_know_it(host: QuietHost) -> None:
+    def run_other_plugin(format_: int) -> None:
+        key, record = f"{HOSTS}docker2", msgspec.json.encode(records.Host("192.0.2.2", format=format_))
+        host.runtime.entries[key] = KVEntry(key.encode(), record, 0, format_, format_, session="alive")
+
+    vni = (await host.controller.add_network(1)).vni
+    run_other_plugin(FORMAT_5)
+    with pytest.raises(Refused, match=r"upgrade the plugin on docker2$"):
+        await host.controller.new_network(vni, {MTU: "1400"})
+    run_other_plugin(FORMAT_6)
+    assert (await host.controller.new_network(vni, {MTU: "1400"})).options == {MTU: "1400"}
