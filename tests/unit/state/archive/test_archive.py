@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import msgpack
+import msgspec
 import pytest
 
 from pyconsul.codec.times import unpack_time
@@ -13,7 +14,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.model.catalog import Node, Service
 from pyconsul.model.proxy import PROXY
 from pyconsul.state.archive.state_reader import StateReader
-from pyconsul.state.store import INDEX_TABLE, NODES, SERVICES, Contents, Store
+from pyconsul.state.store import FOREIGN, INDEX_TABLE, NODES, SERVICES, Contents, Store
 from tests.kit.memory import MemoryAgent
 from tests.unit.state.archive import consul_format
 from tests.unit.state.archive.harness import DATA, archive_of, contents_of
@@ -138,14 +139,32 @@ def with_more(value: Any) -> Any:
     return {**more, "Later": ""}
 
 
+def without_more(value: Any) -> Any:
+    """The reader keeps the added field in free-form maps, such as metadata, and in records that it only passes on."""
+    if isinstance(value, list | tuple):
+        return type(value)(map(without_more, value))
+    if isinstance(value, dict):
+        return {name: without_more(item) for name, item in value.items() if name != "Later"}
+    return value
+
+
 @pytest.mark.parametrize("name", NAMES)
 def test_fields_of_later_versions_are_passed_over(name: str) -> None:
     _, header, records = consul_format.read((DATA / f"{name}.snap").read_bytes())
     pack = msgpack.Packer(use_bin_type=False).pack
-    reader = StateReader()
-    for kind, record in records:
-        list(reader.feed((b"" if reader.index else pack(header)) + bytes((kind,)) + pack(with_more(record))))
-    list(reader.end())
+
+    def unpacked(kind: int, record: bytes) -> tuple[int, Any]:
+        return kind, msgpack.unpackb(record, unicode_errors="surrogateescape")
+
+    def rows_of(records: list[tuple[int, Any]]) -> Any:
+        reader = StateReader()
+        state = pack(header) + b"".join(bytes((kind,)) + pack(record) for kind, record in records)
+        rows = [*reader.feed(state), *reader.end()]
+        return msgspec.to_builtins([(kind, unpacked(*row) if kind == FOREIGN else row) for kind, row in rows])
+
+    expected = rows_of(records)
+    assert {NODES, SERVICES} <= {kind for kind, _ in expected}
+    assert without_more(rows_of([(kind, with_more(record)) for kind, record in records])) == expected
 
 
 def test_reads_of_a_restored_service_have_the_index_of_the_state() -> None:
