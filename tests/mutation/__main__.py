@@ -19,11 +19,22 @@ from tests.support.paths import ROOT
 MUTMUT_VERSION = "3.10.0"
 """Exact, because its operators are no public interface, and decide which mutants a seed selects."""
 GOAL = 0.95
+QUOTA_TESTS = ["tests/unit/server/test_quota.py", "tests/unit/server/test_capacity_warnings.py"]
+RESTORE_TESTS = ["tests/unit/server/test_archives.py", "tests/unit/api/test_snapshot.py"]
 TARGETS = {
     "raft": ["tests/unit/raft", "tests/trace"],
     "server/replication": ["tests/unit/server/replication"],
     "storage/wal.py": ["tests/unit/storage"],
     "acl/authorizer.py": ["tests/unit/acl"],
+    "server/quota.py": QUOTA_TESTS,
+    "state/fsm/growth.py": [
+        "tests/unit/state/fsm/test_growth.py",
+        "tests/unit/state/test_last_backup.py",
+        *QUOTA_TESTS,
+    ],
+    "server/archives.py": RESTORE_TESTS,
+    "server/restore_spool.py": RESTORE_TESTS,
+    "docker_network/overlay/controller.py": ["tests/unit/docker_network/overlay", "tests/sim/test_overlay_sim.py"],
 }
 
 
