@@ -13,7 +13,7 @@ import inspect
 import logging
 import re
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -27,6 +27,10 @@ from pyconsul.storage.snapshot_file import SnapshotDamage
 from tests.sim.runtime import Violation, exception_observers, note_exception
 from tests.sim.servers.defects import Injected
 
+SEEDS_MAX = 2000
+"""A search misses a bug that one seed in 200 shows with a probability below 1e-4."""
+NOTED_SEED_MAX = SEEDS_MAX // 20
+"""A bug that only a later seed shows may be too rare for that. It needs faults or settings that bring it out."""
 RARE_FROM = 10
 """A bug that only a later seed shows belongs to the slow tests."""
 MODELLED_ERRORS = (
@@ -55,6 +59,17 @@ class Patch:
     def setitem(self, mapping: dict[Any, Any], key: object, value: object) -> None:
         assert key in mapping
         self._monkeypatch.setitem(mapping, key, _observed(value))
+
+    def override(self, owner: type[Any], **settings: object) -> None:
+        """Each new instance has these attributes, whatever its seed has chosen."""
+        initialize = owner.__init__
+
+        def overriding(instance: object, *arguments: Any, **named: Any) -> None:
+            initialize(instance, *arguments, **named)
+            assert set(settings) <= set(vars(instance))
+            vars(instance).update(settings)
+
+        self.setattr(owner, "__init__", overriding)
 
 
 Plant = Callable[[Patch], None]
@@ -86,21 +101,29 @@ class Bugs(dict[str, Bug]):
         return add
 
 
-def cases(bugs: Bugs, shown_by: Mapping[str, int]) -> list[Any]:
-    """Parameters of a test: the name of each bug, and the seed to begin with."""
-    assert set(shown_by) <= set(bugs)
+def cases(bugs: Bugs, shown_by: Mapping[str, int], slow: Collection[str] = ()) -> list[Any]:
+    """Parameters of a test: the name of each bug, and the seed to begin with. ``slow``: slow tests with any seed."""
+    assert {*shown_by, *slow} <= set(bugs)
+    if too_rare := [name for name, seed in shown_by.items() if seed > NOTED_SEED_MAX]:
+        raise ValueError(f"the seeds of {too_rare} are above {NOTED_SEED_MAX}: choose faults that bring these bugs out")
     seeds = {name: shown_by.get(name, 0) for name in bugs}
     return [
-        pytest.param(name, seed, id=name, marks=[pytest.mark.slow] if seed >= RARE_FROM else [])
+        pytest.param(name, seed, id=name, marks=[pytest.mark.slow] if seed >= RARE_FROM or name in slow else [])
         for name, seed in seeds.items()
     ]
 
 
-def find(bug: Bug, run_seed: Callable[[int], object], first: int, seeds_max: int) -> None:
-    """Plants the bug and runs seeds until one ends in its violation; fails if none does. Raises IncidentalError."""
+def find(
+    bug: Bug, run_seed: Callable[[int], object], first: int = 0, seeds_max: int = SEEDS_MAX, step: int = 1
+) -> None:
+    """Plants the bug and runs seeds until one ends in its violation; fails if none does. Raises IncidentalError.
+
+    Only seeds that differ from ``first`` by a multiple of ``step`` are run.
+    The calling test needs ``timeout(0)``, or the timeout would be a lower limit than ``seeds_max``.
+    """
     with pytest.MonkeyPatch.context() as monkeypatch:
         bug.plant(Patch(monkeypatch))
-        for seed in dict.fromkeys([first, *range(seeds_max)]):
+        for seed in dict.fromkeys([first, *range(first % step, seeds_max * step, step)]):
             try:
                 with without_incidental_exceptions(seed):
                     run_seed(seed)

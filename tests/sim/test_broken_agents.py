@@ -28,7 +28,6 @@ from tests.sim.injected_bugs import Bug, Patch, Plant, find
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
 
 BUGS: dict[str, tuple[Bug, str]] = {}
-SEEDS_MAX = 12
 
 
 def bug(fault: str, violation: str) -> Callable[[Plant], Plant]:
@@ -120,7 +119,7 @@ def a_stream_resumes_in_another_timeline(patch: Patch) -> None:
 @pytest.mark.parametrize("name", BUGS)
 def test_a_deliberate_bug_is_found(name: str) -> None:
     planted, fault = BUGS[name]
-    find(planted, partial(run_seed, faults=[fault]), 0, SEEDS_MAX)
+    find(planted, partial(run_seed, faults=[fault]))
 
 
 def test_a_follower_that_cannot_forward_serves_reads_over_a_late_link(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,7 +22,6 @@ from tests.sim.injected_bugs import Bug, Patch, Plant, find
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
 
 BUGS: dict[str, tuple[Bug, tuple[str, ...]]] = {}
-SEEDS_MAX = 20
 NOT_SYNCED = r"at c\d:\d+ (passes, and is unhealthy|does not pass, and is healthy) since"
 
 
@@ -100,4 +99,4 @@ def dns_serves_critical_instances(patch: Patch) -> None:
 @pytest.mark.parametrize("name", BUGS)
 def test_a_deliberate_bug_of_discovery_is_found(name: str) -> None:
     planted, faults = BUGS[name]
-    find(planted, partial(run_seed, faults=faults), 0, SEEDS_MAX)
+    find(planted, partial(run_seed, faults=faults))

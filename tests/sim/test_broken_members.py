@@ -15,11 +15,11 @@ from pyconsul.gossip.serf import Serf
 from pyconsul.gossip.swim import Swim
 from tests.sim.injected_bugs import Bugs, Patch, cases, find
 from tests.sim.server_cluster import run_seed
-from tests.sim.servers.fault_model import MEMBERS
+from tests.sim.servers import fault_model, nemesis
+from tests.sim.servers.fault_model import MEMBERS, SECONDS, Setting
 
 BUGS = Bugs()
 bug = BUGS.expecting
-SEEDS_MAX = 100
 
 
 @bug("sees members .* although all run")
@@ -53,8 +53,17 @@ def accusers_raise_the_incarnation(patch: Patch) -> None:
 @bug("sees members .* although all run|not all servers vote again")
 def failed_members_are_not_tried_again(patch: Patch) -> None:
     """... and nobody tells them that they are held for dead."""
+    _partition_for_long(patch)
     patch.setattr(Serf, "reconnect_target", lambda self: None)
     patch.setattr(Swim, "gossip", _gossip_to_the_living)
+
+
+def _partition_for_long(patch: Patch) -> None:
+    """So that both sides declare each other failed. No server restarts, since it would join the others again."""
+    patch.setattr(Setting, "with_fault", lambda self, kind: kind == "partition")
+    patch.setattr(nemesis, "KINDS", ["split"])
+    patch.setattr(fault_model, "SPEEDS", [max(fault_model.SPEEDS)])
+    patch.override(Setting, nemesis_pause=SECONDS, client_pause=0.4)
 
 
 def _gossip_to_the_living(self: Swim) -> None:
@@ -99,7 +108,6 @@ def an_agent_joins_nobody(patch: Patch) -> None:
 SHOWN_BY = {
     "a_failure_is_told_twice": 1,
     "accusers_raise_the_incarnation": 1,
-    "failed_members_are_not_tried_again": 105,
     "that_we_leave_is_not_contradicted": 2,
     "what_is_said_of_us_is_not_refuted": 2,
 }
@@ -109,4 +117,4 @@ SHOWN_BY = {
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
 def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
-    find(BUGS[name], partial(run_seed, gossip=MEMBERS), seed, SEEDS_MAX)
+    find(BUGS[name], partial(run_seed, gossip=MEMBERS), seed)

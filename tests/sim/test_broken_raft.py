@@ -24,14 +24,30 @@ from pyconsul.raft.messages import (
     VoteRequest,
 )
 from pyconsul.raft.pending import Rounds
-from tests.sim import raft_cluster
+from tests.sim import raft_cluster, raft_disk_loss
 from tests.sim.injected_bugs import FORGOTTEN_VOTE, NOT_DURABLE, Bugs, Patch, cases, find
+from tests.sim.raft_actors import Actors
 
 SECOND_VOTE = r"votes for s\d in term \d+ and voted for"
 INVALID_LEASE = r"lease: s\d (would serve|has it in term)"
 
 BUGS = Bugs()
 bug = BUGS.expecting
+
+
+def _isolate_one_server_after_another(patch: Patch, mean_pause_ms: float) -> None:
+    """Instead of the nemesis and the operator. The victim is a leader if there is one, so logs often diverge."""
+
+    def isolate(self: Actors) -> None:
+        cluster = self.cluster
+        if cluster.now < cluster.quiet_from:
+            cluster.after(cluster.random.expovariate(1 / mean_pause_ms), self.nemesis)
+            leader = cluster.leader()
+            victim = leader.id if leader else cluster.random.choice(cluster.founders)
+            cluster.blocked = {pair for each in cluster.nodes for pair in ((victim, each), (each, victim))}
+
+    patch.setattr(Actors, "nemesis", isolate)
+    patch.setattr(Actors, "operator", lambda self: None)
 
 
 @bug(FORGOTTEN_VOTE)
@@ -66,6 +82,7 @@ def a_shorter_log_gets_votes(patch: Patch) -> None:
 
 @bug("leader completeness")
 def logs_are_compared_by_length_alone(patch: Patch) -> None:
+    _isolate_one_server_after_another(patch, mean_pause_ms=60)
     patch.setattr(Log, "up_to_date", lambda self, last_index, last_term: last_index >= self.last_index)
 
 
@@ -201,6 +218,7 @@ def a_follower_commits_beyond_what_was_compared(patch: Patch) -> None:
 
 @bug("log matching")
 def the_entry_before_is_not_compared(patch: Patch) -> None:
+    _isolate_one_server_after_another(patch, mean_pause_ms=60)
     term = Log.term
 
     class Agreeable(int):
@@ -302,7 +320,10 @@ def candidates_ask_before_their_own_vote_is_stored(patch: Patch) -> None:
 
 
 def _lose_disks_in_each_seed(patch: Patch) -> None:
+    """Often, and while another server lags behind."""
     patch.setattr(raft_cluster, "DISKS_LOST_EVERY", 1)
+    patch.setattr(raft_disk_loss, "PAUSE", 20.0)
+    _isolate_one_server_after_another(patch, mean_pause_ms=150)
 
 
 @bug("leader completeness")
@@ -325,29 +346,30 @@ def _handlers() -> dict[type, Any]:
     return core._HANDLERS
 
 
-SEEDS_MAX = 300
-
-
 SHOWN_BY = {
     "a_follower_commits_beyond_what_was_compared": 3,
     "a_read_does_not_wait_for_the_first_commit": 13,
     "a_read_is_not_confirmed": 8,
-    "a_server_without_its_disk_stands_for_election": 44,
-    "a_server_without_its_disk_votes_for_anybody": 9,
+    "a_server_without_its_disk_stands_for_election": 4,
+    "a_server_without_its_disk_votes_for_anybody": 3,
     "a_snapshot_forgets_the_configuration": 6,
     "an_installed_snapshot_keeps_the_old_log": 1,
     "candidates_ask_before_their_own_vote_is_stored": 5,
     "conflicting_entries_are_kept": 4,
-    "logs_are_compared_by_length_alone": 117,
+    "logs_are_compared_by_length_alone": 1,
     "older_terms_are_committed_by_counting": 2,
-    "the_entry_before_is_not_compared": 58,
     "the_lease_begins_with_the_answer": 6,
     "the_lease_forgets_a_standstill": 2,
     "the_lease_never_ends": 2,
 }
+SLOW = (
+    "a_server_without_its_disk_stands_for_election",
+    "logs_are_compared_by_length_alone",
+    "the_entry_before_is_not_compared",
+)
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
+@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY, SLOW))
 def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
-    find(BUGS[name], raft_cluster.run_seed, seed, SEEDS_MAX)
+    find(BUGS[name], raft_cluster.run_seed, seed)

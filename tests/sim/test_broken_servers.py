@@ -36,10 +36,11 @@ from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.storage.snapshots import SnapshotStore
 from tests.sim.injected_bugs import FORGOTTEN_VOTE, NOT_DURABLE, Bugs, Patch, cases, find
-from tests.sim.runtime import SimFiles
+from tests.sim.runtime import IO, SimFiles
 from tests.sim.server_cluster import run_seed
 from tests.sim.servers import defects, fakes, token_clients
-from tests.sim.servers.fault_model import FAULTS, HEARSAY
+from tests.sim.servers.fault_model import FAULTS, HEARSAY, Setting
+from tests.sim.servers.nemesis import Nemesis
 
 GAP_IN_LOG = "entries continue the stored log"
 STATES_DIFFER = r"state machine safety: the state of s\d differs"
@@ -50,7 +51,6 @@ STILL_CORRUPTED = r"the replicas differ at the end; corrupted: \['s"
 
 BUGS = Bugs()
 bug = BUGS.expecting
-SEEDS_MAX = 500
 
 
 # The disk
@@ -240,6 +240,17 @@ def default_reads_need_no_lease(patch: Patch) -> None:
     patch.setattr(RaftLoop, "lease_is_valid", property(lambda self: self.leads_and_caught_up))
 
 
+def _pause_and_isolate_the_leader(self: Nemesis) -> None:
+    """It resumes when its successor has acknowledged writes, and does not learn of that."""
+    leader = self.cluster.leader()
+    if leader is None or leader.process is None:
+        self.runtime.push(1.0, IO, self.turn)
+        return
+    self.network.blocked = {pair for each in self.cluster.nodes for pair in ((leader.name, each), (each, leader.name))}
+    leader.process.stand_still()
+    self.runtime.push(8.0, IO, partial(leader.process.go_on, True))
+
+
 @bug("stale leader read")
 def a_leader_answers_for_its_followers_without_a_lease(patch: Patch) -> None:
     def hasty(raft: Raft) -> None:
@@ -250,6 +261,7 @@ def a_leader_answers_for_its_followers_without_a_lease(patch: Patch) -> None:
         for asker, context in leased:
             raft.answer_read(asker, context, raft.log.commit)
 
+    patch.setattr(Nemesis, "turn", _pause_and_isolate_the_leader)
     patch.setattr(on_read, "answer_leased", hasty)
 
 
@@ -431,9 +443,14 @@ def an_exception_in_apply_drops_the_entry(patch: Patch) -> None:
     patch.setattr(EntryApplier, "apply", careless)
 
 
+def _corrupt_a_replica_in_each_seed(patch: Patch) -> None:
+    patch.override(Setting, has_defects=True, verification_seconds=1.0, client_pause=0.4)
+
+
 @bug(STILL_CORRUPTED)
 def the_keys_are_not_hashed(patch: Patch) -> None:
     """Verification overlooks a table, so replicas differ for good."""
+    _corrupt_a_replica_in_each_seed(patch)
     patch.setattr(digests, "_in_order", lambda rows: digests._in_any_order([], int))
 
 
@@ -444,15 +461,18 @@ def a_repair_replaces_nothing(patch: Patch) -> None:
     async def nothing(self: Snapshotter, meta: SnapshotMeta) -> None:
         return None
 
+    _corrupt_a_replica_in_each_seed(patch)
     patch.setattr(Snapshotter, "replace_state", nothing)
 
 
 ONLY_FAULTS = {
     "a_leader_answers_for_its_followers_without_a_lease": {"partition", "pause"},
     "a_refused_snapshot_is_sent_again_and_again": set(),
+    "a_repair_replaces_nothing": {"corruption"},
     "an_exception_in_apply_drops_the_entry": {"exception"},
     "late_ticks_are_counted_once": {"pause"},
     "sessions_are_renewed_by_the_lease_alone": {"member", "loss"},
+    "the_keys_are_not_hashed": {"corruption"},
     "the_lease_is_not_checked_after_a_pause": {"pause"},
     "waiting_writes_survive_leadership": {"partition"},
 }
@@ -467,10 +487,8 @@ SHOWN_BY = {
     "a_damaged_snapshot_ends_its_receiver": 9,
     "a_follower_answers_before_it_has_applied": 1,
     "a_full_disk_is_ignored": 7,
-    "a_leader_answers_for_its_followers_without_a_lease": 112,
     "a_lost_log_is_not_noticed": 2,
     "a_refused_snapshot_is_sent_again_and_again": 3,
-    "a_repair_replaces_nothing": 40,
     "a_write_is_sent_again_when_its_answer_is_lost": 2,
     "an_exception_in_apply_drops_the_entry": 1,
     "default_reads_do_not_wait_for_what_is_committed": 2,
@@ -483,7 +501,6 @@ SHOWN_BY = {
     "revoked_tokens_are_remembered": 2,
     "sessions_are_renewed_by_the_lease_alone": 4,
     "term_and_vote_wait_for_the_next_entries": 4,
-    "the_keys_are_not_hashed": 16,
     "the_lease_is_not_checked_after_a_pause": 4,
     "the_state_goes_on_while_a_snapshot_begins": 11,
     "tokens_are_resolved_by_an_old_state": 7,
@@ -495,4 +512,4 @@ SHOWN_BY = {
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
 def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
-    find(BUGS[name], partial(run_with, name), seed, SEEDS_MAX)
+    find(BUGS[name], partial(run_with, name), seed)

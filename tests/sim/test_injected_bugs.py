@@ -13,7 +13,7 @@ from pyconsul.errors import StorageError
 from pyconsul.raft.core import Raft
 from pyconsul.system.failures import call_each
 from tests.sim import agent_cluster, raft_cluster, server_cluster
-from tests.sim.injected_bugs import Bug, IncidentalError, find
+from tests.sim.injected_bugs import NOTED_SEED_MAX, Bug, Bugs, IncidentalError, cases, find
 from tests.sim.runtime import current_process
 from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS
 
@@ -127,3 +127,10 @@ def test_a_wrapped_or_logged_exception_fails_the_search(simulator, hide):
 def test_a_pattern_that_matches_any_violation_is_refused(violation):
     with pytest.raises(ValueError, match="names no particular violation"):
         Bug(lambda patch: None, violation)
+
+
+def test_a_noted_seed_must_be_far_below_the_bound_of_the_search():
+    bugs = Bugs(rare=Bug(lambda patch: None, "stale read"))
+    assert cases(bugs, {"rare": NOTED_SEED_MAX})
+    with pytest.raises(ValueError, match="choose faults that bring these bugs out"):
+        cases(bugs, {"rare": NOTED_SEED_MAX + 1})

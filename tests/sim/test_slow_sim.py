@@ -88,7 +88,9 @@ SHOWN_BY = {
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(0)
 @pytest.mark.parametrize("name", BUGS)
 def test_a_deliberately_harmful_reaction_is_found(name: str) -> None:
+    """Searches the seeds that have the same mix of conditions as the noted one."""
     seed, event = SHOWN_BY[name]
-    find(BUGS[name], partial(run_seed, event=event), seed, 2 * len(MIXES))
+    find(BUGS[name], partial(run_seed, event=event), seed, step=len(MIXES))
