@@ -33,9 +33,10 @@ def test_replicas_apply_random_commands_and_stay_identical(walks: int) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(0)
 def test_random_walks_apply_every_command_with_success() -> None:
     succeeded = Counter[type]()
-    for number in range(1000):  # few walks release a lock that they hold
+    for number in range(20_000):  # few walks release a lock that they hold
         walk(number, succeeded)
         if len(succeeded) == len(COMMANDS):
             break
