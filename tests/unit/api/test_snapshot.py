@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import gzip
 import io
+import json
+import tarfile
 import tempfile
 import threading
 from typing import Any
@@ -135,3 +137,11 @@ async def test_restored_tokens_take_effect_at_once() -> None:
     assert (await here.respond("PUT", "/v1/snapshot", archive, "here")).status == 200
     assert await here.ask("GET", "/v1/kv/a?raw", status=403, token="here") == "ACL not found"
     assert await here.ask("GET", "/v1/kv/a?raw", token="there") == "1"
+
+
+async def test_the_metadata_lists_the_servers_in_consuls_format() -> None:
+    api = MemoryAgent()
+    with tarfile.open(fileobj=io.BytesIO(await saved(api))) as archive:
+        meta = json.load(archive.extractfile("meta.json"))
+    [server] = (await api.ask("GET", "/v1/operator/raft/configuration"))["Servers"]
+    assert meta["Configuration"] == {"Servers": [{"Suffrage": 0, "ID": server["ID"], "Address": server["Address"]}]}
