@@ -62,7 +62,7 @@ def test_inspect_reads_the_own_snapshot_of_a_server_of_each_release(
     counts = {each["Name"]: each["Count"] for each in found["Stats"]}
     assert found["Meta"]["Index"] == int(file.name.split("-")[1])
     assert counts["Register"] and counts.get("KVS", 0) == sum(each["Count"] for each in found["StatsKV"] or ())
-    assert ("KVS" in counts) == (file.parts[-3] != "f6094e4"), "only that one has no key"
+    assert ("KVS" in counts) == (file.parts[-3] not in ("f6094e4", "246c517e")), "only those have no key"
 
 
 def test_inspect_refuses_a_damaged_snapshot_of_a_server(
