@@ -1,35 +1,78 @@
-# All stages are in .ci/run, which also runs on any machine with Debian 12: docs/design/ci.md.
+# The stages are in .ci/run, which also runs on any machine with Debian 12: docs/design/ci.md.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch: # runs what the schedule runs
 
 permissions:
   contents: read
 
+concurrency: # a pull request's new commit cancels its earlier run; each commit on main keeps its own
+  group: ${{ github.event_name }}-${{ github.event.pull_request.number || github.sha }}
+  cancel-in-progress: true
+
 jobs:
-  ci:
+  stages:
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '[".ci/run"]' || '[".ci/run --full", ".ci/explore"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: ${{ matrix.command == '.ci/run' && 60 || 180 }} # without the cache, the peers are compiled first
     container:
       image: debian:bookworm # .ci/run installs Debian's packages, as root
-      # Tests make network namespaces and run Docker Engines. They also kill processes, whose children init reaps.
-      options: --privileged --init
+      # Tests make network namespaces, and kill processes whose children init reaps. Their Docker Engines need the
+      # host's cgroups: in cgroup v2, the container's own has processes, and so cannot pass controllers on.
+      options: --privileged --init --cgroupns=host
+      volumes:
+        - /tmp # the Engines' overlay file systems cannot lie on that of the container
     steps:
-      - name: Install what the checkout and .ci/run need
+      - name: Install what the checkout, the cache and .ci/run need
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends bzip2 ca-certificates git python3
+          apt-get install -y -qq --no-install-recommends bzip2 ca-certificates git python3 zstd
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          git config --global --add safe.directory "$GITHUB_WORKSPACE/.git" # some stages clone it
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests run released versions from the history
           persist-credentials: false
+      - name: Cache the peers
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/pyconsul-compat
+          key: >-
+            peers-${{ hashFiles('compat/downloads.py', 'compat/fetch*', 'compat/real_consul/consul_release.py',
+            'compat/**/*.go', 'compat/**/go.*', 'compat/**/*.txt', 'compat/**/package*.json') }}
+          restore-keys: peers- # a peer's folder is named after its pins, so only changed ones are built again
       # .ci/fetch gets Go, Node.js and several peers with it, and all else with apt, pip and npm.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run
+      - run: ${{ matrix.command }}
+
+  unit-tests:
+    name: Unit tests on Python ${{ matrix.python }}
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - run: python dev.py test -q tests/unit
+        env:
+          PIP_CONSTRAINT: ${{ github.workspace }}/.ci/constraints.txt
