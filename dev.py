@@ -96,11 +96,11 @@ def serve(arguments: list[str]) -> NoReturn:
 def prepare_pytest(arguments: list[str]) -> list[str]:
     """Sets the environment, and returns the arguments that make Python run the tests.
 
-    Most tests start agents and wait for them: there is room for more than one on each core. Tests of one class or
+    Some tests wait for agents, so there is a spare worker. More would starve those agents. Tests of one class or
     module, which may share a cluster, stay together, in the order of tests/conftest.py.
     """
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # hundreds of agents would compile their sources each time
-    together = [] if any(word.startswith("-n") for word in arguments) else ["-n", str(2 * (os.cpu_count() or 1))]
+    together = [] if any(word.startswith("-n") for word in arguments) else ["-n", str((os.cpu_count() or 1) + 1)]
     return ["-m", "pytest", *together, "--dist=loadscope", "--no-loadscope-reorder", *arguments]
 
 

@@ -196,11 +196,12 @@ GO_BUILDS: Jobs = {
 """They run one after another: each uses all cores, and the packages that earlier ones have compiled."""
 OTHERS: Jobs = {
     **{f"the {age} Docker Engine": partial(docker_engine, age) for age in ENGINES},
-    **{f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS},
     **_by_name(debian_with_systemd, small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
     **_by_name(py_consul, python_consul2, python_servers, npm_consul, strict_node),
     "Consul's source": consul_release.source,
 }
+PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS}
+"""Each change of a source outdates them."""
 ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)
@@ -235,9 +236,12 @@ def get_all(in_turn: Jobs, at_once: Jobs) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--older-consuls", action="store_true")
-    versions = consul_release.OLD if parser.parse_args().older_consuls else consul_release.OLD_IN_CI
+    parser.add_argument("--no-packages", action="store_true", help="do not build pyconsul's image and packages")
+    options = parser.parse_args()
+    own = {} if options.no_packages else PACKAGES
+    versions = consul_release.OLD if options.older_consuls else consul_release.OLD_IN_CI
     consuls = {f"Consul {version}": consul_release.OLD[version] for version in versions}
-    if failed := get_all(GO_BUILDS, {**OTHERS, **consuls}):
+    if failed := get_all(GO_BUILDS, {**own, **OTHERS, **consuls}):
         sys.exit(f"Could not be downloaded or built: {', '.join(failed)}")
 
 

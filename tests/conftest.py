@@ -10,12 +10,13 @@ from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
-from hypothesis.internal.conjecture import providers
+from hypothesis.internal.conjecture import junkdrawer, providers
 
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.system import limits
 from pyconsul.testing.processes import blocked_ms
 from tests.kit.processes_forking import forked_agents
+from tests.support import selection
 from tests.support.seeds import DEFAULT_SEED, seed
 
 __all__ = ["forked_agents"]
@@ -38,6 +39,9 @@ settings.load_profile("pyconsul")
 # them, a seed's examples would depend on every message in the source, and on which tests a worker has run before.
 if seed() == DEFAULT_SEED:
     providers.is_local_module_file = lambda path: False
+# For deadlines, it would time the garbage collector with a callback that stays. That fails any later test in which a
+# collection begins at the recursion limit.
+junkdrawer._gc_initialized = True
 
 
 @pytest.fixture
@@ -50,6 +54,7 @@ def reached_limits(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyP
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(selection)  # as a plugin, it also applies to compat/
     if config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(seed())
     # Hypothesis cannot see that an object which pytest_collection has frozen refers to its own generator.

@@ -169,7 +169,11 @@ def https_server(folder: Path) -> Iterator[str]:
         yield f"https://{host}:{port}"
 
 
-@pytest.mark.parametrize("names", [OVER_TLS, pytest.param(MORE_OVER_TLS, marks=pytest.mark.slow)], ids=["some", "more"])
+@pytest.mark.parametrize(
+    "names",
+    [pytest.param(OVER_TLS, marks=pytest.mark.gate), pytest.param(MORE_OVER_TLS, marks=pytest.mark.slow)],
+    ids=["some", "more"],
+)
 def test_recordings_match_over_tls(tmp_path: Path, names: list[str]) -> None:
     with https_server(tmp_path) as url:
         judge(play_all(names, [url], {"plain"}))

@@ -15,6 +15,7 @@ CORPUS = Path(__file__).parent / "corpus"
 INPUTS = [path for path in sorted(CORPUS.rglob("*")) if path.is_file()]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     "path",
     marked(

@@ -164,6 +164,7 @@ def fuzzed() -> Iterator[Fuzzed]:
         one.close()
 
 
+@pytest.mark.gate
 @settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
 @given(STREAMS)
 def test_the_http_server_survives_arbitrary_bytes(fuzzed: Fuzzed, data: bytes) -> None:

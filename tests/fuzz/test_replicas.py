@@ -43,6 +43,7 @@ def test_random_walks_apply_every_command_with_success() -> None:
     assert set(succeeded) == set(COMMANDS)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("hash_seed", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_the_state_does_not_depend_on_the_hash_seed_of_python(hash_seed: int) -> None:
     other = subprocess.run(

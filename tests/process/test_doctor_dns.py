@@ -38,6 +38,7 @@ def register(agent: AgentProcess) -> None:
     call_api(agent, "PUT", "/v1/catalog/register", {"Node": "n", "Address": "127.0.0.9", "Service": {"Service": "web"}})
 
 
+@pytest.mark.gate
 def test_hidden_services_are_a_note_until_dns_has_a_token_for_services_and_nodes(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
         (server,) = cluster.agents

@@ -26,6 +26,7 @@ def test_what_releases_offered_is_still_there(kind: str) -> None:
     assert [line for line in kept if not interfaces.has(kind, line)] == []
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("kind", interfaces.KINDS)
 def test_a_release_adds_what_is_new(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(interfaces, "FOLDER", tmp_path / "interfaces")

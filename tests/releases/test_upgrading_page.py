@@ -8,9 +8,13 @@ import sys
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+import pytest
+
 from pyconsul.config.reference import reference
 from tests.releases.released import RELEASES, Release, each_release
 from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.gate
 
 PRINT_REFERENCE = """\
 from pyconsul.config.reference import reference

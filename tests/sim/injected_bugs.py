@@ -13,7 +13,7 @@ import inspect
 import logging
 import re
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
@@ -31,8 +31,8 @@ SEEDS_MAX = 2000
 """A search misses a bug that one seed in 200 shows with a probability below 1e-4."""
 NOTED_SEED_MAX = SEEDS_MAX // 20
 """A bug that only a later seed shows may be too rare for that. It needs faults or settings that bring it out."""
-RARE_FROM = 10
-"""A bug that only a later seed shows belongs to the slow tests."""
+LONG_SEEDS_MAX = 100
+"""For whole agents, whose seeds take seconds and have the fault that the bug needs. As safe if one in ten shows it."""
 MODELLED_ERRORS = (
     Violation, PyconsulError, Injected, OSError, EOFError, SegmentDamage, SnapshotDamage, msgspec.DecodeError,
 )  # fmt: skip
@@ -101,16 +101,12 @@ class Bugs(dict[str, Bug]):
         return add
 
 
-def cases(bugs: Bugs, shown_by: Mapping[str, int], slow: Collection[str] = ()) -> list[Any]:
-    """Parameters of a test: the name of each bug, and the seed to begin with. ``slow``: slow tests with any seed."""
-    assert {*shown_by, *slow} <= set(bugs)
+def cases(bugs: Bugs, shown_by: Mapping[str, int]) -> list[Any]:
+    """Parameters of a test: the name of each bug, and the seed to begin with."""
+    assert set(shown_by) <= set(bugs)
     if too_rare := [name for name, seed in shown_by.items() if seed > NOTED_SEED_MAX]:
         raise ValueError(f"the seeds of {too_rare} are above {NOTED_SEED_MAX}: choose faults that bring these bugs out")
-    seeds = {name: shown_by.get(name, 0) for name in bugs}
-    return [
-        pytest.param(name, seed, id=name, marks=[pytest.mark.slow] if seed >= RARE_FROM or name in slow else [])
-        for name, seed in seeds.items()
-    ]
+    return [pytest.param(name, shown_by.get(name, 0), id=name) for name in bugs]
 
 
 def find(

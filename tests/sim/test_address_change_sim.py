@@ -12,7 +12,7 @@ from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.server.tags import client_tags, server_tags
 from tests.sim.gossip_cluster import GossipSimulation, Host
 
-pytestmark = [pytest.mark.timeout(0), pytest.mark.parametrize("seed", range(2))]
+pytestmark = [pytest.mark.gate, pytest.mark.timeout(0), pytest.mark.parametrize("seed", range(2))]
 
 BEFORE_RECLAIM = LAN.dead_node_reclaim_time
 """Seconds after a failure in which only the probes of the old address can admit a rival."""

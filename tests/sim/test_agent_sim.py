@@ -13,11 +13,11 @@ from tests.sim.agent_cluster import run_seed
 from tests.sim.agents.nemesis import FAULTS
 from tests.support import seeds
 
-IN_DEFAULT_RUN = ("cut-off:follower", "hung-disk:leader")
+IN_GATE = ("cut-off:follower", "hung-disk:leader")
 
 
 @pytest.mark.parametrize(
-    "fault", [pytest.param(each, marks=[] if each in IN_DEFAULT_RUN else [pytest.mark.slow]) for each in FAULTS]
+    "fault", [pytest.param(each, marks=pytest.mark.gate if each in IN_GATE else pytest.mark.slow) for each in FAULTS]
 )
 def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
     counts = run_seed(seeds.first_seed() + FAULTS.index(fault), [fault]).counts
@@ -25,6 +25,7 @@ def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
         assert counts[what] > 20, what
 
 
+@pytest.mark.gate
 def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> None:
     cluster = run_seed(1, [])
     assert [what for what in cluster.counts if what.startswith("failed")] == []

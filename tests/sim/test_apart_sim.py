@@ -91,6 +91,7 @@ def test_our_agent_in_the_place_of_a_killed_one_tells_the_old_cluster_nothing(se
     assert not new.core.mixing.warning
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", SEEDS)
 def test_all_servers_notice_a_mix_within_seconds_and_its_end(seed: int) -> None:
     cluster, old, bystander, new = two_clusters(seed)

@@ -23,7 +23,7 @@ from pyconsul.server.replication.sick_leader import SickLeader
 from pyconsul.state.changes.recent_changes import RecentChanges
 from pyconsul.state.changes.timeline import Timeline
 from tests.sim.agent_cluster import run_seed
-from tests.sim.injected_bugs import Bug, Patch, Plant, find
+from tests.sim.injected_bugs import LONG_SEEDS_MAX, Bug, Patch, Plant, find
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
 
@@ -119,7 +119,7 @@ def a_stream_resumes_in_another_timeline(patch: Patch) -> None:
 @pytest.mark.parametrize("name", BUGS)
 def test_a_deliberate_bug_is_found(name: str) -> None:
     planted, fault = BUGS[name]
-    find(planted, partial(run_seed, faults=[fault]))
+    find(planted, partial(run_seed, faults=[fault]), 0, LONG_SEEDS_MAX)
 
 
 def test_a_follower_that_cannot_forward_serves_reads_over_a_late_link(monkeypatch: pytest.MonkeyPatch) -> None:

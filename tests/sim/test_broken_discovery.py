@@ -17,7 +17,7 @@ from pyconsul.rpc.forwarding import client_side, consensus
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm.commands import Deregister
 from tests.sim.discovery_cluster import run_seed
-from tests.sim.injected_bugs import Bug, Patch, Plant, find
+from tests.sim.injected_bugs import LONG_SEEDS_MAX, Bug, Patch, Plant, find
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(0)]
 
@@ -99,4 +99,4 @@ def dns_serves_critical_instances(patch: Patch) -> None:
 @pytest.mark.parametrize("name", BUGS)
 def test_a_deliberate_bug_of_discovery_is_found(name: str) -> None:
     planted, faults = BUGS[name]
-    find(planted, partial(run_seed, faults=faults))
+    find(planted, partial(run_seed, faults=faults), 0, LONG_SEEDS_MAX)

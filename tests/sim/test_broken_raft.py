@@ -28,6 +28,8 @@ from tests.sim import raft_cluster, raft_disk_loss
 from tests.sim.injected_bugs import FORGOTTEN_VOTE, NOT_DURABLE, Bugs, Patch, cases, find
 from tests.sim.raft_actors import Actors
 
+pytestmark = pytest.mark.gate
+
 SECOND_VOTE = r"votes for s\d in term \d+ and voted for"
 INVALID_LEASE = r"lease: s\d (would serve|has it in term)"
 
@@ -362,14 +364,9 @@ SHOWN_BY = {
     "the_lease_forgets_a_standstill": 2,
     "the_lease_never_ends": 2,
 }
-SLOW = (
-    "a_server_without_its_disk_stands_for_election",
-    "logs_are_compared_by_length_alone",
-    "the_entry_before_is_not_compared",
-)
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY, SLOW))
+@pytest.mark.parametrize(("name", "seed"), cases(BUGS, SHOWN_BY))
 def test_a_deliberate_bug_is_found(name: str, seed: int) -> None:
     find(BUGS[name], raft_cluster.run_seed, seed)

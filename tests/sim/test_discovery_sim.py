@@ -14,12 +14,13 @@ from tests.sim.agents.discovery.nemesis import FAULTS, OWN_FAULTS
 from tests.sim.discovery_cluster import run_seed
 from tests.support import seeds
 
-IN_DEFAULT_RUN = "hung-disk:client"
-IN_CI = (*OWN_FAULTS, "mute:follower", "paused:follower")
+IN_GATE = "hung-disk:client"
+IN_FULL_SUITE = (*OWN_FAULTS, "mute:follower", "paused:follower")
 
 
 @pytest.mark.parametrize(
-    "fault", [pytest.param(each, marks=[] if each == IN_DEFAULT_RUN else [pytest.mark.slow]) for each in IN_CI]
+    "fault",
+    [pytest.param(each, marks=pytest.mark.gate if each == IN_GATE else pytest.mark.slow) for each in IN_FULL_SUITE],
 )
 def test_discovery_follows_the_health_of_programs_during_a_fault(fault: str) -> None:
     counts = run_seed(seeds.first_seed() + FAULTS.index(fault), [fault]).counts

@@ -54,6 +54,7 @@ def test_nobody_is_suspected_on_a_good_network(size: int) -> None:
         assert cluster.all_know_all()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), (3, 0.2), (30, 0.2)])
 def test_packet_loss_makes_no_live_member_count_as_dead_for_long(size: int, loss: float) -> None:
     """A member may be suspected for a moment, even be declared dead; it refutes before long."""

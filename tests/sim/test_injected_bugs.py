@@ -17,6 +17,8 @@ from tests.sim.injected_bugs import NOTED_SEED_MAX, Bug, Bugs, IncidentalError, 
 from tests.sim.runtime import current_process
 from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS
 
+pytestmark = pytest.mark.gate
+
 run_servers = partial(server_cluster.run_seed, seconds=1.0, without=frozenset(FAULTS))
 SIMULATORS = {
     "raft": (raft_cluster.run_seed, "no single leader"),

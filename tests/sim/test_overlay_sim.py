@@ -58,6 +58,7 @@ def test_concurrent_maintenance_under_faults_never_gives_two_containers_one_addr
 DISASTERS = [Run.restore_the_store, Run.forget_a_host, Run.lose_a_host, Run.reboot_a_host, Run.lose_files]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("disaster", DISASTERS, ids=lambda disaster: disaster.__name__)
 def test_running_containers_keep_their_addresses_and_networks(disaster: Callable[[Run], None]) -> None:
     """Whatever the store or a host has forgotten. Only if a restored store has another network with the same name or

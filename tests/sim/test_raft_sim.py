@@ -17,6 +17,7 @@ FIRST = int(os.environ.get("FIRST_SEED", "0"))
 BLOCK = 25
 
 
+@pytest.mark.gate
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(
     "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]

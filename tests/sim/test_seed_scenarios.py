@@ -25,6 +25,8 @@ from tests.sim.servers.defects import PHANTOM, is_corrupted
 from tests.sim.servers.fakes import surroundings
 from tests.sim.servers.node import Node
 
+pytestmark = pytest.mark.gate
+
 SESSION_ID = "3f1c5f62-9d4b-4d39-9d49-0a9a58a8d9b1"
 WAIT_SECONDS_MAX = 120.0
 

@@ -68,6 +68,7 @@ def test_the_leader_of_two_may_die_as_soon_as_there_is_a_third() -> None:
         assert cluster.leader() is not None
 
 
+@pytest.mark.gate
 def test_a_server_that_leaves_is_no_member_of_anything_until_it_is_back() -> None:
     cluster = Calm()
     with surroundings(cluster):

@@ -59,6 +59,7 @@ def test_the_same_seed_gives_the_same_trace() -> None:
     assert stories[0]
 
 
+@pytest.mark.gate
 def test_without_faults_nothing_is_refused() -> None:
     cluster = run_seed(1, 6.0, frozenset(FAULTS))
     counts = cluster.checker.counts

@@ -14,7 +14,7 @@ from pyconsul.server import health, rpc_methods
 from pyconsul.server.leadership import autopilot
 from pyconsul.server.replication import sick_leader
 from tests.sim.agents.harm import FAILED_TRANSFER
-from tests.sim.injected_bugs import Bugs, Patch, find
+from tests.sim.injected_bugs import LONG_SEEDS_MAX, Bugs, Patch, find
 from tests.sim.slow_cluster import run_seed
 from tests.support import seeds
 from tests.support.slow_conditions import EVENTS, MIXES, RANGES, Conditions
@@ -33,7 +33,8 @@ def test_twelve_seeds_have_every_event_and_the_far_end_of_every_condition() -> N
 
 
 @pytest.mark.parametrize(
-    "number", [pytest.param(each, marks=[] if each == LONGEST_STALLS else [pytest.mark.slow]) for each in NUMBERS]
+    "number",
+    [pytest.param(each, marks=pytest.mark.gate if each == LONGEST_STALLS else pytest.mark.slow) for each in NUMBERS],
 )
 def test_slow_servers_serve_as_well_as_their_hosts_allow(number: int) -> None:
     assert run_seed(seeds.first_seed() + number).counts["requests"] > 100
@@ -93,4 +94,4 @@ SHOWN_BY = {
 def test_a_deliberately_harmful_reaction_is_found(name: str) -> None:
     """Searches the seeds that have the same mix of conditions as the noted one."""
     seed, event = SHOWN_BY[name]
-    find(BUGS[name], partial(run_seed, event=event), seed, step=len(MIXES))
+    find(BUGS[name], partial(run_seed, event=event), seed, LONG_SEEDS_MAX, step=len(MIXES))

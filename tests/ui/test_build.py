@@ -49,6 +49,7 @@ def test_the_built_page_is_up_to_date(workshop: Path, tmp_path: Path) -> None:
             assert gzip.decompress(content) == kept[name.removesuffix(".gz")], name
 
 
+@pytest.mark.gate
 def test_the_sources_are_well_typed(workshop: Path) -> None:
     checked = run("node_modules/.bin/tsc", "--noEmit", folder=workshop)
     assert checked.returncode == 0, checked.stdout

@@ -13,6 +13,8 @@ from compat.platforms.real_links.link import RealLinks
 from tests.kit.processes import wait_for
 from tests.support import tutorial
 
+pytestmark = pytest.mark.gate
+
 
 def lose_the_leader(engines: list[Engine]) -> None:
     """Only the store's: its host's engine waits until it is back."""

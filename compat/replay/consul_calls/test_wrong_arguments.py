@@ -46,6 +46,7 @@ async def client() -> AsyncIterator[ConsulClient]:
         await client.close()
 
 
+@pytest.mark.gate
 async def test_rpcs_with_invalid_arguments_are_refused_or_served(
     client: ConsulClient, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -49,6 +49,7 @@ def emptied(shared_servers: Cluster) -> Cluster:
     return shared_servers
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("scenario", ["start", "network", "path", "tls", "churn-sample", "failure"])
 async def test_conversation_shows_no_difference(emptied: Cluster, scenario: str) -> None:
     report = await replay(scenario, [agent.http_url for agent in emptied.agents])
@@ -76,6 +77,7 @@ async def test_conversation_through_outages(three_servers: Cluster) -> None:
     assert not report.differences, str(report)
 
 
+@pytest.mark.gate
 async def test_one_server_for_all_three_engines(tmp_path: Path) -> None:
     """The least that must work: a single server, asked by three engines. Its one name is all that may differ."""
     with Cluster(tmp_path, size=1) as cluster:

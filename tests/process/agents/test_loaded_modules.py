@@ -30,6 +30,7 @@ def loaded_by(code: str) -> set[str]:
     return set(subprocess.run(command, capture_output=True, text=True, check=True).stdout.split())
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("module", "unwanted"),
     [

@@ -139,6 +139,7 @@ def test_a_waiter_gets_the_lock_when_it_is_released(start: Start) -> None:
     assert second.returncode == 0
 
 
+@pytest.mark.gate
 def test_many_processes_never_overlap(start: Start, tmp_path: Path) -> None:
     inside = tmp_path / "inside"
     log = tmp_path / "log"

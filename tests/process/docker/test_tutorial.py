@@ -94,6 +94,7 @@ def survive_a_restart_of_all(hosts: list[Host]) -> None:
         assert f"Flags            {FLAGS}" in host.succeed("kv", "get", "-detailed", "docker/nodes")
 
 
+@pytest.mark.gate
 def test_tutorial_on_loopback(loopback_hosts: list[Host]) -> None:
     play_tutorial(loopback_hosts)
     survive_the_leader(loopback_hosts)

@@ -177,6 +177,7 @@ assert not client.services.find("shop")
 """)
 
 
+@pytest.mark.gate
 def test_embedded_servers_go_on_when_a_child_leaves_their_blocks(program, tmp_path):
     with AddressBlock() as block:
         program(

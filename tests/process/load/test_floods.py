@@ -20,6 +20,7 @@ CONNECTION_BYTES_MAX = 2 * 1024 * 1024
 """What one of them may make the agent hold (docs/design/threat-model.md)."""
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("name", SOME)
 def test_a_flood_never_blocks_the_loop(name: str, one_server: Cluster) -> None:
     """The cluster's end judges the log."""

@@ -121,6 +121,7 @@ def test_each_rule_has_a_case_that_fires_and_one_that_does_not() -> None:
     assert sorted(with_cases) == sorted(re.findall(r"\balert: *(\S+)", RULES.read_text()))
 
 
+@pytest.mark.gate
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="needs Debian's package prometheus")
 def test_the_rules_fire_in_their_cases_and_in_no_others(tmp_path: Path) -> None:
     """Each case is a job of its own. A test group for each would take far longer."""

@@ -10,6 +10,8 @@ import pytest
 from pyconsul.logs.loop_watchdog import MESSAGE
 from pyconsul.testing.processes import blocked_ms
 
+pytestmark = pytest.mark.gate
+
 PROGRAM = """
 import asyncio, collections, itertools, logging, signal, time, uvloop
 from pyconsul.logs import loop_watchdog

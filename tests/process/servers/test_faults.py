@@ -294,6 +294,7 @@ class TestStartRefused:
         assert agent.wait_exit() == 1
         assert_one_complaint(agent, "listen tcp 192.0.2.1:8300: bind: cannot assign requested address")
 
+    @pytest.mark.gate
     @pytest.mark.parametrize(
         ("flags", "text"),
         [
@@ -388,6 +389,7 @@ def has_left(agent: AgentProcess, name: str) -> bool:
 
 
 class TestReplication:
+    @pytest.mark.gate
     def test_server_that_was_away_too_long_gets_a_snapshot(self, tmp_path: Path) -> None:
         settings = 'raft_snapshot_threshold = 50 raft_snapshot_interval = "1s" raft_trailing_logs = 10'
         hcl = [flag for line in settings.replace(" raft", "\nraft").splitlines() for flag in ("-hcl", line)]

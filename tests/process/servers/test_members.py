@@ -219,6 +219,7 @@ def test_agents_send_their_coordinates_to_the_servers(cluster: Cluster, server: 
     assert (unknown.returncode, 'Could not find a coordinate for node "nosuch"' in unknown.stderr) == (1, True)
 
 
+@pytest.mark.gate
 @pytest.mark.consensus
 def test_the_third_of_two_expected_servers_votes_at_once(tmp_path: Path) -> None:
     """A newcomer waits for the stabilization time, here an hour. But two servers alone cannot lose one."""

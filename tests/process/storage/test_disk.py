@@ -221,6 +221,7 @@ def written(agent: AgentProcess) -> bool:
 
 
 class TestBrokenDisk:
+    @pytest.mark.gate
     @pytest.mark.parametrize("fault", ["sync", pytest.param("write", marks=pytest.mark.slow)])
     def test_a_server_exits_on_an_io_error_and_the_others_keep_serving(self, faulty: Cluster, fault: str) -> None:
         broken = faulty.leader()

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -53,6 +55,7 @@ def test_ci_pins_each_dependency_within_the_range_that_users_get():
         assert pins[requirement.name] in requirement.specifier and "==" not in str(requirement.specifier)
 
 
+@pytest.mark.gate
 def test_the_examples_of_hypothesis_do_not_change_with_the_texts_in_the_source(tmp_path):
     def examples(word):
         (tmp_path / "messages.py").write_text(f"MESSAGES = {[f'{word} {number}' for number in range(1000)]}")
@@ -60,3 +63,41 @@ def test_the_examples_of_hypothesis_do_not_change_with_the_texts_in_the_source(t
         return subprocess.check_output([sys.executable, "-B", "-c", EXAMPLES], cwd=tmp_path, env=environment)
 
     assert examples("before") == examples("after") != b""
+
+
+def test_the_workflow_runs_the_unit_tests_on_every_supported_python():
+    supported = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text())
+    assert f"python: {json.dumps(supported)}\n" in (ROOT / ".github/workflows/ci.yml").read_text()
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(
+    ("arguments", "selected"),
+    [
+        ([], {"plain"}),
+        (["tests"], {"plain", "costly"}),
+        (["-k", "costly"], {"costly"}),
+        (["-m", "gate"], {"costly", "chosen"}),
+        (["-m", "slow"], {"chosen", "long"}),
+    ],
+    ids=["default", "path", "keyword", "gate", "slow"],
+)
+def test_only_the_default_run_leaves_out_costly_tests_that_are_not_slow(tmp_path, arguments, selected):
+    shutil.copy(ROOT / "tests/support/selection.py", tmp_path / "conftest.py")
+    options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]["addopts"]
+    (tmp_path / "pytest.ini").write_text(
+        f"[pytest]\ntestpaths = tests\naddopts = {options}\nmarkers = gate\n slow\n soak"
+    )
+    (tmp_path / "tests").mkdir()
+    for name, marks in {
+        "plain": "",
+        "costly": "mark.gate",
+        "chosen": "mark.gate, mark.slow",
+        "long": "mark.slow",
+    }.items():
+        source = f"from pytest import mark\npytestmark = [{marks}]\ndef test_{name}(): pass"
+        (tmp_path / f"tests/test_{name}.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *arguments]
+    environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    listed = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+    assert set(re.findall(r"::test_(\w+)", listed)) == selected

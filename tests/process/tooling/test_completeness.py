@@ -11,6 +11,8 @@ import pytest
 
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.gate
+
 TUTORIAL = runpy.run_path(str(ROOT / ".ci/completeness.py"))["TUTORIAL"]
 PASSES = "def test_a(): pass"
 LACKS_FEATURE = "def test_a(): pytest.skip('the kernel lacks it')"

@@ -117,6 +117,7 @@ async def test_one_byte_at_a_time_does_not_make_a_handshake_longer(https_port: S
         writer.close()
 
 
+@pytest.mark.gate
 async def test_concurrent_tls_clients_are_all_served(https_port: Start, files: Files) -> None:
     async with https_port(files.part("server")) as here:
         context = outgoing_context(files.part(""))

@@ -20,6 +20,7 @@ async def guarded() -> MemoryAgent:
     return await MemoryAgent().with_acls(token="")
 
 
+@pytest.mark.gate
 async def test_a_policy_may_have_a_megabyte_of_rules() -> None:
     agent = await guarded()
     rules = "\n".join(f'key_prefix "app/{at:05}/" {{ policy = "write" }}' for at in range(24_000))

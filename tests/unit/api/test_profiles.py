@@ -18,6 +18,7 @@ async def work() -> None:
         await asyncio.sleep(0)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("path", "found"), [("profile?seconds=1", b"work"), ("heap", b"MemoryAgent"), ("goroutine", b"work")]
 )

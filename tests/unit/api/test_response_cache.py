@@ -66,6 +66,7 @@ def memory(bytes_max: int = 1_000_000) -> Cache[CachedBody]:
     return Cache(bytes_max)
 
 
+@pytest.mark.gate
 @settings(max_examples=300, deadline=None)
 @given(steps=STEPS)
 def test_a_cached_key_list_equals_an_uncached_one(steps: list[tuple[str, bytes, bytes]]) -> None:
@@ -144,6 +145,7 @@ def change(chance: random.Random) -> tuple[str, Any]:
     return "/v1/catalog/register", place | more
 
 
+@pytest.mark.gate
 async def test_cached_catalog_responses_follow_every_change() -> None:
     chance, agent = random.Random(1), MemoryAgent()
     api, app, kept, nothing = agent.api, agent.app, agent.api.cache, memory(0)

@@ -71,6 +71,7 @@ def readers_in(source: str) -> Iterator[str]:
                 yield prefix + node.name
 
 
+@pytest.mark.gate
 @pytest.mark.virtual_time
 async def test_every_reader_is_in_a_conversation_or_exempt(files: Files) -> None:
     called: set[CodeType] = set()

@@ -53,6 +53,7 @@ async def test_small_messages_may_be_split_at_every_offset(name: str, files: Fil
         await converse(name, SMALL, at_offsets(*range(first, longest, stride)), files)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("size", SIZES)
 async def test_large_messages_may_arrive_at_once_in_packets_or_split_at_random(
     name: str, size: int, files: Files
@@ -88,5 +89,6 @@ async def test_the_time_grows_linearly_with_the_number_of_chunks(name: str, file
     pytest.fail(f"ten times the chunks take {growth:.0f} times as long")
 
 
+@pytest.mark.gate
 async def test_a_peer_may_take_minutes_to_send_and_read(name: str, files: Files) -> None:
     await converse(name, SIZES[-1], every(PACKET_BYTES), files, rate=5000)

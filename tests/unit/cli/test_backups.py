@@ -162,6 +162,7 @@ def test_progress_is_one_line_on_a_terminal_and_nothing_elsewhere() -> None:
         assert stream.getvalue() == shown
 
 
+@pytest.mark.gate
 def test_snapshots_are_saved_to_an_s3_bucket_pruned_and_restored_by_the_drill(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -205,6 +206,7 @@ def test_a_bucket_looks_for_credentials_again_after_a_failure(
     assert bucket.names() == ["a"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("lower", "upper", "is_direct"), [("s3.test", "other", True), ("other", "s3.test", True), ("other", "more", False)]
 )

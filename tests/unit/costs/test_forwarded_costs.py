@@ -13,7 +13,7 @@ import pytest
 from tests.kit.deployment import AGENT, deployed
 from tests.unit.costs.budget import check_budget, counting
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.gate, pytest.mark.virtual_time]
 
 WATCHERS = 32
 WARM_UP_ROUNDS = 12

@@ -22,7 +22,7 @@ from tests.kit.cluster_host import replace_host
 from tests.kit.virtual_time import until
 from tests.unit.costs.budget import check_budget, counting, deviation
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.gate, pytest.mark.virtual_time]
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 SETTINGS = "ports { dns = -1, serf_wan = -1 } connect { enabled = false }"

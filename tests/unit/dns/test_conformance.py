@@ -116,6 +116,7 @@ async def test_an_instance_that_is_left_out_for_its_address_causes_one_warning(a
     assert [record.pairs["address"] for record in caplog.records if "is left out" in record.msg] == ["123456789012"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(("count", "warnings"), [(300, 0), (900, 1)])
 async def test_targets_without_an_address_in_a_tcp_answer_cause_one_warning(agent, caplog, count, warnings):
     agent.add_many(count)

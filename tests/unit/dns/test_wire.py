@@ -57,6 +57,7 @@ def seen(rrset: dns.rrset.RRset) -> tuple[str, int, int, str]:
     return str(rrset.name), int(rdata.rdtype), rrset.ttl, data
 
 
+@pytest.mark.gate
 @given(st.lists(RECORDS, max_size=8), st.lists(RECORDS, max_size=4), st.booleans())
 def test_dnspython_reads_the_same_records(answers: list[Record], others: list[Record], compress: bool) -> None:
     writer = MessageWriter(read_question(QUESTION), compress)

@@ -43,6 +43,7 @@ SWIM: dict[str, Callable[[int], SimpleMessage]] = {
 }
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("message", [*SERF.values(), *SWIM.values()], ids=[*SERF, *SWIM])
 def test_a_flood_of_messages_takes_bounded_memory(
     bench: Bench, message: Callable[[int], UserMessage | SimpleMessage]

@@ -174,6 +174,7 @@ CLAIMS = [
 ]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("data", CLAIMS, ids=["lists", "short-lists", "bomb", "list", "map"])
 def test_announced_sizes_are_not_trusted(data) -> None:
     data = data() if callable(data) else data

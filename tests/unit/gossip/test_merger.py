@@ -27,6 +27,7 @@ def merge(bench: Bench, state: PushPull) -> list[int]:
     return steps
 
 
+@pytest.mark.gate
 def test_a_large_member_list_is_merged_in_bounded_steps(bench: Bench) -> None:
     steps = merge(bench, crowd(2000))
     assert len(bench.core.serf.members) == 2001

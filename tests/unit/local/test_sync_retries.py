@@ -74,6 +74,7 @@ async def test_busy_servers_get_no_early_retries(here: LocalServices, catalog: R
     assert write.call_count <= 2
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("error", [NoLeaderError(), LeaderRateLimitError()], ids=repr)
 async def test_a_long_backlog_is_not_planned_anew_for_each_change(
     here: LocalServices, catalog: Replicated, error: Exception

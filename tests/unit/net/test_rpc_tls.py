@@ -286,6 +286,7 @@ async def test_an_unfinished_handshake_is_closed_and_logged(port: Port, caplog: 
     writer.close()
 
 
+@pytest.mark.gate
 async def test_a_closed_connection_is_freed_without_the_collector(port: Port, certificates: Certificates) -> None:
     client = RpcClient(port.address, dialler(certificates, "server"))
     await client.invoke(READ, b"1", None)

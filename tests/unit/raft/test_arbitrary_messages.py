@@ -233,7 +233,12 @@ def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:
 
 
 @pytest.mark.parametrize(
-    "runs", [300, pytest.param(1500, marks=pytest.mark.slow), pytest.param(10_000, marks=pytest.mark.soak)]
+    "runs",
+    [
+        pytest.param(300, marks=pytest.mark.gate),
+        pytest.param(1500, marks=pytest.mark.slow),
+        pytest.param(10_000, marks=pytest.mark.soak),
+    ],
 )
 def test_a_message_is_accepted_or_refused_without_a_change_or_causes_a_documented_stop(runs: int) -> None:
     first = first_seed()

@@ -267,6 +267,7 @@ async def test_a_leader_counts_as_in_contact_for_as_long_as_it_leads(cluster: Cl
     await until(lambda: raft.is_leader and raft.last_contact > elected, "the leader's last contact to advance")
 
 
+@pytest.mark.gate
 async def test_a_transfer_of_a_snapshot_ends_although_newer_ones_are_made(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

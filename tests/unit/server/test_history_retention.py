@@ -225,6 +225,7 @@ CHURN = {
 }
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("name", CHURN)
 @pytest.mark.parametrize("size", [1500, 20_000])
 async def test_churn_pushes_out_its_own_changes(name: str, size: int) -> None:

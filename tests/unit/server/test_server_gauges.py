@@ -54,6 +54,7 @@ async def test_a_server_without_a_quorum_reports_its_own_view_of_the_others(clus
     assert set(survivor.raft.peers.silent_voters) == {leader.config.node_id, other.config.node_id}
 
 
+@pytest.mark.gate
 async def test_followers_report_no_health_under_a_leader_that_sends_none(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

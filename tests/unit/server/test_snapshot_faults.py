@@ -54,6 +54,7 @@ async def left_behind(cluster: Cluster) -> tuple[ConsensusServer, int]:
     return leader, away
 
 
+@pytest.mark.gate
 async def test_a_snapshot_is_taken_after_the_disk_was_full(cluster: Cluster, fail_once: FailOnce) -> None:
     await cluster.lose_a_follower()
     pending = fail_once("create", DiskFullError("full"))

@@ -126,6 +126,7 @@ removals = st.one_of(
 """``up_to`` counts back from the newest entry."""
 
 
+@pytest.mark.gate
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(edits | edits | removals, st.booleans()), min_size=10, max_size=40), st.data())
 def test_the_history_reports_its_gaps_and_never_guesses(steps: list[tuple[Any, bool]], data: st.DataObject) -> None:
@@ -222,6 +223,7 @@ def test_the_history_is_listed_page_by_page(server: HistoryMachine, small: None)
     assert [each.change.key for each in server.past().latest(3)] == [b"k0", b"k1", b"k10"]
 
 
+@pytest.mark.gate
 def test_locks_and_heartbeats_take_no_space(server: HistoryMachine) -> None:
     server.do(c.Register(Node("", "n", "10.0.0.1", "dc1")))
     server.do(c.SessionCreate(Session(SESSION, "", "n", 0, "delete", "", [], None, [])))

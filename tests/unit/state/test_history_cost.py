@@ -15,6 +15,8 @@ from pyconsul.state.history.reader import HistoryReader, PageCursor
 from tests.support.steps import steps_of
 from tests.unit.state.history_machine import HOUR, HistoryMachine
 
+pytestmark = pytest.mark.gate
+
 
 def filled(rounds: int) -> HistoryMachine:
     server, random = HistoryMachine(), Random(1)

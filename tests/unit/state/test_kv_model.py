@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -128,6 +129,7 @@ steps = st.one_of(
 )
 
 
+@pytest.mark.gate
 @settings(max_examples=150)
 @given(st.lists(steps, min_size=20, max_size=50))
 def test_the_kv_table_agrees_with_a_model(new_driver: Any, commands: list[Any]) -> None:
@@ -167,6 +169,7 @@ def compare(driver: Any, model: Model) -> None:
         assert driver.sessions.keys_of(session) == held
 
 
+@pytest.mark.gate
 @given(st.lists(steps, min_size=8, max_size=25), st.lists(steps, min_size=8, max_size=25), st.integers(0, 3))
 def test_a_view_shows_the_moment_it_was_made(new_driver: Any, before: list[Any], after: list[Any], taken: int) -> None:
     driver = new_driver()

@@ -169,6 +169,7 @@ STEPS_MAX = 600_000
 """Lines of Python that take less than 50 ms."""
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("behavior", ["release", "delete"])
 def test_the_end_of_a_session_is_quick(ready: Any, behavior: str) -> None:
     """It cannot be divided, so the number of keys is limited."""

@@ -92,6 +92,7 @@ def random_command(random: Random) -> c.Command[Any]:
     )
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", range(3))
 def test_the_start_of_an_outage_is_what_a_scan_after_each_entry_finds(seed: int) -> None:
     random, log, replica = Random(seed), TimedLog(), TimedLog()

@@ -207,6 +207,7 @@ def stop_everywhere(kind: type[StoppingFiles], keeping: str, points: int) -> Non
         assert storage.recovered.torn_bytes == 0
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("kind", [StoppingFiles, ReservingFiles])
 @pytest.mark.parametrize("keeping", keepers())
 def test_every_stop_leaves_the_old_or_the_new_state(keeping: str, kind: type[StoppingFiles]) -> None:

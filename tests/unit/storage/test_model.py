@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -13,6 +14,8 @@ from msgspec import structs
 from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.memory_files import MemoryFiles
+
+pytestmark = pytest.mark.gate
 
 ROOT = Path("/data/raft")
 

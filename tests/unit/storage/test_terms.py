@@ -11,6 +11,7 @@ from pyconsul.raft.messages import Entry
 from pyconsul.storage.terms import UNKNOWN, Terms
 
 
+@pytest.mark.gate
 @given(st.data())
 def test_terms_agree_with_a_dictionary(data: st.DataObject) -> None:
     terms, model, base = Terms(), {0: 0}, 0

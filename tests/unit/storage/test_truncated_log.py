@@ -55,6 +55,7 @@ def assert_goes_on(storage: RaftStorage, files: MemoryFiles) -> None:
     assert RaftStorage.open(ROOT, files).recovered.entries == storage.recovered.entries + more
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("segment_bytes", [1 << 20, 300])
 @pytest.mark.parametrize("loss", LOSSES)
 def test_after_a_clean_stop_a_loss_from_any_byte_on_is_refused_until_it_is_accepted(

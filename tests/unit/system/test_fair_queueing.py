@@ -75,6 +75,7 @@ async def test_a_quiet_connection_does_not_wait_behind_a_flood(port, connections
         await port.run_for(0.03)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seconds", [0.00015, 0.00025, 0.0005, 0.001])
 async def test_a_quiet_response_is_sent_within_a_slice_under_a_flood_of_moderate_requests(port, seconds):
     for _ in range(64):

@@ -140,6 +140,7 @@ class World(TwoServers):
                 assert reader.response.status == 403 or reader.names[-1] == "end"
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", range(4))
 async def test_no_change_is_missed_or_repeated(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handler, "PIECE_BYTES", 2000)

@@ -60,6 +60,7 @@ async def test_every_blocking_endpoint_has_a_read_and_a_new_one_is_noticed() -> 
     assert uncovered([*ALL_ROUTES, new]) == {"GET /v1/new"}, "add the others to reads.py"
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("area", AREAS)
 async def test_a_changed_result_has_a_higher_index_and_wakes_only_its_watchers(area: str) -> None:
     checker = Checker(*AREAS[area])

@@ -269,6 +269,7 @@ def check_both(data: bytes, pieces: int) -> None:
     agreed += len(served)
 
 
+@pytest.mark.gate
 def test_another_parser_sees_the_same_requests() -> None:
     check_both()
     assert agreed > 300  # or nothing was compared

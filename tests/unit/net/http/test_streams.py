@@ -257,6 +257,7 @@ async def test_large_answers_are_compressed_beside_the_event_loop(client: Client
     assert (await answer(reader))[1] == LARGE
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("value", [b"", b"x" * 2000])
 async def test_a_long_list_of_entries_is_the_same_in_parts(value: bytes) -> None:
     backend = LocalBackend()
@@ -374,6 +375,7 @@ async def test_a_slow_upload_handler_does_not_time_out_its_client() -> None:
         writer.close()
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("size", [45_000, 200_000])
 async def test_reads_of_a_client_agent_that_wake_together_are_answered_as_fast_as_it_reads(size: int) -> None:
     """Together their answers are more than may wait for one connection."""

@@ -16,6 +16,8 @@ from pyconsul.telemetry.names import FEED_DELIVERED, FEED_RESET, FEED_RESUMED
 from tests.support.feed_subscribers import Agent
 from tests.support.two_servers import SECRETS, SERVICE_NAMES, TwoServers
 
+pytestmark = pytest.mark.gate
+
 
 class World(TwoServers):
     def __init__(self, seed: int) -> None:

@@ -284,6 +284,7 @@ def without(parameter: str, query: str) -> str:
     return "&".join(pair for pair in query.split("&") if pair.partition("=")[0] != parameter)
 
 
+@pytest.mark.gate
 @pytest.mark.access_control
 @pytest.mark.parametrize("endpoint", [endpoint for endpoint, parameters in OWN_PARAMETERS.items() if parameters])
 async def test_a_parameter_has_the_same_effect_when_forwarded(endpoint: str) -> None:

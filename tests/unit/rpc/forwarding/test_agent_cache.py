@@ -262,6 +262,7 @@ async def test_entries_are_per_token_and_end_with_its_permissions(target: str) -
         assert (await pair.ask(target)).status == 200
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("target", [HEALTH, "/v1/catalog/services?cached", "/v1/health/ingress/web?cached"])
 async def test_requests_leave_no_cycles_which_would_leak_once_frozen(pair: Pair, target: str) -> None:
     for _ in range(3):  # the garbage of earlier tests may need several passes, because of its finalizers

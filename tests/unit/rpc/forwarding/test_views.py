@@ -84,6 +84,7 @@ async def test_a_stale_query_that_is_up_to_date_sends_nothing(pair):
     assert pair.rpc.sent.total == 1
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("seed", range(4))
 async def test_after_random_changes_a_query_has_the_body_and_headers_of_the_server(seed, monkeypatch):
     monkeypatch.setattr(views, "UNSUITABLE_SECONDS", 0.0)

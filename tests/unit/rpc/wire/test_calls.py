@@ -26,6 +26,7 @@ def packed(call: RpcCall, *, old: bool = True) -> bytes:
     return pack_({"ServiceMethod": call.method, "Seq": call.number}) + pack_(call.argument)
 
 
+@pytest.mark.gate
 @given(st.lists(arguments, min_size=1, max_size=3), st.integers(1, 50), st.booleans())
 def test_calls_are_read_as_they_were_written(given_: list[Any], size: int, old: bool) -> None:
     calls = [RpcCall("A.B", number, argument) for number, argument in enumerate(given_)]

@@ -48,6 +48,7 @@ def applied(machine: StateMachine, command: Command[Any]) -> tuple[int, int]:
     return len(entries), steps.longest
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("command", [Deregister("big"), Deregister("big", check_id="alive"), FAILS])
 def test_a_large_cascading_delete_is_split_into_bounded_entries(command: Command[Any]) -> None:
     machine = filled(3 * ROWS_AT_ONCE, 3, KEYS_AT_ONCE // 2)

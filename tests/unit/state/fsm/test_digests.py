@@ -45,6 +45,7 @@ def test_a_replica_that_began_from_a_snapshot_has_the_same_hashes(seed: int) -> 
     assert hashes(late.store) == hashes(state_after(log).store)
 
 
+@pytest.mark.gate
 @each_release
 def test_a_replayed_log_of_a_release_has_the_hashes_of_that_releases_snapshot(release) -> None:
     for now, then in replay(release.name):
