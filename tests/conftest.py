@@ -39,8 +39,7 @@ settings.load_profile("pyconsul")
 # them, a seed's examples would depend on every message in the source, and on which tests a worker has run before.
 if seed() == DEFAULT_SEED:
     providers.is_local_module_file = lambda path: False
-# For deadlines, it would time the garbage collector with a callback that stays. That fails any later test in which a
-# collection begins at the recursion limit.
+# For deadlines, it would time the garbage collector with a callback that stays, and whose exceptions fail later tests.
 junkdrawer._gc_initialized = True
 
 
