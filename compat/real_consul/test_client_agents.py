@@ -21,7 +21,7 @@ from compat.real_consul.proxy_configuration import CLUSTERS, ENDPOINTS, LISTENER
 from pyconsul.rpc.wire.grpc_server import STREAMS_MAX
 from tests.kit.processes import AgentProcess, wait_for, wait_for_log
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 
 @pytest.fixture

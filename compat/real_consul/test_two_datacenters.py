@@ -15,7 +15,12 @@ from cryptography import x509
 from compat.real_consul.fleet import client_agent
 from tests.kit.processes import AgentProcess, create_certificates, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]  # Consul may have to be built
+pytestmark = [
+    pytest.mark.gate,
+    pytest.mark.slow,
+    pytest.mark.timeout(2400),
+    pytest.mark.access_control,
+]  # Consul may have to be built
 
 TLS = """
 tls {{ internal_rpc {{

@@ -55,6 +55,7 @@ async def test_an_agent_of_consul_reads_what_it_would_read_from_consul() -> None
     assert found == [], "\n".join(found)
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.parametrize("name", marked(captured.SETTINGS, access_control=["access-control"]))
 async def test_captured_calls_get_the_answers_of_consul(name: str, tmp_path: Path) -> None:

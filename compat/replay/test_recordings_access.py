@@ -76,6 +76,7 @@ def test_recordings_match_without_a_management_token(tmp_path: Path, setup: str)
         replay(agent, setup)
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_what_no_rule_allows_is_refused(tmp_path: Path) -> None:
     with recorded_agent(tmp_path, "deny") as agent:

@@ -72,3 +72,9 @@ RELEASES = tuple(
 
 each_release = pytest.mark.parametrize("release", [pytest.param(each, id=each.name) for each in RELEASES])
 """Runs a test with each one, as its argument ``release``."""
+
+each_release_and_last_in_gate = pytest.mark.parametrize(
+    "release",
+    [pytest.param(each, id=each.name, marks=pytest.mark.gate if each is RELEASES[-1] else ()) for each in RELEASES],
+)
+"""Like ``each_release``, for a slow test."""

@@ -131,6 +131,7 @@ def test_each_moved_module_has_a_stub_with_the_same_sources():
         assert tuple(re.findall(r"^from pyconsul\.(\S+) import \*", stub.read_text(), re.M)) == sources
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_mypy_accepts_all_imports_that_releases_offered(tmp_path):
     lines = enumerate(map(str.split, interfaces.read("imports")))

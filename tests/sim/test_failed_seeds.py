@@ -37,6 +37,7 @@ SEEDS_FILE = Path(__file__).with_name("seeds.toml")
 FINDINGS = msgspec.toml.decode(SEEDS_FILE.read_bytes(), type=dict[str, list[Finding]])["finding"]
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("finding", "seed"),
     [

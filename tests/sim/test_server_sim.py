@@ -28,7 +28,14 @@ BLOCK = 2
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(
-    "first", [FIRST, *(pytest.param(n, marks=pytest.mark.slow) for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK))]
+    "first",
+    [
+        FIRST,
+        *(
+            pytest.param(n, marks=[pytest.mark.slow, pytest.mark.gate])
+            for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK)
+        ),
+    ],
 )
 def test_invariants_hold_under_faults(first: int) -> None:
     """Also finds a snapshot transfer that hangs after a closed connection or a truncated log."""

@@ -24,9 +24,5 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Each worker would import these files only to deselect their tests. CI's stage ``completeness`` imports all."""
-    if collection_path.match("test_*.py"):
-        if config.option.markexpr == DEFAULT_RUN and WITHOUT_DEFAULT_TESTS.search(collection_path.read_bytes()):
-            return True
-        if config.option.markexpr == "gate" and b"mark.gate" not in collection_path.read_bytes():
-            return True
-    return None
+    is_candidate = config.option.markexpr == DEFAULT_RUN and collection_path.match("test_*.py")
+    return True if is_candidate and WITHOUT_DEFAULT_TESTS.search(collection_path.read_bytes()) else None

@@ -241,6 +241,7 @@ def test_three_hosts_share_networks(hosts: list[PluginHost]) -> None:
     remove_networks(hosts)
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize("hosts", ["current"], indirect=True)
 def test_the_plugin_works_with_a_current_engine(hosts: list[PluginHost]) -> None:
     share_a_network(hosts)

@@ -37,7 +37,7 @@ from tests.support.seeds import seed
 
 __all__ = ["consul", "start"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
 INSTANCES, TOKENS, READS = 100, 100, 10
 VALUE = seeded_random(seed()).randbytes(300_000)

@@ -14,7 +14,7 @@ from pyconsul.raft.messages import NOOP, Entry, HardState
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.kit.processes import AgentProcess, Cluster, run_command, whole_cluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.consensus]
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.consensus]
 
 
 @pytest.fixture

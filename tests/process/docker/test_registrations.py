@@ -14,7 +14,7 @@ from tests.kit.processes import AgentProcess, Cluster, wait_for, whole_cluster
 
 __all__ = ["shared_servers"]  # with the default timings, for failovers
 
-pytestmark = [pytest.mark.slow, pytest.mark.consensus]
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.consensus]
 
 FLAGS = 3304740253564472344
 SESSION = b'{"Behavior":"delete","LockDelay":"1ms","TTL":"30s"}\n'

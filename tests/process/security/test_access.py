@@ -63,6 +63,7 @@ def complaints(agent: AgentProcess, secrets: dict[str, str], ids: dict[str, str]
     return found
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_every_endpoint_enforces_acls_at_every_kind_of_agent(tmp_path: Path) -> None:
     with Cluster(tmp_path, 3, FLAGS, token=MANAGEMENT) as cluster:
@@ -107,6 +108,7 @@ def test_a_revoked_token_stops_working_everywhere_and_a_client_agent_lasts_witho
         assert client.request("GET", "/v1/agent/service/web", token="").status == 403
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_a_leader_that_dies_during_the_bootstrap_leaves_one_management_token(tmp_path: Path) -> None:
     allowing = ("-hcl", 'acl { enabled = true default_policy = "allow" }')

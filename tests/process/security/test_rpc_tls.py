@@ -24,6 +24,7 @@ def folder(tmp_path: Path) -> Path:
     return create_certificates(tmp_path / "tls")
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_servers_and_clients_over_tls(tmp_path: Path, folder: Path) -> None:
     with Cluster(tmp_path, 3) as cluster:
@@ -48,6 +49,7 @@ def test_servers_and_clients_over_tls(tmp_path: Path, folder: Path) -> None:
     cluster.assert_no_tracebacks()
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_client_agents_get_their_certificates_from_the_servers(tmp_path: Path, folder: Path) -> None:
     """Also after the authority has a new key, and after all servers were away. HTTPS presents them, too."""

@@ -291,6 +291,7 @@ def judge_streams(folder: Path) -> dict[str, Counter[str]]:
     return counts
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_histories_under_faults_are_linearizable(tmp_path: Path) -> None:
     """Also checks streams: if one resumed an entry early or late at another server, or went on across a restore, its

@@ -34,7 +34,7 @@ from tests.support import event_stream
 
 FLAGS = ("-log-level=trace", *acl_flags())
 
-pytestmark = [pytest.mark.slow, pytest.mark.consensus]
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.consensus]
 
 BUGGY = (sys.executable, str(Path(__file__).with_name("buggy_agent.py")))
 PATIENT = ("-hcl", "performance { raft_multiplier = 4 } autopilot { cleanup_dead_servers = false }")

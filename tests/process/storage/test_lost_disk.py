@@ -44,6 +44,7 @@ def test_a_server_without_its_log_gets_it_from_the_leader(tmp_path: Path) -> Non
         assert damaged.kv_get("k/1") == b"x"
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_without_the_data_of_a_majority_nobody_leads_until_an_operator_decides(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, failover=True) as cluster:

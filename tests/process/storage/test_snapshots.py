@@ -37,6 +37,7 @@ def save(agent: AgentProcess) -> bytes:
     return answer.body
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_followers_and_client_agents_save_and_restore(tmp_path: Path) -> None:
     with whole_cluster(tmp_path, 3) as cluster:
@@ -52,6 +53,7 @@ def test_followers_and_client_agents_save_and_restore(tmp_path: Path) -> None:
         cluster.assert_no_tracebacks()
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_state_is_the_old_or_the_new_one_while_servers_die(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from pyconsul.formats import FORMAT_5
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, run_command, wait_for, wait_for_log
 from tests.releases.released import RELEASES, Release
 
-pytestmark = [pytest.mark.slow, pytest.mark.storage]
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.storage]
 
 BY_NAME = {each.name: each for each in RELEASES}
 IGNORES_PRIMARY, LAST_WITHOUT_TIMELINE = BY_NAME["cd6912d"], BY_NAME["90e47051"]

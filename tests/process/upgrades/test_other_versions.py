@@ -12,7 +12,7 @@ import pyconsul
 from pyconsul.formats import FORMAT_3
 from tests.kit.processes import MANAGEMENT, PYCONSUL, Cluster, acl_flags, create_certificates, sees, wait_for
 from tests.process.upgrades.forwarded_requests import Everything
-from tests.releases.released import RELEASES, Release, each_release
+from tests.releases.released import RELEASES, Release, each_release_and_last_in_gate
 from tests.support.rpc_tls import flags_with_certificates_from_servers
 
 pytestmark = pytest.mark.slow
@@ -25,7 +25,7 @@ PLAIN = RELEASES[0]
 
 
 @pytest.mark.parametrize("newer", ["server", "client"])
-@each_release
+@each_release_and_last_in_gate
 def test_a_client_agent_works_with_a_server_of_another_version(tmp_path: Path, release: Release, newer: str) -> None:
     older = release.program(tmp_path / "release")
     plain = release is PLAIN

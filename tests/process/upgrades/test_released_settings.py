@@ -33,7 +33,7 @@ from tests.kit.processes import (
     new_token,
     wait_for,
 )
-from tests.releases.released import RELEASES, Release, each_release
+from tests.releases.released import RELEASES, Release, each_release_and_last_in_gate
 
 pytestmark = [pytest.mark.slow, pytest.mark.storage]
 
@@ -183,7 +183,7 @@ def start(server: AgentProcess, program: Sequence[str]) -> None:
     wait_for("the management token works", lambda: call_api(server, "GET", "/v1/catalog/nodes?consistent"))
 
 
-@each_release
+@each_release_and_last_in_gate
 def test_an_upgrade_works_with_every_released_configuration_key(tmp_path: Path, release: Release) -> None:
     upgrade(tmp_path, release, old_names=False)
 

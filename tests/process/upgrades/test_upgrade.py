@@ -16,7 +16,7 @@ from pyconsul.formats import FORMAT, format_of
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
 from tests.process.upgrades.client_programs import Programs
 from tests.process.upgrades.forwarded_requests import Everything
-from tests.releases.released import Release, each_release
+from tests.releases.released import Release, each_release_and_last_in_gate
 from tests.support import history
 from tests.support.load import IMMORTAL, last_reads, under_load
 
@@ -105,7 +105,7 @@ def state(agent: AgentProcess) -> bytes:
         return file.read()
 
 
-@each_release
+@each_release_and_last_in_gate
 def test_a_rolling_upgrade_keeps_the_cluster_serving(tmp_path: Path, release: Release) -> None:
     program = release.program(tmp_path / "release")
     book = history.Book()
@@ -144,7 +144,7 @@ def test_a_rolling_upgrade_keeps_the_cluster_serving(tmp_path: Path, release: Re
     assert errors == [], "\n".join(errors)
 
 
-@each_release
+@each_release_and_last_in_gate
 def test_an_upgraded_cluster_can_be_downgraded(tmp_path: Path, release: Release) -> None:
     """As long as nothing is stored that the release does not know, it goes on with the data of this version."""
     program = release.program(tmp_path / "release")

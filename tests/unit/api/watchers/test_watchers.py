@@ -68,6 +68,7 @@ async def test_a_changed_result_has_a_higher_index_and_wakes_only_its_watchers(a
     assert not checker.violations
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.parametrize("area", AREAS)
 async def test_long_runs_change_every_result_and_mislead_no_watcher_with_any_token(area: str) -> None:
@@ -82,6 +83,7 @@ async def test_long_runs_change_every_result_and_mislead_no_watcher_with_any_tok
     assert not [target for target, count in checker.changes.items() if not count], "no write changes these results"
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 async def test_writes_of_all_kinds_wake_no_watcher_of_another_kind() -> None:
     checker = Checker(reads.ALL, [each for _, writers in AREAS.values() for each in writers])
