@@ -11,7 +11,7 @@ check:
 	python3 dev.py check
 
 slow:
-	python3 dev.py test -m slow
+	python3 dev.py test -m "slow or gate"
 
 # make sim SEEDS=1000
 SEEDS ?= 500

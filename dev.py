@@ -6,8 +6,8 @@ It needs Python 3.11 or later, git and access to a package index.
 python3 dev.py serve    a server on this machine, data in ./pyconsul-data;
                         Ctrl-C and SIGTERM end it
 python3 dev.py test     all tests of the default run; arguments go to pytest
-python3 dev.py coverage the same, and which lines and branches ran, also in the
-                        agents that tests start
+python3 dev.py coverage all tests but the slow ones, and which lines and
+                        branches ran, also in the agents that tests start
 python3 dev.py check    linters, types, import directions
 python3 dev.py ready    only make .venv with pyconsul and its tools in it
 python3 dev.py wheel    dist/pyconsul_server-….whl: for pip
@@ -114,7 +114,7 @@ def test(arguments: list[str]) -> NoReturn:
 
 def coverage(arguments: list[str]) -> int:
     """Reports also when tests have failed, and then fails too."""
-    tests = prepare_pytest(["-p", "tests.support.agent_coverage", *arguments])
+    tests = prepare_pytest(["-p", "tests.support.agent_coverage", "-m", "not (slow or soak)", *arguments])
     steps = (["erase"], ["run", *tests], ["combine", "--quiet"], ["report"])
     return max([run(str(BIN / "python"), "-m", "coverage", *step) for step in steps], key=abs)
 

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyconsul.testing.fixtures import three_servers
 from tests.kit.processes import AgentProcess, Cluster, whole_cluster
+from tests.kit.processes_cluster import three_servers
 from tests.kit.processes_forking import forked_agents
 
 __all__ = ["forked_agents", "three_servers"]

@@ -43,19 +43,28 @@ jobs:
         with:
           fetch-depth: 0 # tests run released versions from the history
           persist-credentials: false
-      - name: Cache the peers
-        uses: actions/cache@v4
+      - name: Restore the peers
+        id: peers
+        uses: actions/cache/restore@v4
         with:
           path: ~/.cache/pyconsul-compat
           key: >-
             peers-${{ hashFiles('compat/downloads.py', 'compat/fetch*', 'compat/real_consul/consul_release.py',
-            'compat/**/*.go', 'compat/**/go.*', 'compat/**/*.txt', 'compat/**/package*.json') }}
-          restore-keys: peers- # a peer's folder is named after its pins, so only changed ones are built again
+            'compat/**/*.go', 'compat/**/go.*', 'compat/**/requirements.txt', 'compat/real_consul/envoy.txt',
+            'compat/**/package*.json') }}
       # .ci/fetch gets Go, Node.js and several peers with it, and all else with apt, pip and npm.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - if: steps.peers.outputs.cache-hit != 'true'
+        run: .ci/run --gate fetch
+      - name: Save the peers before a test can fail
+        if: steps.peers.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v4
+        with:
+          path: ~/.cache/pyconsul-compat
+          key: ${{ steps.peers.outputs.cache-primary-key }}
       - run: ${{ matrix.command }}
 
   unit-tests:

@@ -12,12 +12,8 @@ import pytest
 from compat.real_consul.policies import WRITTEN, PolicyClient, some
 from tests.kit.processes import AgentProcess
 
-pytestmark = [
-    pytest.mark.gate,
-    pytest.mark.slow,
-    pytest.mark.timeout(2400),
-    pytest.mark.access_control,
-]  # Consul may have to be built
+# Consul may have to be built.
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]
 
 POLICIES = 400
 RESTRICTS = re.compile('"(Deny|DENY|Read|READ)"')

@@ -15,12 +15,8 @@ from cryptography import x509
 from compat.real_consul.fleet import client_agent
 from tests.kit.processes import AgentProcess, create_certificates, wait_for
 
-pytestmark = [
-    pytest.mark.gate,
-    pytest.mark.slow,
-    pytest.mark.timeout(2400),
-    pytest.mark.access_control,
-]  # Consul may have to be built
+# Consul may have to be built.
+pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]
 
 TLS = """
 tls {{ internal_rpc {{

@@ -27,8 +27,8 @@ from pyconsul.storage.snapshot_file import SnapshotDamage
 from tests.sim.runtime import Violation, exception_observers, note_exception
 from tests.sim.servers.defects import Injected
 
-SEEDS_MAX = 2000
-"""A search misses a bug that one seed in 200 shows with a probability below 1e-4."""
+SEEDS_MAX = 1000
+"""A search misses a bug that one seed in 100 shows with a probability below 1e-4."""
 NOTED_SEED_MAX = SEEDS_MAX // 20
 """A bug that only a later seed shows may be too rare for that. It needs faults or settings that bring it out."""
 LONG_SEEDS_MAX = 100

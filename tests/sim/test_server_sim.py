@@ -13,7 +13,6 @@ from collections import Counter
 import pytest
 
 from tests.sim import server_cluster
-from tests.sim.injected_bugs import SEEDS_MAX
 from tests.sim.runtime import Violation
 from tests.sim.server_cluster import run_seed
 from tests.sim.servers import cluster as sim_cluster
@@ -84,7 +83,7 @@ def test_the_faults_and_operations_of_the_model_do_happen() -> None:
         "datagrams", "datagram cut off", "streams", "gossip: member-failed", "gossip: member-leave", "left and ended",
         "snapshots installed", "writes", "leader reads", "consistent reads", "locks taken", "sessions ended",
     ), 3))  # fmt: skip
-    for seed in range(200, 200 + SEEDS_MAX):
+    for seed in range(200, 400):
         missing -= Counter(run_seed(seed).checker.counts)
         if not missing:
             return

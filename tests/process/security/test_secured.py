@@ -19,7 +19,7 @@ from tests.support import netns
 from tests.support.paths import ROOT
 from tests.support.tutorial import NODES, console_script
 
-pytestmark = pytest.mark.access_control
+pytestmark = [pytest.mark.gate, pytest.mark.access_control]
 
 README = ROOT / "README.md"
 MARKER = "a-value-that-nobody-may-see"

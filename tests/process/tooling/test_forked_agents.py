@@ -6,8 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul.testing.fixtures import three_servers
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, call_api
 from tests.kit.processes_forking import ForkedProcess, can_fork, popen
+
+__all__ = ["three_servers"]  # the one that users get
 
 pytestmark = pytest.mark.skipif(not can_fork(), reason="agents are not forked in this run")
 

@@ -111,6 +111,7 @@ def test_the_generated_references_have_their_entries() -> None:
         assert entry in (DOCS / "reference" / f"{name}.md").read_text(encoding="utf-8"), name
 
 
+@pytest.mark.gate
 @pytest.mark.slow
 def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     pytest.importorskip("zensical")
