@@ -114,6 +114,7 @@ def test(arguments: list[str]) -> NoReturn:
 
 def coverage(arguments: list[str]) -> int:
     """Reports also when tests have failed, and then fails too."""
+    # Not spelled as in pyproject.toml, or tests/support/selection.py would leave out the tests marked gate.
     tests = prepare_pytest(["-p", "tests.support.agent_coverage", "-m", "not (slow or soak)", *arguments])
     steps = (["erase"], ["run", *tests], ["combine", "--quiet"], ["report"])
     return max([run(str(BIN / "python"), "-m", "coverage", *step) for step in steps], key=abs)

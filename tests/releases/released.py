@@ -20,6 +20,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.markers import marked
 from tests.support.paths import ROOT
 
 START = "from pyconsul_cli.main import main\n\nraise SystemExit(main())\n"
@@ -74,7 +75,6 @@ each_release = pytest.mark.parametrize("release", [pytest.param(each, id=each.na
 """Runs a test with each one, as its argument ``release``."""
 
 each_release_and_last_in_gate = pytest.mark.parametrize(
-    "release",
-    [pytest.param(each, id=each.name, marks=pytest.mark.gate if each is RELEASES[-1] else ()) for each in RELEASES],
+    "release", marked(RELEASES, gate=RELEASES[-1:]), ids=lambda each: each.name
 )
-"""Like ``each_release``, for a slow test."""
+"""Like ``each_release``, for a slow test: the gate runs only its case of the last release."""
