@@ -6,7 +6,7 @@ Use it from one thread only. Records are immutable, so readers can keep them.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 import msgspec
 
@@ -77,6 +77,9 @@ class Store:
     - ``timeline``: the replicated identity of the states that indexes refer to.
     - ``viewer``: the authorizer of an ACL-filtered view, for cache keys; None if unfiltered.
     - ``restoring``: the state that a restore is building. ``successor``: the store that replaces this one.
+    - ``cut_restores``: from the load of a snapshot until a restore begins, the restores of which later entries came,
+      and whether each may still complete. Up to 0.5.0, a snapshot could lie inside one. It never affects the state.
+    - ``lost_restore``: set by the entry that completes such a restore, for the server to report.
     """
 
     def __init__(self) -> None:
@@ -106,6 +109,8 @@ class Store:
         self.viewer: object = None
         self.restoring: PendingRestore | None = None
         self.successor: Store | None = None
+        self.cut_restores: dict[str, bool] | None = None
+        self.lost_restore: Literal["", "certain", "possible"] = ""
         self._reads = self._txn = txn.Runner(self.kv, self.locks, self.catalog, self.registration)
         self.foreign = ForeignRecords()
         self.timeline = Timeline()
@@ -224,6 +229,7 @@ class Store:
         self.use_format(contents.format)
         self.epoch = object()
         self.first_index = self.state_index
+        self.cut_restores = {}
         self.effects.clear()
         self.watches.fire_all()
 

@@ -28,6 +28,7 @@ from pyconsul.state.fsm.audit_header import with_header
 from pyconsul.state.fsm.first_release import encode_for_first_release
 from pyconsul.state.fsm.required_format import required_format
 from pyconsul.state.fsm.since import FIELDS
+from pyconsul.state.fsm.state_stream import write_snapshot
 from pyconsul.state.store import HISTORY, Store
 from tests.fuzz.random_commands import KEYS, NAMES, UUIDS, RandomCommands, fields_of
 
@@ -45,9 +46,9 @@ def replicated_parts(store: Store) -> dict[object, bytes]:
 
 
 def restored(machine: StateMachine) -> StateMachine:
-    """A new replica, from a snapshot of this one."""
+    """A new replica with the state of this one, without a restore that is pending."""
     new = StateMachine(Store())
-    new.restore(machine.snapshot())
+    new.restore(write_snapshot(machine.store.freeze()))
     return new
 
 

@@ -18,6 +18,11 @@ from pyconsul.system.log import pairs
 OF_THIS_HOST = (MemoryError, OSError)
 """Exceptions that say nothing about the entry: the other servers have probably applied it."""
 
+LOST_RESTORE = (
+    "this server {} lost the restore of a backup: versions up to 0.5.0 could take a snapshot inside one. If most "
+    "servers have the restored data, repair it with pyconsul operator raft verify; else restore the backup again"
+)
+
 
 def apply_entry(machine: StateMachine, entry: Entry) -> None:
     """Raises StorageError, with nothing changed, for one that this version does not know."""
@@ -56,10 +61,12 @@ class EntryApplier:
             self._logger.warning("skipping a log entry, as raft_skip_entries says", extra=pairs(entry=entry_id(entry)))
             self._drop(machine, entry)
             return ApplyError("the operator has set this write to be skipped (raft_skip_entries)")
+        result = None
         try:
             if command is not None:
-                return machine.apply(entry.index, command, data)
-            apply_entry(machine, entry)
+                result = machine.apply(entry.index, command, data)
+            else:
+                apply_entry(machine, entry)
         except StorageError:
             raise
         except Exception as error:
@@ -70,7 +77,11 @@ class EntryApplier:
                 extra=pairs(entry=entry_id(entry), command=_command_name(entry), error=locate(error)),
             )
             self._drop(machine, entry)
-        return None
+        if lost := machine.store.lost_restore:
+            machine.store.lost_restore = ""
+            level, verb = (logging.ERROR, "has") if lost == "certain" else (logging.WARNING, "may have")
+            self._logger.log(level, LOST_RESTORE.format(verb), extra=pairs(index=entry.index))
+        return result
 
     def _was_dropped_by_releases(self, machine: StateMachine, entry: Entry, error: Exception) -> bool:
         """Up to format 4, an entry that raises has the effect that it had until then, and the log goes on.

@@ -105,6 +105,7 @@ def _recover(
     for entry in recovered.entries:
         applier.apply(machine, entry)
         last_term = entry.term
+    machine.store.abort_restore()  # the rest of it is lost with the quorum
     machine.store.end_timeline()
     meta = SnapshotMeta(last_index, last_term, configuration, last_index)
     _write(storage, machine, meta)

@@ -110,7 +110,9 @@ class Snapshotter:
             self._last_taken = now
             self._log_bytes_then = self.raft.core.log.bytes_added
             self._has_shrunk |= self.space.count_anew()
-            self._taking = self._tasks.start(self._take())
+            # Frozen here: before the task runs, more entries may be applied, and begin a restore.
+            meta = self.raft.core.snapshot_meta(self.raft.core.applied_index)
+            self._taking = self._tasks.start(self._take(meta, self.raft.machine.snapshot()))
 
     def _is_due(self, now: float, before: int) -> bool:
         core = self.raft.core
@@ -137,10 +139,10 @@ class Snapshotter:
         threshold = self.timing.snapshot_threshold
         return policy.is_due_by_entries(before, core.applied_index, self.last_index, keys, threshold, rested, stagger)
 
-    async def _take(self) -> None:
+    async def _take(self, meta: SnapshotMeta, chunks: Iterator[bytes]) -> None:
         try:
-            if not self.raft.has_failed:  # since the tick, an entry may have been applied in part
-                await self._write_snapshot()
+            if not self.raft.has_failed:
+                await self._write_snapshot(meta, chunks)
         except DiskFullError as error:
             self._logger.error("failed to take snapshot, disk is full", extra=pairs(error=error))
             self.error, self._failed_at = str(error), self._clock.monotonic()
@@ -148,12 +150,10 @@ class Snapshotter:
         finally:
             self._taking = None
 
-    async def _write_snapshot(self) -> None:
+    async def _write_snapshot(self, meta: SnapshotMeta, chunks: Iterator[bytes]) -> None:
         raft = self.raft
-        meta = raft.core.snapshot_meta(raft.core.applied_index)
         self._logger.info("starting snapshot up to", extra=pairs(index=meta.index))
         started = self._clock.monotonic()
-        chunks = raft.machine.snapshot()
         loop = asyncio.get_running_loop()
         writer = await loop.run_in_executor(self._executor, self._storage.snapshots.create, meta)
         try:

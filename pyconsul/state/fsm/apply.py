@@ -122,6 +122,8 @@ class StateMachine:
 
         Each step takes some milliseconds at most. Run the steps in the thread that applies commands.
         """
+        # It would lack the pieces so far, so a replay from it would ignore the whole restore.
+        invariant(self.store.restoring is None, "a snapshot is taken inside a restore", index=self.applied_index)
         return write_snapshot(self.store.freeze())
 
     def restore(self, chunks: Iterable[bytes]) -> None:

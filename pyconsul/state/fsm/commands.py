@@ -458,7 +458,9 @@ class RestorePiece(Command[bool], frozen=True, tag=112):
     def apply(self, index: int, store: Store) -> bool:
         if self.number == 0:
             store.abort_restore()
-            store.restoring = PendingRestore(self.id)
+            store.restoring, store.cut_restores = PendingRestore(self.id), None
+        elif store.cut_restores is not None:
+            store.cut_restores.setdefault(self.id, True)
         new = store.restoring
         if new is None or (new.id, new.pieces) != (self.id, self.number):
             return False
@@ -485,6 +487,11 @@ class RestoreEnd(Command[bool], frozen=True, tag=113):
     signed = True  # the history begins anew at the time in the header
 
     def apply(self, index: int, store: Store) -> bool:
+        if (cut := store.cut_restores) is not None:
+            if self.pieces and cut.get(self.id, True):
+                # It is completed only if every piece took effect. Without one, it may have ended before the snapshot.
+                store.lost_restore = "certain" if self.id in cut else "possible"
+            cut[self.id] = False
         new = store.restoring
         if new is None or new.id != self.id or (self.pieces and new.pieces != self.pieces):
             return False

@@ -16,6 +16,7 @@ import pytest
 from pyconsul.net.http.response import StreamedResponse
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.container import ArchiveWriter, Meta
+from pyconsul.state.store import PendingRestore
 from pyconsul.system.descriptors import memory_file
 from pyconsul.testing.local_backend import tokens_of
 from tests.kit.memory import MemoryAgent
@@ -75,6 +76,14 @@ async def test_later_changes_have_larger_indexes_than_the_archive() -> None:
     await again.ask("PUT", "/v1/kv/newer", 1)
     (newer,) = await again.ask("GET", "/v1/kv/newer")
     assert newer["CreateIndex"] > entry["CreateIndex"]
+
+
+async def test_a_backup_during_a_restore_has_the_state_before_it() -> None:
+    api, other = MemoryAgent(), MemoryAgent()
+    await api.ask("PUT", "/v1/kv/a", 1)
+    api.backend.consensus.store.restoring = PendingRestore("id")
+    assert (await other.respond("PUT", "/v1/snapshot", await saved(api))).status == 200
+    assert await other.ask("GET", "/v1/kv/?keys") == ["a"]
 
 
 async def test_a_damaged_archive_changes_nothing() -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from pyconsul.errors import InvariantError
 from pyconsul.model.kv import KVEntry
 from pyconsul.state.effects import RestoreAborted, StateReplaced
 from pyconsul.state.fsm.apply import StateMachine
@@ -48,6 +51,14 @@ def test_indexes_stay_larger_in_snapshots_of_our_own() -> None:
     for each in (state, other):
         each.apply(4, KVSet(b"b", b"1"))
     assert other.store.kv.get(b"b") == state.store.kv.get(b"b")
+
+
+def test_a_snapshot_inside_a_restore_breaks_an_invariant() -> None:
+    """It would lack the pieces so far, and a replay from it would ignore the others."""
+    state = machine()
+    state.apply(2, piece("x", 0, b"a"))
+    with pytest.raises(InvariantError, match="inside a restore"):
+        state.snapshot()
 
 
 def test_a_second_restore_ends_the_first() -> None:
