@@ -14,6 +14,7 @@ from urllib.parse import quote
 from pyconsul.acl.resolver import Resolver
 from pyconsul.agent.info.stats import Stats
 from pyconsul.agent.inherited_settings import ONLY_SERVERS_TRANSLATE, with_limits_of_servers
+from pyconsul.agent.joining import ClientJoin, rejoin
 from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.rpc_tls import configure_outgoing_tls
 from pyconsul.api.endpoint import Route
@@ -45,7 +46,7 @@ from pyconsul.state.fsm.commands import Command, Register
 from pyconsul.system.log import pairs
 from pyconsul.system.pem import use_pem
 from pyconsul.system.retry import RetryPolicy
-from pyconsul.system.tasks import NamedWork
+from pyconsul.system.tasks import NamedWork, Tasks
 
 ROOTS_RETRY = RetryPolicy(30.0)
 
@@ -59,6 +60,7 @@ class ClientAgent(MemberAgent):
 
     def _make_core(self) -> None:
         self.servers = ServerList(self._random)
+        self._join_tasks = Tasks(self.crash)
         self._has_http = self._warned_of_translation = False
         self.rpc = ClientRpc(
             self.servers, self._clock, self._random, self.config.rpc_hold_seconds, metrics=self.metrics
@@ -127,11 +129,20 @@ class ClientAgent(MemberAgent):
     async def _start_gossip(self) -> None:
         config = self.config
         self._make_lan(client_tags(self.node_id, config.datacenter, config.advertise_reconnect_timeout_seconds))
+        self._retry_join = ClientJoin(self.lan, config.join, self._logger, self._join_exhausted)
         await self.lan.start()
         self._started.append(self.lan.stop)
         monitor = ServerMonitor(self.rpc, self.node_name, self.lan.count, self._random, self._part_logger)
         self._tasks.supervise("server monitor", monitor.run, self._part_logger)
         self._tasks.supervise("rebalance", monitor.rebalance, self._part_logger)
+
+    def _start_joins(self, config: RuntimeConfig) -> None:
+        if self._left:
+            return
+        self._started.append(self._join_tasks.stop)
+        if config.join.retry:
+            self._join_tasks.supervise("retry_join", self._retry_join.run, self._logger)
+        self._join_tasks.supervise("rejoin LAN", partial(rejoin, self.lan), self._logger)
 
     def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         yield from super()._background_tasks(config)
@@ -145,6 +156,10 @@ class ClientAgent(MemberAgent):
 
     def _routes(self) -> Iterable[Route]:
         return client_routes(ROUTES, self.rpc)
+
+    async def leave(self) -> None:
+        self._join_tasks.cancel()
+        await super().leave()
 
     async def _leave_cluster(self) -> None:
         await self.lan.leave()
@@ -223,6 +238,7 @@ class ClientAgent(MemberAgent):
     def _members_event(self, event: GossipEvent) -> None:
         joined_server = self._log_servers(event)
         self._update_servers()
+        self._retry_join.members_changed(has_server=bool(self.servers))
         if any(member.tags.get("role") == SERVER_ROLE for member in event.members):
             self._inherit_settings()
         if joined_server:

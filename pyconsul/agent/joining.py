@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
 
 from pyconsul.agent.auto_join.lookup import lookups
@@ -14,7 +14,7 @@ from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.gossip.join_remedy import join_remedy
-from pyconsul.gossip.member import ALIVE
+from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
@@ -23,6 +23,10 @@ from pyconsul.system.tasks import NamedWork
 REJOIN_RETRY = RetryPolicy(2.0, 30.0)
 LOOKUP_SECONDS = 60.0
 BOOTSTRAP_LOOKUP_SECONDS = 10.0
+OUTAGE_FIRST_SECONDS = 5.0
+"""The first pause of a client agent that has no live server: a restart or a migration is often over by then."""
+OUTAGE_SECONDS_PER_MEMBER = 2.0
+"""The jitter of each pause. On average half of it applies, so a pool of any size makes one attempt per second."""
 
 Source = Callable[[], Awaitable[Sequence[str]]]
 """Gives the addresses for one attempt to join."""
@@ -175,13 +179,80 @@ class RetryJoin:
             if remedy := join_remedy(error, name == "WAN"):
                 fields["remedy"] = f"{remedy.text}: -retry-join{'-wan' if remedy.wan else ''}={remedy.host}"
             logger.warning("Join cluster failed, will retry", extra=pairs(**fields))
-            await asyncio.sleep(pause)
-            if self._is_over():
+            if not await self._pause(pause):
                 return
+
+    async def _pause(self, seconds: float) -> bool:
+        """Waits for the next attempt. Returns whether it is still needed."""
+        await asyncio.sleep(seconds)
+        return not self._is_over()
 
     def _is_over(self) -> bool:
         """Whether another source has found the cluster, or has used up the last retry."""
         return not self._unexhausted or (self._has_joined and has_other_members(self._pool))
+
+
+class ClientJoin(RetryJoin):
+    """A client agent's ``retry_join``: until it has joined in any way, and then whenever it has no live server.
+
+    All agents lose their servers together, and gossip tells all when one has found a server. So they take turns.
+    """
+
+    def __init__(
+        self, pool: GossipPool, config: JoinConfig, logger: logging.Logger, on_exhausted: Callable[[], None]
+    ) -> None:
+        super().__init__(pool, config.retry, config.retry_interval_seconds, config.retry_max, logger, on_exhausted)
+        self._is_member, self._has_server, self._has_no_server = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._has_no_server.set()
+
+    def members_changed(self, has_server: bool) -> None:
+        if self._pool.count() > 1:
+            self._retry_max = 0
+            self._is_member.set()
+        (self._has_server if has_server else self._has_no_server).set()
+        (self._has_no_server if has_server else self._has_server).clear()
+
+    async def run(self) -> None:
+        await super().run()
+        sources = [*self._lookups, *([None] if self._addresses else [])]
+        while self._unexhausted:
+            await self._has_no_server.wait()
+            async with asyncio.TaskGroup() as group:
+                searches = [group.create_task(self._search(source)) for source in sources]
+                await self._has_server.wait()
+                for search in searches:
+                    search.cancel()
+
+    async def _pause(self, seconds: float) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._is_member.wait()
+        return not (self._is_member.is_set() or self._is_over())
+
+    async def _search(self, lookup: str | None) -> None:
+        """The attempts of one source during an outage."""
+        backoff = RetryPolicy(OUTAGE_FIRST_SECONDS, self._interval_seconds)
+        for attempt in itertools.count(1):
+            # Failed members count: cut off from this agent, they may still use the same cloud.
+            members = sum(member.status != LEFT for member in self._pool.members())
+            jitter = RetryPolicy(members * OUTAGE_SECONDS_PER_MEMBER, jitter=1.0)
+            await asyncio.sleep(backoff.delay(attempt) + jitter.delay())
+            outcome = await self._attempt(lookup)
+            level = logging.WARNING if attempt.bit_count() == 1 else logging.DEBUG  # ever more rarely
+            self._logger.log(level, "No live server, tried retry_join again", extra=pairs(attempt=attempt, **outcome))
+
+    async def _attempt(self, lookup: str | None) -> dict[str, object]:
+        """Returns the fields for the log."""
+        addresses = self._addresses
+        if lookup:
+            # A process for each attempt: it is large, and the next turn may be hours away.
+            async with aclosing(lookups(lookup, LOOKUP_SECONDS)) as results:
+                found = await anext(results)
+            if isinstance(found, RetryError) or not found:
+                return {"address": redact_entry(lookup), "error": found or "No servers to join"}
+            addresses = found
+        joined, errors = await self._pool.join(addresses)
+        return {"num_agents": joined, "error": join_error_text(errors).strip()} if errors else {"num_agents": joined}
 
 
 def joins(
@@ -191,7 +262,7 @@ def joins(
     logger: logging.Logger,
     on_exhausted: Callable[[], None],
 ) -> Iterator[NamedWork]:
-    """The agent's join tasks: ``retry_join``, ``retry_join_wan``, and rejoining after a restart."""
+    """A server's join tasks: ``retry_join``, ``retry_join_wan``, and rejoining after a restart."""
     if config.retry:
         interval, retry_max = config.retry_interval_seconds, config.retry_max
         yield "retry_join", RetryJoin(lan, config.retry, interval, retry_max, logger, on_exhausted).run

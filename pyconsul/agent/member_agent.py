@@ -268,13 +268,20 @@ class MemberAgent(AgentOperations):
         self._started.append(self.local.stop)
         self._started.append(self.certificates.stop)
         self._logger.info("Consul agent running!")
+        self._start_joins(config)
         for name, work in self._background_tasks(config):
             self._tasks.supervise(name, work, self._logger)
+
+    def _start_joins(self, config: RuntimeConfig) -> None:
+        for name, work in joins(config.join, self.lan, self.wan, self._logger, self._join_exhausted):
+            self._tasks.supervise(name, work, self._logger)
+
+    def _join_exhausted(self) -> None:
+        self._fail(RetryError(JOIN_EXHAUSTED), 1)
 
     def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         """The background tasks that run as long as the agent."""
         clock, logger, lan = self._clock, self._logger, self.lan
-        yield from joins(config.join, lan, self.wan, logger, partial(self._fail, RetryError(JOIN_EXHAUSTED), 1))
         yield "preload", lambda: preload_soon(lazy_modules(config), logger)
         yield "telemetry", self.telemetry.run
         yield "certificate expiry", partial(warn_of_expiry, lambda: files_of_tls(self.config.tls), clock, logger)

@@ -119,7 +119,8 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "retry_join",
         None,
         "Agents to join at startup, each as an address, a cloud auto-join query (`provider=…`) or a command that "
-        "prints addresses (`exec=…`). The agent retries until a join succeeds.",
+        "prints addresses (`exec=…`). The agent retries until a join succeeds. A client agent uses them again "
+        "whenever it has no live server.",
         flag="retry-join",
     )
     retry_wan: tuple[str, ...] = setting(
@@ -134,7 +135,8 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "30s",
         "Longest pause between attempts to join the LAN pool: for addresses, the pause starts at 1 s and grows up to "
         "this value. Lower values join sooner, and query a cloud's API more often. A value below 100ms, such as 0, "
-        "is raised to 100ms with a warning.",
+        "is raised to 100ms with a warning. A client agent that has joined and has no live server starts at 5 s, and "
+        "adds up to 2 s per member.",
         flag="retry-interval",
     )
     retry_interval_wan_seconds: float = setting(
@@ -149,7 +151,8 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "retry_max",
         0,
         "How many times the agent retries a failed join of the LAN pool before it exits with an error. Higher values "
-        "wait longer for the cluster, and 0 retries forever.",
+        "wait longer for the cluster, and 0 retries forever. A client agent that has joined since its start never "
+        "exits for this.",
         flag="retry-max",
     )
     retry_max_wan: int = setting(
