@@ -3,8 +3,9 @@
 python -m tests.sim.run_seeds COUNT [--first N] [--processes N] [--only KIND] [--seconds N] [--gossip KIND]
 
 ``agents``: the whole product; ``slow``: the same with all servers slow; ``discovery``: the same with services;
-``servers``: whole servers, of which one seed in four has no real gossip; ``cores``: the consensus core alone. What was
-run so far is printed every minute, and when the run is cut short (Ctrl-C, SIGTERM).
+``operator``: the same with an operator who changes the cluster; ``servers``: whole servers, of which one seed in four
+has no real gossip; ``cores``: the consensus core alone. What was run so far is printed every minute, and when the run
+is cut short (Ctrl-C, SIGTERM).
 """
 
 from __future__ import annotations
@@ -20,14 +21,19 @@ from contextlib import contextmanager
 from functools import partial
 from multiprocessing import get_context
 
-from tests.sim import agent_cluster, discovery_cluster, raft_cluster, server_cluster, slow_cluster
+from tests.sim import agent_cluster, discovery_cluster, operator_cluster, raft_cluster, server_cluster, slow_cluster
 from tests.sim.runtime import Violation
 from tests.sim.servers.fault_model import HEARSAY, MEMBERS, SECONDS
 
 Job = tuple[str, int]
 Outcome = tuple[str, int, float, dict[str, int], str]
 """What kind, which seed, seconds of processor time, how often what happened, how it failed."""
-WHOLE_AGENTS = {"agents": agent_cluster, "slow": slow_cluster, "discovery": discovery_cluster}
+WHOLE_AGENTS = {
+    "agents": agent_cluster,
+    "slow": slow_cluster,
+    "discovery": discovery_cluster,
+    "operator": operator_cluster,
+}
 KINDS = [*WHOLE_AGENTS, "servers", "cores"]
 REPORT_SECONDS = 60.0
 

@@ -375,8 +375,8 @@ class Process:
             task._log_destroy_pending = False  # type: ignore[attr-defined]
             coroutine = task.get_coro()
             with contextlib.suppress(BaseException):
-                if coroutine is not None:
-                    coroutine.close()
+                while coroutine is not None:  # until it has ended: after ``close``, its cleanup may wait again
+                    coroutine.throw(Crash(False))
         self.loop.tasks.clear()
         for generator in self.loop.generators:
             with contextlib.suppress(BaseException):

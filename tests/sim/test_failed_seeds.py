@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import msgspec
 import pytest
 
-from tests.sim import agent_cluster, overlay_run, raft_cluster, server_cluster
+from tests.sim import agent_cluster, operator_cluster, overlay_run, raft_cluster, server_cluster
 from tests.sim.runtime import Violation
 from tests.support.paths import ROOT
 
@@ -18,6 +18,7 @@ SIMULATORS = {
     "raft": raft_cluster.run_seed,
     "servers": server_cluster.run_seed,
     "agents": agent_cluster.run_seed,
+    "operator": operator_cluster.run_seed,
     "overlay": overlay_run.run_disaster,
 }
 

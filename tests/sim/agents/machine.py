@@ -36,14 +36,15 @@ def host_of(number: int) -> str:
 
 @lru_cache
 def configuration(
-    name: str, host: str, is_server: bool, snapshot_threshold: int, stabilization_seconds: int, more: str = ""
-) -> RuntimeConfig:
+    name: str, host: str, is_server: bool, snapshot_threshold: int, stabilization_seconds: int, more: str = "",
+    retry_join: tuple[str, ...] = tuple(host_of(number + 1) for number in range(SERVERS)),
+) -> RuntimeConfig:  # fmt: skip
     """The defaults, also of all timeouts, except for what the simulator lacks and for how long a new server waits for
     its vote. The Connect CA is off because its keys cannot be derived from a seed. ``more``: HCL on top of that.
     """
     settings = [
         "ports { dns = -1, serf_wan = -1 }", "connect { enabled = false }",
-        f"retry_join = {json.dumps([host_of(number + 1) for number in range(SERVERS)])}", 'retry_interval = "1s"',
+        f"retry_join = {json.dumps(retry_join)}", 'retry_interval = "1s"',
     ]  # fmt: skip
     if is_server:
         settings += [

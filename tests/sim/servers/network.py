@@ -29,6 +29,9 @@ class Network:
         self.blocked: set[tuple[str, str]] = set()
         self.late: dict[tuple[str, str], float] = {}
         self.rates: dict[tuple[str, str], float] = {}
+        self.closed: set[tuple[str, str, int]] = set()
+        """From, to and TCP port of the connections that a firewall drops, or with ``rejects`` refuses."""
+        self.rejects = False
         self._busy_until: dict[tuple[str, str], float] = {}
         self.by_host = {each.host: each for each in cluster.nodes.values()}
         self.by_address = {each.address: each for each in cluster.nodes.values()}
@@ -42,6 +45,14 @@ class Network:
 
     def cut(self, sender: Node, target: Node) -> bool:
         return (sender.name, target.name) in self.blocked
+
+    def close_port(self, port: int, links: set[tuple[str, str]], rejects: bool = False) -> None:
+        """Replaces the rules of the firewall, which also resets the connections that they forbid."""
+        self.closed, self.rejects = {(*link, port) for link in links}, rejects
+        for node in self.by_host.values():
+            for stream in list(node.sockets.streams) if node.process is not None else ():
+                if (node.name, stream.peer.sockets.owner.name, stream.remote[1]) in self.closed:
+                    self.runtime.push(0.0, IO, partial(stream.abort, ConnectionResetError()), node.process)
 
     def lateness(self, sender: Node, target: Node) -> float:
         return self.late.get((sender.name, target.name), 0.0)

@@ -181,13 +181,15 @@ class _Attempt:
         network, runtime = sockets.network, sockets.network.runtime
         if self._there is not None or self.done.done() or sockets.process.dead:
             return
+        is_closed = (sockets.owner.name, target.name, self._port) in network.closed
         # The answer is lost with the way back; both are tried again together.
-        if network.cut(sockets.owner, target) or network.cut(target, sockets.owner) or target.dark:
+        is_cut = network.cut(sockets.owner, target) or network.cut(target, sockets.owner)
+        if is_cut or target.dark or (is_closed and not network.rejects):
             runtime.push(retry, IO, again)
             return
         process = target.process
         factory = target.sockets.servers.get(self._port) if process is not None and not process.dead else None
-        if process is None or factory is None:
+        if process is None or factory is None or is_closed:
             runtime.push(network.delay(), IO, self._refused, sockets.process)
             return
         here = SimStream(sockets, (sockets.owner.host, 40000), (self._host, self._port))

@@ -1,0 +1,143 @@
+"""A host whose agent the operator configures, moves, wipes and stops."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import uuid
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from pyconsul.agent.client_agent import ClientAgent
+from pyconsul.agent.server_agent import ServerAgent
+from pyconsul.config.runtime_config import RuntimeConfig
+from pyconsul.errors import LogConflictError
+from pyconsul.raft.core import Raft
+from pyconsul.storage.peers_file import NAME as PEERS_FILE
+from pyconsul.storage.text_file import TextFile
+from tests.sim.agents.discovery.clients import DNS_PORT
+from tests.sim.agents.machine import DATA, AgentMachine, configuration, host_of
+from tests.sim.agents.surroundings import AGENT_LOG
+from tests.sim.runtime import Violation, note_exception
+
+if TYPE_CHECKING:
+    from tests.sim.agents.operations.cluster import OperatorSimulation
+    from tests.sim.agents.operations.invariants import Log
+
+BOOTSTRAP = "bootstrap = true\nbootstrap_expect = 0"
+
+
+def expects(count: int) -> str:
+    return f"bootstrap_expect = {count}"
+
+
+class Host(AgentMachine):
+    """``founding``: its bootstrap setting. ``is_wanted``: the operator wants its agent to run.
+
+    ``messages``: the warnings and errors of its agent since its start, each with the time at which it was last logged.
+    ``log``: the one that its disk has a part of. ``applied``: how much of that it has ever applied.
+    """
+
+    cluster: OperatorSimulation
+
+    def __init__(self, cluster: OperatorSimulation, name: str, is_server: bool = True) -> None:
+        super().__init__(cluster, name, cluster.new_number())
+        self.node_name, self.is_server, self.is_wanted = name, is_server, True
+        self.founding, self.retry_join = expects(0), []
+        self.messages: dict[str, float] = {}
+        self.log: Log | None = None
+        self.applied = 0
+        self.was_ready = False
+        cluster.nodes[name] = cluster.network.by_host[self.host] = self
+
+    @property
+    def runs(self) -> bool:
+        return self.process is not None and not self.process.dead
+
+    @property
+    def core(self) -> Raft | None:
+        return self.agent.consensus.raft.core if isinstance(self.agent, ServerAgent) else None
+
+    @property
+    def leads(self) -> bool:
+        return self.core is not None and self.agent.consensus.raft.leads_and_caught_up
+
+    def says(self, words: str, since: float = 0.0) -> list[str]:
+        return [text for text, at in self.messages.items() if words in text and at >= since]
+
+    def start(self) -> None:
+        if not self.runs:
+            self.cluster.log("--", f"start {self.name} as {self.node_name} at {self.host}, ID {self.node_id[-4:]}")
+            self.messages, self.was_ready = {}, False
+            super().start()
+            self.process.step_seconds = self.cluster.setting.step_seconds
+
+    def kill(self, power: bool = False) -> None:
+        if self.runs:
+            self.cluster.log("--", f"{self.name} {'loses power' if power else 'ends'}")
+        super().kill(power)
+
+    async def stop(self) -> None:
+        """By SIGTERM, without a leave. An agent that is still starting is killed."""
+        process = self.process
+        if self.agent is not None:
+            stopping = process.loop.create_task(self.agent.stop())
+            while not (stopping.done() or process.dead):
+                await asyncio.sleep(0.05)
+            if not process.dead:
+                stopping.result()
+        if self.process is process:
+            self.kill()
+
+    def move(self) -> None:
+        """Gives it a new address. Its agent must be down."""
+        del self.cluster.network.by_host[self.host]
+        self.host = host_of(self.cluster.new_number())
+        self.address = f"{self.host}:8300"
+        self.cluster.network.by_host[self.host] = self
+
+    def wipe(self, keeps_id: bool) -> None:
+        """``keeps_id``: only the folder ``raft`` goes. Its agent must be down."""
+        self.cluster.log("--", f"{self.name} loses {'its Raft data' if keeps_id else 'its data directory'}")
+        if keeps_id:
+            self.files.lose(DATA / "raft")
+        else:
+            self.replace_disk()
+            self.node_id = str(uuid.uuid4())
+        self.log, self.applied, self.is_recovering = None, 0, False
+        self.cluster.history.count_disks()
+
+    def write_peers(self, peers: Sequence[Host]) -> None:
+        self.files.owner_dead = False
+        text = json.dumps([{"id": each.node_id, "address": each.address} for each in peers])
+        TextFile(DATA / "raft" / PEERS_FILE, self.files).write(text)
+
+    def _configuration(self) -> RuntimeConfig:
+        setting = self.cluster.setting
+        lines = [f"ports {{ dns = {DNS_PORT} }}", f"performance {{ raft_multiplier = {setting.multiplier} }}"]
+        if self.is_server:
+            lines += [self.founding, f"autopilot {{ min_quorum = {setting.min_quorum} }}"]
+        else:
+            lines.append(f'services = [{{ name = "web-{self.name}", port = 80 }}]')
+        return configuration(
+            self.node_name, self.host, self.is_server, setting.snapshot_threshold, setting.stabilization_seconds,
+            "\n".join(lines), tuple(self.retry_join),
+        )  # fmt: skip
+
+    async def _live(self) -> None:
+        runtime, process = self.cluster.runtime, self.process
+        kind = ServerAgent if self.is_server else ClientAgent
+        agent = kind(self._configuration(), self.node_id, DATA, AGENT_LOG, self._configuration, process, runtime.random)
+        try:
+            await agent.start()
+        except Exception as error:
+            runtime.failures.append(error)
+            return
+        self.agent = agent
+        await agent.ended.wait()
+        if agent.failure is None:  # it has left
+            await agent.stop()
+        elif not (isinstance(agent.failure, LogConflictError) or self.cluster.history.is_forfeit(self)):
+            note_exception(agent.failure)
+            runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
+        runtime.push(0.0, "io", lambda: self.kill() if self.process is process else None)

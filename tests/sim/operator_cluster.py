@@ -1,0 +1,46 @@
+"""Whole agents as in agent_cluster.py, whose operator founds a cluster, changes it, and makes mistakes.
+
+The steps are in agents/operations/steps.py, the mistakes in operator.py, and the checks in invariants.py.
+
+Run one seed and see its story, with the agents' log:
+    python -m tests.sim.operator_cluster SEED [--plan FOUNDING[:MISTAKE] STEP[:MISTAKE] ...]
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+
+from tests.sim.agents.operations.cluster import OperatorSimulation
+from tests.sim.agents.operations.operator import MISTAKES
+from tests.sim.agents.operations.steps import FOUNDINGS, STEPS
+from tests.sim.runtime import Violation
+
+
+def run_seed(seed: int, plan: Sequence[str] | None = None) -> OperatorSimulation:
+    """Raises Violation with the command that replays it."""
+    cluster = OperatorSimulation(seed, plan)
+    try:
+        cluster.run()
+    except Exception as error:
+        again = f"python -m tests.sim.operator_cluster {seed} --plan {' '.join(cluster.setting.plan)}"
+        raise Violation(f"{type(error).__name__}: {error}\nreplay with: {again}") from error
+    return cluster
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("seed", type=int)
+    known = [name + mistake for name in (*FOUNDINGS, *STEPS) for mistake in ("", *(f":{each}" for each in MISTAKES))]
+    parser.add_argument("--plan", nargs="+", choices=known, metavar="STEP", help="else as the seed says")
+    chosen = parser.parse_args()
+    cluster = OperatorSimulation(chosen.seed, chosen.plan, story=True)
+    try:
+        cluster.run()
+    finally:
+        print("\n".join(cluster.story or []))
+        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.counts.items())))
+
+
+if __name__ == "__main__":
+    main()
