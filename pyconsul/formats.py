@@ -44,7 +44,10 @@ FORMAT_6 = 6
 option.
 """
 
-FORMAT = 6
+FORMAT_7 = 7
+"""0.6.0. Servers tell each other their lineage (server/lineage.py)."""
+
+FORMAT = 7
 """What this version writes, and the newest that it reads."""
 
 LOG_FORMAT = FORMAT_5
@@ -57,6 +60,7 @@ RELEASES = {
     FORMAT_4: "0.3.0",
     FORMAT_5: "0.4.0",
     FORMAT_6: "0.5.0",
+    FORMAT_7: "0.6.0",
 }
 """The first release with each format."""
 

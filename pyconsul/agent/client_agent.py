@@ -157,12 +157,13 @@ class ClientAgent(MemberAgent):
     def _routes(self) -> Iterable[Route]:
         return client_routes(ROUTES, self.rpc)
 
-    async def leave(self) -> None:
+    async def leave(self) -> list[str]:
         self._join_tasks.cancel()
-        await super().leave()
+        return await super().leave()
 
-    async def _leave_cluster(self) -> None:
+    async def _leave_cluster(self) -> list[str]:
         await self.lan.leave()
+        return []
 
     async def _why_not_serving(self, node: str) -> str:
         return await ask_server(self.rpc, node)

@@ -164,7 +164,7 @@ class RetryJoin:
                 return
             if self._is_over():
                 return
-            if self._retry_max and not joined and attempt > self._retry_max:
+            if self._retry_max and not joined and attempt > self._retry_max and not self._has_ever_joined():
                 self._unexhausted.discard(lookup)
                 if not self._unexhausted:
                     error = f"agent: max join {name} retry exhausted, exiting"
@@ -181,6 +181,10 @@ class RetryJoin:
             logger.warning("Join cluster failed, will retry", extra=pairs(**fields))
             if not await self._pause(pause):
                 return
+
+    def _has_ever_joined(self) -> bool:
+        """In any way. The WAN pool does not tell: the servers of a datacenter join it by themselves."""
+        return self._name == "LAN" and self._pool.count() > 1
 
     async def _pause(self, seconds: float) -> bool:
         """Waits for the next attempt. Returns whether it is still needed."""
@@ -207,7 +211,6 @@ class ClientJoin(RetryJoin):
 
     def members_changed(self, has_server: bool) -> None:
         if self._pool.count() > 1:
-            self._retry_max = 0
             self._is_member.set()
         (self._has_server if has_server else self._has_no_server).set()
         (self._has_no_server if has_server else self._has_server).clear()

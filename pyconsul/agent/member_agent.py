@@ -204,8 +204,8 @@ class MemberAgent(AgentOperations):
         """The value of a key, by a stale read. Raises PyconsulError."""
 
     @abstractmethod
-    async def _leave_cluster(self) -> None:
-        """Leaves the gossip pools. Servers also leave Raft."""
+    async def _leave_cluster(self) -> list[str]:
+        """Leaves the gossip pools. Servers also leave Raft. Returns warnings for the operator."""
 
     @abstractmethod
     async def _why_not_serving(self, node: str) -> str:
@@ -332,22 +332,24 @@ class MemberAgent(AgentOperations):
             for warning in self.tokens.load():
                 self._logger.error(warning)
 
-    async def leave(self) -> None:
-        """Leaves the cluster gracefully. Returns when that is done; then the process exits.
+    async def leave(self) -> list[str]:
+        """Leaves the cluster gracefully. Returns warnings, which it has logged; then the process exits.
 
         Raises the ``failure`` of an agent that fails before that.
         """
+        warnings: list[str] = []
         if self._left:
-            return
+            return warnings
         self._left = True
         self._part_logger.info(f"{self._ROLE} starting leave")
         async with self._until_failure():
             if self.local.sync.is_left_out:
                 self._logger.warning("Not announcing the leave: the node name belongs to another agent")
             else:
-                await self._leave_cluster()
+                warnings = await self._leave_cluster()
         # The response to the leave request goes out first.
         asyncio.get_running_loop().call_later(EXIT_DELAY_SECONDS, self.ended.set)
+        return warnings
 
     async def stop(self) -> None:
         """Stops everything that was started, in reverse order. If a part raises, the others are stopped first."""

@@ -53,6 +53,7 @@ from pyconsul.server.membership import Membership, view_of
 from pyconsul.server.operators import Operators
 from pyconsul.server.readiness import NO_LEADER, why_not_ready
 from pyconsul.server.secondary.primary import Primary
+from pyconsul.server.succession import why_not_a_voter
 from pyconsul.server.tags import server_tags
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.state.own_data import keeps_own_data
@@ -219,7 +220,7 @@ class ServerAgent(MemberAgent):
             self._tasks.supervise("flood join", partial(self._wan.keep_flood_joining, self.lan), self._part_logger)
             self._tasks.supervise("WAN rebalance", self.wan_router.rebalance, self._part_logger)
 
-    async def _leave_cluster(self) -> None:
+    async def _leave_cluster(self) -> list[str]:
         await self._server.prepare_leave()
         if self.wan is not None:
             await self.wan.leave()
@@ -227,7 +228,7 @@ class ServerAgent(MemberAgent):
         drain = self.config.leave_drain_seconds
         self._part_logger.info("Waiting to drain RPC traffic", extra=pairs(drain_time=f"{drain:g}s"))
         await asyncio.sleep(drain)
-        await self._server.finish_leave()
+        return await self._server.finish_leave()
 
     async def _read_key(self, key: str) -> bytes | None:
         entry = self.consensus.store.kv.get(key.encode())
@@ -277,10 +278,11 @@ class ServerAgent(MemberAgent):
             lan.join_address,
             [(one, other) for _, one, other in lan.name_conflicts()],
             server.raft.peers.silent_voters,
+            server.bootstrap.silent,
         )
 
     async def _why_not_serving(self, node: str) -> str:
-        reason = await why_not_ready(self._server, node)
+        reason = await why_not_ready(self._server, node) or await why_not_a_voter(self._server, is_starting=bool(node))
         return f"{reason} {self.leaderless()}" if reason == NO_LEADER else reason
 
     def update_coordinate(self, coordinate: Coordinate) -> None:

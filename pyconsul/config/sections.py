@@ -151,8 +151,8 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "retry_max",
         0,
         "How many times the agent retries a failed join of the LAN pool before it exits with an error. Higher values "
-        "wait longer for the cluster, and 0 retries forever. A client agent that has joined since its start never "
-        "exits for this.",
+        "wait longer for the cluster, and 0 retries forever. An agent that has joined since its start never exits "
+        "for this.",
         flag="retry-max",
     )
     retry_max_wan: int = setting(

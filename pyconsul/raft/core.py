@@ -74,8 +74,11 @@ class Raft(RaftState):
         on_read.retry(self)
         if self.unsaved_votes and not self.leader_id:
             self.election_elapsed = 1  # the others cannot answer what this server has not sent yet
-        elif self.election_elapsed >= self.election_timeout and on_config.may_campaign(self):
-            on_vote.campaign(self, pre_vote=self.config.pre_vote)
+        elif self.election_elapsed >= self.election_timeout:
+            if on_config.may_campaign(self):
+                on_vote.campaign(self, pre_vote=self.config.pre_vote)
+            else:
+                self.set_leader("")
 
     def _tick_leader(self) -> None:
         if self.config.check_quorum and not self._quorum_active():

@@ -209,7 +209,7 @@ class _Restore:
     def __init__(self, consensus: ConsensusApi, clock: Clock) -> None:
         self._consensus = consensus
         self._clock = clock
-        self._id = random_uuid()
+        self._id = consensus.store.timeline.after_restore(random_uuid())
         self._pieces = 0
         self._round: list[tuple[RestorePiece, asyncio.Future[bool | PyconsulError]]] = []
         self._round_bytes = self._allowed_bytes = 0

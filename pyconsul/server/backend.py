@@ -305,8 +305,8 @@ class AgentApi(Protocol):
         Raises CallerError (500) with Consul's message if it fails.
         """
 
-    async def leave(self) -> None:
-        """Leaves the cluster gracefully. Returns when that is done; then the process exits."""
+    async def leave(self) -> list[str]:
+        """Leaves the cluster gracefully. Returns warnings when that is done; then the process exits."""
 
     async def force_leave(self, node: str, prune: bool, wan: bool = False) -> None:
         """Raises CallerError (500) ``agent: No node found with name '…'``. ``wan``: only in that pool, whose names are

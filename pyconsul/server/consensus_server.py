@@ -16,11 +16,13 @@ import msgspec
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError, StorageError
+from pyconsul.gossip.member import ALIVE
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary
 from pyconsul.model.capacity import Capacity
 from pyconsul.raft.messages import SoftState
 from pyconsul.raft.role import RaftRole
 from pyconsul.server import leaving
+from pyconsul.server.admission import Admission
 from pyconsul.server.bootstrapper import Bootstrapper, Discover
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.ca_rpc import ForwardingCa
@@ -162,9 +164,11 @@ class ConsensusServer:
         )
         self._leader_changes = LeaderChanges(consensus, logger)
         self.ca = ForwardingCa(consensus, self._local_ca)
-        self.bootstrap = Bootstrapper(config, raft, consensus, pool, lambda: self.membership, self._tasks, logger)
+        self.bootstrap = Bootstrapper(config, raft, pool, lambda: self.membership, self._tasks, logger)
+        admission = Admission(config, consensus, lambda: self.membership, clock, self._tasks, logger)
+        raft.peers.may_follow = admission.may_follow
         self.duties = LeaderDuties(
-            config, consensus, self._expiry, self._local_ca, self.bootstrap, lambda: self.membership, peers.problems,
+            config, consensus, self._expiry, self._local_ca, admission, lambda: self.membership, peers.problems,
             clock, self._tasks, logger,
         )  # fmt: skip
         if primary is not None:
@@ -183,7 +187,7 @@ class ConsensusServer:
         raft.on_applied = self._applied
         raft.on_tick = self._raft_ticked
         handlers = ConsensusHandlers(consensus, self._expiry)
-        for part in (handlers, self.operators, self.verifier, self.ca, peers, self._quota):
+        for part in (handlers, self.operators, self.verifier, self.ca, peers, self._quota, admission):
             part.register(self.connections.rpc)
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
@@ -229,8 +233,16 @@ class ConsensusServer:
         self.connections.listener.clients.maximum = config.limits.rpc_max_conns_per_client
 
     async def prepare_leave(self) -> None:
-        """Transfers leadership to another server, if one can take it."""
-        await leaving.transfer_leadership(self.raft, self._peer_health.successor(), self._clock, self._logger)
+        """Transfers leadership to another server, if one can take it: now, and whenever this one gets it again."""
+        raft, clock, logger = self.raft, self._clock, self._logger
+        await leaving.transfer_leadership(
+            raft, self._staying_successor() or self._peer_health.successor(), clock, logger
+        )
+        self._tasks.start(leaving.refuse_leadership(raft, self._staying_successor, clock, logger))
+
+    def _staying_successor(self) -> str | None:
+        servers = (self._known_server(peer.id) for peer in self._peer_health.successors())
+        return next((each.id for each in servers if each is not None and each.status == ALIVE), None)
 
     async def refuse_requests(self) -> None:
         """The last voter steps down after leaving, so that clients fail over. It then serves only stale reads."""
@@ -238,9 +250,12 @@ class ConsensusServer:
             await leaving.step_down(self.raft, self._clock)
             self.consensus.held_requests.give_up()
 
-    async def finish_leave(self) -> None:
-        """Waits until the leader has removed this server from the Raft configuration."""
-        await leaving.until_removed(self.raft, self._clock)
+    async def finish_leave(self) -> list[str]:
+        """Waits until the leader has removed this server from the Raft configuration. Returns a warning if none has."""
+        if await leaving.until_removed(self.raft, self._clock):
+            return []
+        self._logger.warning(leaving.NOT_REMOVED)
+        return [leaving.NOT_REMOVED]
 
     async def stop(self) -> None:
         """Goes on after a step that raises, so that the data directory is released in any case."""
@@ -275,7 +290,7 @@ class ConsensusServer:
         self.duties.members_changed(names)
         if joined_server:
             self.health.notify()  # the leader may have been unknown to gossip
-            self.bootstrap.check()
+        self.bootstrap.check()
 
     def _raft_ticked(self) -> None:
         self.health.tick()

@@ -59,10 +59,14 @@ class FormatGate:
                 if server is not None and server.format is None and server.status == ALIVE:
                     await self._probe(server)
 
-    async def can_join(self, server: ServerInfo) -> bool:
-        """Whether a server that is not a Raft peer yet can read the current state."""
+    async def probed_format(self, server: ServerInfo) -> int:
+        """``format_of`` a server that is not a Raft peer, and so is not probed periodically."""
         if server.format is None:
             await self._probe(server)
+        return self.format_of(server.id)
+
+    def can_join(self, server: ServerInfo) -> bool:
+        """Whether a server that is not a Raft peer yet can read the current state. Call ``probed_format`` first."""
         return self.format_of(server.id) >= self._raft.machine.store.format
 
     def format_of(self, server_id: str) -> int:

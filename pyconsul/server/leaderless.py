@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from pyconsul.gossip.member import ALIVE
+from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.quorum import majority
 from pyconsul.server.backend import Leaderless
@@ -41,6 +41,7 @@ def explain(
     join_address: str,
     name_conflicts: Iterable[tuple[str, str]] = (),
     silent: Collection[str] = (),
+    unconfirmed: Sequence[ServerInfo] = (),
 ) -> Leaderless:
     """Explains why a server knows no leader.
 
@@ -49,6 +50,7 @@ def explain(
     - ``join_address``: what others need to join it.
     - ``name_conflicts``: pairs of addresses whose agents have the same node name.
     - ``silent``: the IDs of the voters that do not respond to its requests for votes.
+    - ``unconfirmed``: the alive servers that have not told it whether they have a cluster.
     """
     if configuration.servers:
         return _without_quorum(configuration, servers, silent)
@@ -56,6 +58,12 @@ def explain(
         return Leaderless(
             f"The agents at {one} and {other} have the same node name, so one of them is left out.",
             "Start one of them with another -node.",
+        )
+    if unconfirmed:
+        return Leaderless(
+            "No cluster is founded until each alive server has said that it has none. There is no response from "
+            f"{', '.join(f'{each.name} at {each.rpc_address}' for each in unconfirmed)}.",
+            "Open that port between all servers, and check their logs for TLS errors.",
         )
     if expect:
         return _before_bootstrap(servers, expect, join_address)
@@ -109,6 +117,14 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo],
 
 def _before_bootstrap(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:
     """Explains why a new cluster has not bootstrapped yet."""
+    for server in servers:
+        if server.bootstrap and server.status == FAILED:
+            return Leaderless(
+                f"The server {server.name} has begun a cluster with -bootstrap, and has failed.",
+                "Start it again. Or give up its data, and let the others found a new cluster",
+                f"pyconsul force-leave {server.name}",
+            )
+    servers = [server for server in servers if server.status == ALIVE]
     expected = {server.expect for server in servers if server.expect}
     if len(expected) > 1:
         listed = ", ".join(f"{server.expect} at {_short(server.rpc_address)}" for server in servers if server.expect)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from collections.abc import Callable
 
 from pyconsul.errors import PyconsulError
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -13,6 +15,11 @@ from pyconsul.system.tasks import poll_until
 TRANSFER_SECONDS_MAX = 2.0
 REMOVED_SECONDS_MAX = 5.0
 POLL_SECONDS = 0.02
+
+NOT_REMOVED = (
+    "This server has left gossip, but no leader has removed it from Raft, so it may still count towards the quorum. "
+    "If the other servers have no leader, start it again, and let it leave when they have one"
+)
 
 
 async def transfer_leadership(raft: RaftLoop, to: str | None, clock: Clock, logger: logging.Logger) -> None:
@@ -31,6 +38,19 @@ async def transfer_leadership(raft: RaftLoop, to: str | None, clock: Clock, logg
         logger.info("leadership was transferred", extra=pairs(leader=core.leader_id))
 
 
+async def refuse_leadership(
+    raft: RaftLoop, successor: Callable[[], str | None], clock: Clock, logger: logging.Logger
+) -> None:
+    """Passes leadership on whenever this server has it, because no leader removes itself. Runs until it is cancelled.
+
+    Another server that leaves may hand it over. ``successor``: a server that stays and could lead, if there is one.
+    """
+    while True:
+        await asyncio.sleep(raft.tick_seconds)
+        if raft.is_leader and (to := successor()) is not None:
+            await transfer_leadership(raft, to, clock, logger)
+
+
 async def step_down(raft: RaftLoop, clock: Clock) -> None:
     """Steps down without a successor, as soon as the pending writes are done."""
     raft.proposals_max = 0
@@ -38,11 +58,15 @@ async def step_down(raft: RaftLoop, clock: Clock) -> None:
     raft.resign()
 
 
-async def until_removed(raft: RaftLoop, clock: Clock) -> None:
-    """Waits until the leader has removed this server from the Raft configuration."""
+async def until_removed(raft: RaftLoop, clock: Clock) -> bool:
+    """Waits until the leader has removed this server from the Raft configuration. Returns False if it has not.
+
+    The last server needs no removal.
+    """
     core = raft.core
-    if len(core.configuration.servers) > 1:
-        await poll_until(
-            lambda: all(each.id != core.id for each in core.configuration.servers), REMOVED_SECONDS_MAX, clock,
-            POLL_SECONDS,
-        )  # fmt: skip
+
+    def is_out() -> bool:
+        ids = {each.id for each in core.configuration.servers}
+        return core.id not in ids or len(ids) == 1
+
+    return await poll_until(is_out, REMOVED_SECONDS_MAX, clock, POLL_SECONDS)

@@ -20,7 +20,7 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5, FORMAT_6
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5, FORMAT_6, FORMAT_7
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary, PlainAutopilotState
 from pyconsul.model.ca import Certificate
@@ -34,6 +34,7 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.net.rpc_client import LARGE_CALL_BYTES, LegacyAdapter, RpcClient
 from pyconsul.peer_errors import FORWARDED_PREFIX, error_with_text
+from pyconsul.server.lineage import Lineage
 
 
 class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
@@ -54,6 +55,9 @@ STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
 
 PEER_IDS = Method[None, list[str]]("status.peer-ids", FORMAT_2)
 """Result: the IDs of the server's Raft peers, [] before bootstrap."""
+
+LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
+"""Result: None while the server replays its log, and does not know it yet."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""

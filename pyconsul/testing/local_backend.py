@@ -304,8 +304,9 @@ class LocalAgent:
             raise CallerError(f"1 error occurred:\n\t* Failed to join {address}: nobody is there\n\n", 500)
         return []
 
-    async def leave(self) -> None:
+    async def leave(self) -> list[str]:
         self.left = True
+        return []
 
     async def force_leave(self, node: str, prune: bool, wan: bool = False) -> None:
         if node != self.members(wan)[0].name:

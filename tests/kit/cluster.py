@@ -18,7 +18,7 @@ from uuid import UUID
 import msgspec
 import pytest
 
-from pyconsul.gossip.member import ALIVE, VERSIONS, Member
+from pyconsul.gossip.member import ALIVE, FAILED, VERSIONS, Member
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.membership import Membership
@@ -36,7 +36,7 @@ HOLD_SECONDS = 60.0
 
 
 class FakeGossip:
-    """A pool in which all are told of each other: everybody who was announced is alive."""
+    """A pool in which all are told of each other: everybody who was announced is alive, until ``Cluster.fail``."""
 
     running = True
 
@@ -56,7 +56,7 @@ class FakeGossip:
         """Nobody listens to events here."""
 
     async def force_leave(self, name: str, prune: bool) -> bool:
-        """Nobody fails here, so that nobody has to be declared gone."""
+        """A failed member stays so."""
         return name in self.known
 
 
@@ -120,6 +120,13 @@ class Cluster:
         self.gossip.announce(config.node_name, {**true, **self.tags[number]})
         for each in self.running:
             each.members_changed(joined_server=True)
+
+    def fail(self, number: int, status: int = FAILED) -> None:
+        """Tells everybody that a server has failed, or has another ``status``."""
+        name = self._configs[number].node_name
+        self.gossip.known[name] = msgspec.structs.replace(self.gossip.known[name], status=status)
+        for each in self.running:
+            each.members_changed(joined_server=False)
 
     async def stop(self, number: int) -> None:
         server = self.servers[number]

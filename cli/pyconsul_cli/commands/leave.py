@@ -16,7 +16,7 @@ def leave(context: Context) -> int:
         return 1
     client = context.client()
     with failing("Error leaving"):
-        client.put("/v1/agent/leave")
+        context.warn(client.put("/v1/agent/leave"))
     context.out("Graceful leave complete")
     return 0
 

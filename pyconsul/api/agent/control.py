@@ -10,7 +10,7 @@ from pyconsul.api.chunked_json import chunked_response, encode_rows
 from pyconsul.api.endpoint import AgentEndpoint, Route
 from pyconsul.api.guards import filtered
 from pyconsul.api.schemas import ANY_OBJECT, list_of
-from pyconsul.api.warnings import logged_warnings
+from pyconsul.api.warnings import logged_warnings, warned
 from pyconsul.codec.fields import response_schema, serializer
 from pyconsul.codec.filters import Filters
 from pyconsul.errors import CallerError, ConfigError
@@ -54,8 +54,7 @@ async def join(call: Call) -> Response:
 
 
 async def leave(call: Call) -> Response:
-    await call.api.backend.agent.leave()
-    return EMPTY
+    return warned(EMPTY, await call.api.backend.agent.leave())
 
 
 async def force_leave(call: Call) -> Response:

@@ -7,7 +7,7 @@ A new server is promoted after it was healthy, or merely slow, for the stabiliza
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
@@ -16,6 +16,8 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip import member
 from pyconsul.model.autopilot import DEFAULTS, AutopilotServer, AutopilotState
 from pyconsul.model.server_health import DISK_STALLED, SLOWNESS, Problem
+from pyconsul.state.catalog import Catalog
+from pyconsul.state.store import Store
 
 ALIVE, LEFT, FAILED, NONE = "alive", "left", "failed", "none"
 _STATUS_NAMES = {member.ALIVE: ALIVE, member.LEAVING: LEFT, member.LEFT: LEFT, member.FAILED: FAILED}
@@ -46,6 +48,12 @@ def policy_of(config: Mapping[str, bool | int | str] | None) -> AutopilotPolicy:
         int(fields["MinQuorum"]),
         _duration(fields["ServerStabilizationTime"], DEFAULTS["ServerStabilizationTime"]),
     )
+
+
+def policy_in(store: Store) -> AutopilotPolicy:
+    """The policy of the replicated configuration."""
+    stored = store.autopilot.config
+    return policy_of(None if stored is None else stored.config)
 
 
 def _duration(value: bool | int | str, default: bool | int | str) -> int:
@@ -113,24 +121,19 @@ class Autopilot:
             return ready[:1]
         return waited
 
-    def removals(self, policy: AutopilotPolicy, unknown_are_gone: bool, at_once: bool) -> list[AutopilotServer]:
-        """The dead servers to remove now: failed ones, and with ``unknown_are_gone`` those that gossip does not know.
+    def removals(self, policy: AutopilotPolicy, lost: Collection[str], at_once: bool) -> list[AutopilotServer]:
+        """The dead servers to remove now: failed ones, and those with the ``lost`` IDs.
 
         Call this at intervals. A server must be dead in two calls in a row, so that a restart does not remove it. With
         ``at_once`` one call is enough: a new voter has just replaced it.
         """
         if self.state is None:
             return []
-        gone = {FAILED, NONE} if unknown_are_gone else {FAILED}
-        dead = [server for server in self.state.servers if server.node_status in gone and not server.leader]
+        servers = [server for server in self.state.servers if not server.leader]
+        dead = [server for server in servers if server.node_status == FAILED or server.id in lost]
         seen_before, self._dead = self._dead, {server.id for server in dead}
-        if not policy.cleanup_dead_servers:
-            return []
-        return removable(
-            [server for server in dead if at_once or server.id in seen_before],
-            sum(1 for server in self.state.servers if server.voter),
-            policy.min_quorum,
-        )
+        voters = sum(1 for server in self.state.servers if server.voter)
+        return removable([server for server in dead if at_once or server.id in seen_before], voters, policy)
 
 
 def _is_healthy(sample: AutopilotServer, leader: AutopilotServer, policy: AutopilotPolicy) -> bool:
@@ -142,12 +145,24 @@ def _is_healthy(sample: AutopilotServer, leader: AutopilotServer, policy: Autopi
     )
 
 
-def removable(dead: Iterable[AutopilotServer], voters: int, min_quorum: int) -> list[AutopilotServer]:
-    """Which of the dead servers can be removed safely.
+def is_replaced(server_id: str, voters: Collection[str], catalog: Catalog) -> bool:
+    """Whether a dead server has a successor. Unlike the memory of a promotion, these signs outlast an election.
 
-    Fewer than half of the voters at a time, and at least ``min_quorum`` voters stay. Non-voters can always go.
+    A successor with its name has taken its node in the catalog. Any other has made the number of voters even.
     """
-    left = min((voters - 1) // 2, max(0, voters - min_quorum))
+    return catalog.node_by_id(server_id) is None or (server_id in voters and len(voters) % 2 == 0)
+
+
+def removable_voters(voters: int, policy: AutopilotPolicy) -> int:
+    """Fewer than half of the voters go at a time, and at least ``min_quorum`` stay."""
+    return min((voters - 1) // 2, max(0, voters - policy.min_quorum)) if policy.cleanup_dead_servers else 0
+
+
+def removable(dead: Iterable[AutopilotServer], voters: int, policy: AutopilotPolicy) -> list[AutopilotServer]:
+    """Which of the dead servers can be removed safely. Non-voters do not count."""
+    if not policy.cleanup_dead_servers:
+        return []
+    left = removable_voters(voters, policy)
     chosen = []
     for server in dead:
         if server.voter:

@@ -7,10 +7,21 @@ from collections.abc import Callable
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RetryError
+from pyconsul.gossip.member import ALIVE
 from pyconsul.model.autopilot import AutopilotServer, AutopilotState
 from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddVoter, RemoveServer
-from pyconsul.server.leadership.autopilot import NONE, Autopilot, AutopilotPolicy, policy_of, status_name
+from pyconsul.server.leadership.autopilot import (
+    FAILED,
+    LEFT,
+    NONE,
+    Autopilot,
+    AutopilotPolicy,
+    is_replaced,
+    policy_in,
+    removable,
+    status_name,
+)
 from pyconsul.server.membership import Membership, by_id
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
@@ -25,7 +36,7 @@ NEWCOMER_UPDATE_SECONDS = 0.2
 
 CLEANUP_SECONDS = 10.0
 UNKNOWN_GRACE_SECONDS = 120.0
-"""A leader may itself have just started: for this long, a server that gossip does not know is not taken for dead."""
+"""A leader may itself have just started: for this long, a server that gossip does not know may only be late."""
 
 
 class AutopilotRunner:
@@ -56,31 +67,53 @@ class AutopilotRunner:
     def state(self) -> AutopilotState | None:
         return self._autopilot.state
 
-    def policy(self) -> AutopilotPolicy:
-        """The current replicated configuration."""
-        stored = self._raft.machine.store.autopilot.config
-        return policy_of(None if stored is None else stored.config)
-
     async def update(self) -> float:
         """Checks the servers and acts. Returns the seconds until the next call."""
         membership = self._membership()
         if membership is None:
             return UPDATE_SECONDS
         now = self._clock.monotonic()
-        policy = self.policy()
+        policy = policy_in(self._raft.machine.store)
         before = self.state
         wall_ns = int(self._clock.wall() * SECOND)
         samples = server_samples(self._raft, membership, self._format_of)
         state = self._autopilot.update(int(now * SECOND), wall_ns, samples, policy, self._problems())
         self._log_health_changes(before, state)
         self._promote(int(now * SECOND), policy)
-        replaced = self._has_replacement(state)
-        if replaced or now >= self._cleanup_at:
-            self._cleanup_at = now + CLEANUP_SECONDS
-            for server in self._autopilot.removals(policy, now >= self._unknown_gone_from, replaced):
-                await self._remove(membership, server)
+        for server in self._removals(membership, state, policy, now):
+            await self._remove(membership, server)
         waiting = any(not server.voter and not server.read_replica for server in state.servers)
         return NEWCOMER_UPDATE_SECONDS if waiting else UPDATE_SECONDS
+
+    def _removals(
+        self, membership: Membership, state: AutopilotState, policy: AutopilotPolicy, now: float
+    ) -> list[AutopilotServer]:
+        """A server that gossip does not have counts as dead only if it is silent, too."""
+        voters, catalog = self._raft.core.voters, self._raft.machine.store.catalog
+        absent = [each for each in state.servers if each.node_status in (NONE, LEFT) and self._is_silent(each)]
+        has_promoted = self._has_replacement(state)
+        if replaced := removable(
+            [each for each in absent if is_replaced(each.id, voters, catalog)], len(voters), policy
+        ):
+            return replaced
+        if not has_promoted and now < self._cleanup_at:
+            return []
+        self._cleanup_at = now + CLEANUP_SECONDS
+        is_overdue = has_promoted or now >= self._unknown_gone_from
+        lost = [each.id for each in absent if is_overdue or self._is_client_agent(membership, each.id)]
+        return self._autopilot.removals(policy, lost, has_promoted)
+
+    def _is_silent(self, server: AutopilotServer) -> bool:
+        """One that has followed this leader gets the time for a restart."""
+        seconds = (
+            CLEANUP_SECONDS if server.last_index else self._raft.core.config.election_ticks * self._raft.tick_seconds
+        )
+        return server.last_contact_ns >= seconds * SECOND
+
+    def _is_client_agent(self, membership: Membership, server_id: str) -> bool:
+        node = self._raft.machine.store.catalog.node_by_id(server_id)
+        member = None if node is None else membership.view(node.node)
+        return member is not None and member.status == ALIVE and member.server is None
 
     def _log_health_changes(self, before: AutopilotState | None, state: AutopilotState) -> None:
         old = {server.id: (server.healthy, _reason(before, server)) for server in before.servers} if before else {}
@@ -122,7 +155,7 @@ class AutopilotRunner:
         return done
 
     async def _remove(self, membership: Membership, server: AutopilotServer) -> None:
-        if server.node_status == NONE:
+        if server.node_status != FAILED:  # an agent with its name or ID may be alive, so only the vote goes
             self._logger.info("removing server that gossip does not know", extra=pairs(id=server.id))
             try:
                 self._raft.core.propose_configuration(RemoveServer(server.id))

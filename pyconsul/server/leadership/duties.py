@@ -15,7 +15,7 @@ from pyconsul.errors import PyconsulError
 from pyconsul.model.autopilot import AutopilotState
 from pyconsul.model.replication import ReplicationStatus
 from pyconsul.model.server_health import Problem
-from pyconsul.server.bootstrapper import Bootstrapper
+from pyconsul.server.admission import Admission
 from pyconsul.server.ca import CertificateAuthority
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
@@ -48,7 +48,7 @@ class LeaderDuties:
         consensus: Consensus,
         expiry: Expiry,
         ca: CertificateAuthority,
-        bootstrap: Bootstrapper,
+        admission: Admission,
         membership: Callable[[], Membership | None],
         problems: Callable[[], dict[str, list[Problem]]],
         clock: Clock,
@@ -59,7 +59,7 @@ class LeaderDuties:
         self._consensus = consensus
         self._expiry = expiry
         self._ca = ca
-        self._bootstrap = bootstrap
+        self._admission = admission
         self._membership = membership
         self._problems = problems
         self._clock = clock
@@ -127,7 +127,7 @@ class LeaderDuties:
         self._expiry.start()
         consensus.held_requests.wake()  # lock requests were held until now
         self._loop = LeaderLoop(
-            config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._bootstrap.may_join,
+            config, consensus.raft, self._clock, logger, self._membership, consensus.write, self._admission.may_join,
             consensus.format_gate.format_of, self._problems, since,
         )  # fmt: skip
         secondary = self._started_as = self.secondary
@@ -141,6 +141,7 @@ class LeaderDuties:
         # First, so that a new cluster has its format even if this leader fails: the next would take it for an old one.
         self._start("timeline", partial(lead_timeline, consensus, self._formats, logger))
         self._start("leader loop", self._loop.run)
+        self._start("admission of servers", partial(self._admission.lead, self._loop.reconcile_soon))
         if config.ca_config is not None:
             self._start("certificate authority", self._ca.lead)
         if secondary is not None:

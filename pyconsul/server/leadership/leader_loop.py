@@ -62,13 +62,13 @@ class LeaderLoop:
         logger: logging.Logger,
         membership: Callable[[], Membership | None],
         write: Callable[[Command[bool]], Awaitable[bool]],
-        may_join: Callable[[ServerInfo], Awaitable[bool]],
+        may_join: Callable[[ServerInfo], bool],
         format_of: Callable[[str], int],
         problems: Callable[[], dict[str, list[Problem]]],
         since: float | None = None,
     ) -> None:
-        """``may_join``: whether a server may be added to the Raft configuration. ``format_of``: the data format of a
-        server there, by its ID. ``problems``: those of the sick servers.
+        """``may_join``: whether a server may be added to the Raft configuration now. ``format_of``: the data format
+        of a server there, by its ID. ``problems``: those of the sick servers.
         ``since``: when this server became the leader, unless it is now."""
         self.autopilot = AutopilotRunner(
             raft, clock, logger.getChild("autopilot"), membership, format_of, problems
@@ -155,7 +155,9 @@ class LeaderLoop:
         if now >= self._gone_from:
             core = self._raft.core
             for action in gone_actions(known, self._raft.machine.store, core.configuration, core.id):
-                await self._act(action, "")
+                peer = core.peers.get(action.id) if isinstance(action, DropServer) else None
+                if peer is None or not core.is_in_contact(peer):
+                    await self._act(action, "")
 
     async def _reconcile_members(
         self, members: Iterable[MemberView], view: Callable[[str], MemberView | None]
@@ -179,7 +181,7 @@ class LeaderLoop:
             actions = member_actions(member, store, core.configuration, core.id, self._config.datacenter)
             known = {server.id for server in core.configuration.servers}
             is_new = any(isinstance(action, AddServer) and action.server.id not in known for action in actions)
-            if is_new and member.server is not None and not await self._may_join(member.server):
+            if is_new and member.server is not None and not self._may_join(member.server):
                 # Nor does it replace a former server.
                 actions = [action for action in actions if not isinstance(action, AddServer | DropServer)]
             for action in actions:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import msgspec
 
 from pyconsul.net.raft_transport import RaftTransport
@@ -25,6 +27,8 @@ class Peers:
         self.known_addresses: dict[str, str] = {}
         self.silent_voters: list[str] = []
         """While this server campaigns: the IDs of the voters that do not respond to it."""
+        self.may_follow: Callable[[str], bool] = lambda server_id: True
+        """Whether a server that is not in the configuration belongs to this cluster (server/admission.py)."""
         self._core = core
         self._transport = transport
         self._configured: dict[str, str] = {}
@@ -40,11 +44,19 @@ class Peers:
             self._transport.send(address, _encode(message))
 
     def may_send(self, server_id: str) -> bool:
-        """Whether this server's messages are accepted: it is a peer, or gossip knows it. New servers accept all."""
-        if server_id == self._core.id:
+        """Whether this server's messages are accepted.
+
+        An outsider may be a leader that was added without this server's knowledge. So it is heard only while there is
+        no other leader: by a new server at once, and by any other if it is of the same cluster.
+        """
+        core, configured = self._core, self._configured
+        if server_id == core.id:
             return False
-        configured = self._configured
-        return not configured or server_id in configured or server_id in self.known_addresses
+        if server_id in configured or server_id == core.leader_id or server_id in core.peers:
+            return True
+        if core.leader_id:
+            return False
+        return not configured or (server_id in self.known_addresses and self.may_follow(server_id))
 
     def at(self, address: str) -> list[str]:
         """IDs of the peers with this address."""

@@ -153,8 +153,10 @@ class RaftLoop:
         self.uncommitted_seconds = 0.0
         """For how long the log has had uncommitted entries, without any of them being committed."""
         self.heard_from_leader = False
-        self._has_state_from = math.inf if core.is_incomplete or core.last_index < FIRST_STATE_INDEX else 0
-        """An applied index. A new server learns it from its first leader."""
+        self._has_state_from = math.inf
+        """An applied index, which it learns from its first leader."""
+        self._own_log_end = 0 if core.is_incomplete or core.last_index < FIRST_STATE_INDEX else core.last_index
+        """The last index at the start; 0 for a new server."""
         self.last_contact = clock.monotonic()
         self.last_large_part = 0.0
         """When a part of a large message of the leader last arrived."""
@@ -239,8 +241,12 @@ class RaftLoop:
 
     @property
     def has_state(self) -> bool:
-        """Whether this server started with data, or has applied all that was committed when it first met a leader."""
-        return self.machine.store.applied_index >= self._has_state_from
+        """Whether it has applied what was committed when it first met a leader: after a restart, of its own log."""
+        applied = self.machine.store.applied_index
+        if applied >= self._has_state_from:
+            return True
+        # A single server commits nothing while its disk is full, and a backup must be possible then.
+        return self.disk_full and self.is_leader and self._own_log_end > 0 and applied >= self.core.commit_index
 
     @property
     def is_writing(self) -> bool:
@@ -360,9 +366,19 @@ class RaftLoop:
             if isinstance(message, AppendRequest | SnapshotChunk) and message.sender == core.leader_id:
                 self.heard_from_leader = self.heard_from_leader or not core.is_unconfirmed
                 self.last_contact = self._clock.monotonic()
-                if self._has_state_from == math.inf and isinstance(message, AppendRequest):
-                    self._has_state_from = max(message.commit, FIRST_STATE_INDEX)
+                if self.machine.store.applied_index < self._has_state_from:
+                    self._has_state_from = min(self._has_state_from, self._state_index(message))
         self.wake()
+
+    def _state_index(self, message: AppendRequest | SnapshotChunk) -> float:
+        """The index from which this server has a state to serve; infinite if the leader's message does not tell."""
+        core, own_end = self.core, self._own_log_end
+        if isinstance(message, SnapshotChunk):  # no leader will confirm the rest of its log
+            return max(core.commit_index, FIRST_STATE_INDEX) if own_end else math.inf
+        if not own_end:
+            return max(message.commit, FIRST_STATE_INDEX) if self._has_state_from == math.inf else math.inf
+        # A new leader's commit index is outdated until it is of its own term: after a restart, it is the stored one.
+        return message.commit if core.log.term(message.commit) == message.term and message.commit < own_end else own_end
 
     def wake(self) -> None:
         """Processes the core's output at the end of this event loop iteration."""
@@ -522,7 +538,7 @@ class RaftLoop:
         if soft.role is LEADER:
             self._leader_term_applied = 0
             self.heard_from_leader = True
-            self._has_state_from = min(self._has_state_from, self.core.noop_index)
+            self._has_state_from = min(self._has_state_from, self._own_log_end or math.inf, self.core.noop_index)
         else:
             self._fail_pending(LeadershipLostError())
         self.on_soft_state(soft)

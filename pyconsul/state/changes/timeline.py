@@ -18,6 +18,8 @@ RECOVERED = "recovered"
 """The ID from a recovery by ``peers.json`` until the next ``TimelineSet``. All servers must write the same snapshot, so
 they cannot choose a random one. Two recoveries share it, so no reader resumes with it."""
 
+ORIGIN_DIGITS = 8
+
 
 class Timeline:
     """``id``: random, or one of the two placeholders. ``inherits_up_to``: up to this index, the cluster had none."""
@@ -31,6 +33,15 @@ class Timeline:
     @property
     def is_set(self) -> bool:
         return self.id not in (NO_TIMELINE, RECOVERED)
+
+    @property
+    def origin(self) -> str:
+        """The first digits of the ID, which a restore keeps: they tell clusters apart. Empty unless it is set."""
+        return self.id[:ORIGIN_DIGITS] if self.is_set else ""
+
+    def after_restore(self, random_id: str) -> str:
+        """The ID for the timeline that a restore begins."""
+        return self.origin + random_id[len(self.origin) :]
 
     def set(self, id_: str, inherits_up_to: int = 0) -> None:
         self.id, self.inherits_up_to = id_, inherits_up_to

@@ -61,6 +61,9 @@ class Network:
     def members(self) -> list[Any]:
         return [SimpleNamespace(name=name, status=ALIVE) for name in self.reached]
 
+    def count(self) -> int:
+        return len({"self", *self.reached})
+
     async def join(self, addresses: Sequence[str]) -> tuple[int, list[str]]:
         reached = [address for address in addresses if address in self.up]
         self.reached += reached
@@ -125,3 +128,10 @@ async def test_the_log_names_the_remedy_for_a_wrong_port(caplog: pytest.LogCaptu
     await RetryJoin(pool, ["[::1]:8500"], 0.0, 1, logging.getLogger("test"), lambda: None, "WAN").run()
     [warning] = [str(vars(record)) for record in caplog.records if record.levelno == logging.WARNING]
     assert "8500 is the HTTP port" in warning and "-retry-join-wan=::1" in warning
+
+
+async def test_retry_max_ends_no_server_that_has_joined_in_another_way(monkeypatch: pytest.MonkeyPatch) -> None:
+    network = Network(monkeypatch, {"b"}, find=[["a"], ["a"], ["a"], ["b"]])
+    network.reached.append("joined by hand")
+    await network.run("exec=find", retry_max=1)
+    assert not network.gave_up and "b" in network.reached

@@ -69,7 +69,7 @@ class TestHealth:
         state = autopilot.update(0, WALL, [LEADER, follower("b"), follower("c")], POLICY, problems)
         assert (state.healthy, state.failure_tolerance, state.problems) == (False, 0, problems)
         assert [server.id for server in state.servers if not server.healthy] == [sick]
-        assert autopilot.removals(POLICY, unknown_are_gone=True, at_once=True) == []
+        assert autopilot.removals(POLICY, lost=(), at_once=True) == []
 
     @pytest.mark.parametrize(
         ("kind", "promoted"),
@@ -153,12 +153,9 @@ class TestPromotion:
 
 
 class TestRemoval:
-    def removals(self, autopilot: Autopilot, *others: AutopilotServer, **flags: bool) -> list[str]:
+    def removals(self, autopilot: Autopilot, *others: AutopilotServer, lost="", at_once=False) -> list[str]:
         autopilot.update(0, WALL, [LEADER, *others], POLICY)
-        chosen = autopilot.removals(
-            POLICY, flags.get("unknown_are_gone", False), flags.get("at_once", False)
-        )  # fmt: skip
-        return [server.id for server in chosen]
+        return [server.id for server in autopilot.removals(POLICY, lost, at_once)]
 
     def test_a_failed_server_goes_when_it_is_failed_twice_in_a_row(self) -> None:
         autopilot = Autopilot(0)
@@ -175,15 +172,15 @@ class TestRemoval:
     def test_servers_that_left_are_not_its_business(self) -> None:
         assert self.removals(Autopilot(0), follower("b", node_status=LEFT), follower("c"), at_once=True) == []
 
-    def test_unknown_servers_go_only_when_gossip_had_time_to_find_them(self) -> None:
+    def test_unknown_servers_go_only_when_they_count_as_lost(self) -> None:
         stranger = follower("b", node_status=NONE)
         assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True) == []
-        assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True, unknown_are_gone=True) == ["b"]
+        assert self.removals(Autopilot(0), stranger, follower("c"), at_once=True, lost="b") == ["b"]
 
     def test_nothing_is_removed_when_the_configuration_says_so(self) -> None:
         autopilot = Autopilot(0)
         autopilot.update(0, WALL, [LEADER, follower("b", node_status=FAILED), follower("c")], POLICY)
-        assert autopilot.removals(policy_of({"CleanupDeadServers": False}), False, True) == []
+        assert autopilot.removals(policy_of({"CleanupDeadServers": False}), (), True) == []
 
     @pytest.mark.parametrize(
         ("dead", "voters", "min_quorum", "expected"),
@@ -199,11 +196,13 @@ class TestRemoval:
     )
     def test_a_majority_and_the_minimum_stay(self, dead: str, voters: int, min_quorum: int, expected: str) -> None:
         servers = [server(id_) for id_ in dead]
-        assert "".join(each.id for each in removable(servers, voters, min_quorum)) == expected
+        assert (
+            "".join(each.id for each in removable(servers, voters, AutopilotPolicy(min_quorum=min_quorum))) == expected
+        )
 
     def test_the_dead_without_a_vote_may_all_go(self) -> None:
         servers = [server("b", voter=False), server("c"), server("d", voter=False), server("e")]
-        assert [each.id for each in removable(servers, 3, 0)] == ["b", "c", "d"]
+        assert [each.id for each in removable(servers, 3, POLICY)] == ["b", "c", "d"]
 
 
 def server(id_: str, voter: bool = True) -> AutopilotServer:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import msgspec
+import pytest
+
+from pyconsul.gossip.member import FAILED, LEAVING, LEFT
 from pyconsul.raft.messages import Server
 from pyconsul.server.bootstrap import Conflict, QueryPeers, Wait, decide
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
@@ -46,6 +50,22 @@ def test_a_server_in_bootstrap_mode_is_a_conflict() -> None:
 def test_servers_that_expect_nothing_and_other_datacenters_do_not_disturb() -> None:
     assert isinstance(decide(2, "dc1", [server("a"), server("b", expect=0)]), QueryPeers)
     assert isinstance(decide(2, "dc1", [server("a"), server("b", datacenter="dc2", expect=5)]), Wait)
+
+
+@pytest.mark.parametrize("status", [FAILED, LEAVING, LEFT])
+def test_a_server_that_is_gone_neither_counts_nor_votes_nor_blocks(status: int) -> None:
+    gone = msgspec.structs.replace(server("c"), status=status)
+    assert decide(2, "dc1", [server("a"), gone]) == Wait("1 of 2 expected servers are known")
+    without_it = decide(2, "dc1", [server("a"), server("b")])
+    assert decide(2, "dc1", [server("a"), server("b"), msgspec.structs.replace(gone, expect=5)]) == without_it
+
+
+def test_a_failed_server_in_bootstrap_mode_blocks_until_force_leave() -> None:
+    failed = msgspec.structs.replace(server("c", expect=0, bootstrap=True), status=FAILED)
+    decision = decide(2, "dc1", [server("a"), server("b"), failed])
+    assert isinstance(decision, Conflict) and decision.why.endswith("pyconsul force-leave c")
+    left = msgspec.structs.replace(failed, status=LEFT)
+    assert isinstance(decide(2, "dc1", [server("a"), server("b"), left]), QueryPeers)
 
 
 def test_read_replicas_do_not_count_and_do_not_vote() -> None:

@@ -10,11 +10,9 @@ from typing import Any
 import pytest
 
 from pyconsul.errors import RpcError
-from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.tags import ServerInfo
 from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 
@@ -25,7 +23,7 @@ CONFIG = ServerConfig(
 )  # fmt: skip
 
 
-def work(peers: dict[str, list[str]], *servers: ServerInfo) -> Bootstrapper:
+def work(peers: dict[str, list[str]]) -> Bootstrapper:
     """``peers``: what servers tell of theirs, by their addresses; the others do not answer."""
 
     async def ask(address: str) -> list[str]:
@@ -38,11 +36,7 @@ def work(peers: dict[str, list[str]], *servers: ServerInfo) -> Bootstrapper:
     )
     own = Configuration((Server("s1-id", "10.0.0.1:8300", True),))
     raft: Any = SimpleNamespace(core=SimpleNamespace(last_index=1, configuration=own))
-    membership: Any = SimpleNamespace(servers=lambda: list(servers))
-    consensus: Any = None
-    return Bootstrapper(
-        CONFIG, raft, consensus, pool, lambda: membership, Tasks(reported_as("a test")), logging.getLogger("test")
-    )
+    return Bootstrapper(CONFIG, raft, pool, lambda: None, Tasks(reported_as("a test")), logging.getLogger("test"))
 
 
 @pytest.mark.parametrize(
@@ -56,43 +50,3 @@ async def test_a_server_that_joins_a_cluster_does_not_bootstrap(peers: dict[str,
 async def test_a_cluster_may_be_at_the_last_of_many_discovered_addresses() -> None:
     discovered = [f"10.0.1.{number}" for number in range(100)]
     assert await work({"10.0.1.99:8300": ["10.0.1.99:8300"]}).cluster_exists(discovered)
-
-
-@pytest.mark.parametrize(
-    ("bootstrap", "status", "peers", "is_another"),
-    [
-        (True, ALIVE, ["s2-id"], True),
-        (True, ALIVE, ["s1-id", "s2-id"], False),
-        (True, ALIVE, ["s1-id-of-the-old-disk", "s2-id"], True),
-        (True, FAILED, ["s2-id"], False),
-        (True, ALIVE, [], True),
-        (False, ALIVE, ["s2-id"], True),
-        (False, ALIVE, [], False),
-    ],
-    ids=[
-        "founded one",
-        "was removed while it was away",
-        "knows our former self",
-        "gone",
-        "is silent",
-        "of others",
-        "new",
-    ],
-)
-async def test_a_server_of_another_cluster_is_recognized_by_its_peers(
-    bootstrap: bool, status: int, peers: list[str], is_another: bool
-) -> None:
-    other = ServerInfo("s2", "s2-id", "dc1", "10.0.0.2", 8300, 0, bootstrap, False, "3", "1.16.1", status)
-    assert await work({"10.0.0.2:8300": peers}, other).sees_foreign_server() is is_another
-
-
-@pytest.mark.parametrize(("peer_of_s3", "is_another"), [("s1-id", False), ("s2-id", True)])
-async def test_a_server_is_ours_if_it_knows_a_removed_server_that_knows_us(peer_of_s3: str, is_another: bool) -> None:
-    s2, s3 = (
-        ServerInfo(
-            f"s{number}", f"s{number}-id", "dc1", f"10.0.0.{number}", 8300, 0, False, False, "3", "1.16.1", ALIVE
-        )
-        for number in (2, 3)
-    )
-    peers = {"10.0.0.2:8300": ["s2-id", "s3-id"], "10.0.0.3:8300": [peer_of_s3]}
-    assert await work(peers, s2, s3).sees_foreign_server() is is_another

@@ -28,6 +28,7 @@ from pyconsul.model.acl import Token
 from pyconsul.model.session import Session
 from pyconsul.raft.messages import NORMAL, Entry, VoteRequest
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.bootstrapper import UNCONFIRMED
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.replication import raft_loop, snapshot_policy, snapshotter
 from pyconsul.state.fsm.commands import KVCas, KVSet, SessionCreate, encode
@@ -107,14 +108,18 @@ async def test_two_expected_servers_elect_and_the_third_becomes_a_voter(cluster:
         assert (await server.consensus.raft_configuration(stale=False))[0] == peers
 
 
-async def test_a_server_that_does_not_reply_delays_the_bootstrap_until_gossip_drops_it(cluster: Cluster) -> None:
+async def test_a_server_that_does_not_reply_delays_the_bootstrap_until_it_has_failed(cluster: Cluster, caplog) -> None:
     await cluster.start(0)
     await cluster.stop(0)
     core = (await cluster.start(1)).raft.core
-    await asyncio.sleep(1)
+    await cluster.start(2)
+    await asyncio.sleep(300)
     assert core.last_index == 0
-    del cluster.gossip.known["n0"]
-    await until(lambda: core.last_index > 0, "the bootstrap", 1)
+    assert [each.name for each in cluster.servers[1].bootstrap.silent] == ["n0"]
+    assert caplog.text.count(UNCONFIRMED) in range(2, 2 * 8)
+    cluster.fail(0)
+    await until(lambda: core.last_index > 0, "the bootstrap", 10)
+    assert {each.id for each in core.configuration.servers} == {each.config.node_id for each in cluster.running}
 
 
 async def test_a_lone_server_confirms_reads_itself_until_there_is_another_voter(cluster: Cluster) -> None:

@@ -37,7 +37,7 @@ CONFIG = ServerConfig(
 )  # fmt: skip
 
 
-async def anybody(server: ServerInfo) -> bool:
+def anybody(server: ServerInfo) -> bool:
     return True
 
 
@@ -45,7 +45,7 @@ async def anybody(server: ServerInfo) -> bool:
 async def leading(
     machine: StateMachine, write: Callable[[Command[bool]], Awaitable[bool]], members: Mapping[str, MemberView],
     clock: Clock | None = None, since: float | None = None, elected: Callable[[str], None] = lambda name: None,
-    may_join: Callable[[ServerInfo], Awaitable[bool]] = anybody,
+    may_join: Callable[[ServerInfo], bool] = anybody,
 ) -> AsyncIterator[tuple[LeaderLoop, asyncio.Task[None]]]:  # fmt: skip
     """A leader of these members at work."""
     raft: Any = SimpleNamespace(machine=machine, core=SimpleNamespace(configuration=Configuration(()), id="s1-id"))
@@ -111,7 +111,7 @@ async def test_a_server_of_another_cluster_takes_the_place_of_nobody() -> None:
             registered.set()
         return True
 
-    async def nobody(server: ServerInfo) -> bool:
+    def nobody(server: ServerInfo) -> bool:
         return False
 
     async with leading(StateMachine(Store()), write, {"s2": moved, "y2": stranger}, may_join=nobody) as (loop, _):

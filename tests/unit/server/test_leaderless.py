@@ -162,3 +162,14 @@ def test_servers_that_do_not_respond_are_named_before_gossip_declares_them_faile
         f"There is no response from 10.0.0.98, 10.0.0.99. {SILENT}"
     )
     assert "none of them leads yet" in str(explain(cluster("abc"), servers, 0, HERE, silent=["id-b"]))
+
+
+def test_a_server_that_has_not_said_whether_it_has_a_cluster_is_named_with_its_port() -> None:
+    found = explain(NEW, [server(name) for name in "abc"], 3, HERE, unconfirmed=[server("b")])
+    assert "There is no response from b at 10.0.0.98:8300" in str(found)
+
+
+def test_a_failed_server_is_still_awaited_and_in_bootstrap_mode_needs_force_leave() -> None:
+    assert "waits for 1 more" in str(explain(NEW, [server("a"), server("b"), server("c", 5, FAILED)], 3, HERE))
+    founder = server("c", 0, FAILED, bootstrap=True)
+    assert str(explain(NEW, [server("a"), founder], 3, HERE)).endswith("pyconsul force-leave c")

@@ -80,6 +80,7 @@ async def test_optional_fields_are_omitted_for_all_servers_while_one_is_older(mi
         assert [each.rules for each in stored if each] == [[Rule("intention", "a", False, "read")]] * 3
     mixed.announce(2, format=str(FORMAT_3))
     await mixed.running[0].consensus.write(AclSet(policy))
+    await all_have(mixed, b"upgraded")
     stored = [each.consensus.store.acl.policies.get("p") for each in mixed.running[:1]]
     assert [each.rules for each in stored if each] == [policy.rules]
     assert mixed.running[0].consensus.store.format == FORMAT_2

@@ -28,8 +28,34 @@ def test_a_member_accepts_messages_only_from_peers_and_servers_that_gossip_knows
     _, follower = cluster.start("ab")
     cluster.isolate(follower)
     follower.raft.peers.known_addresses.update(gossiped="g:8300", b=address("b"))
+    cluster.until(lambda: not follower.core.leader_id)
     follower.receive(later_term(sender, follower.id))
     assert (follower.core.term == 9) is is_accepted
+
+
+def test_an_outsider_is_heard_only_without_a_leader_and_if_it_is_of_the_same_cluster(cluster: ReplicaSet) -> None:
+    leader, follower = cluster.start("ab")
+    for each in (leader, follower):
+        each.raft.peers.known_addresses.update(gossiped="g:8300")
+        each.receive(later_term("gossiped", each.id))
+    follower.raft.peers.may_follow = lambda server_id: False
+    cluster.isolate(follower)
+    cluster.until(lambda: not follower.core.leader_id)
+    follower.receive(later_term("gossiped", follower.id))
+    assert leader.core.term == follower.core.term == 2
+
+
+def test_a_server_without_a_vote_forgets_a_leader_that_is_gone(cluster: ReplicaSet) -> None:
+    [leader] = cluster.start("a")
+    new = cluster.add("b")
+    new.raft.peers.known_addresses["a"] = address("a")
+    new.start()
+    change(leader, AddNonVoter("b", address("b")))
+    cluster.tick(4 * ELECTION_TICKS)
+    assert new.core.leader_id == "a"
+    leader.crash()
+    cluster.tick(2 * ELECTION_TICKS)
+    assert not new.core.leader_id
 
 
 @pytest.mark.parametrize("ignored", [later_term("other", "b"), later_term("a", "other")])

@@ -225,6 +225,82 @@ def test_a_server_that_has_only_bootstrapped_has_no_state_until_the_snapshot_is_
     assert late.value(b"missed")
 
 
+def has_key_whenever_it_has_state(server, key: bytes) -> list[bool]:
+    """The returned list gets an item after each step of the server in which it would serve a stale read."""
+    seen = []
+
+    def look(process) -> None:
+        if process is server.process and server.raft.heard_from_leader and server.raft.has_state:
+            seen.append(server.value(key) is not None)
+
+    server.cluster.runtime.after_step = look
+    return seen
+
+
+@pytest.mark.parametrize("observed", range(3))
+@pytest.mark.parametrize("all_restart", [False, True])
+def test_a_restarted_server_has_no_state_until_it_has_applied_its_own_log(
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, observed: int, all_restart: bool
+) -> None:
+    """The stored commit index lacks the last write, and so does that of a leader that has just restarted."""
+    monkeypatch.setattr("pyconsul.server.replication.raft_loop.APPLY_SECONDS_MAX", -1.0)
+    servers = cluster.start()
+    servers[0].write(b"a", b"b", b"last")
+    for each in servers if all_restart else [servers[observed]]:
+        each.crash()
+    for each in servers if all_restart else [servers[observed]]:
+        each.restart()
+    seen = has_key_whenever_it_has_state(servers[observed], b"last")
+    cluster.until(lambda: seen)
+    assert all(seen)
+
+
+def test_a_restarted_server_does_not_wait_for_entries_that_it_lacks(cluster: ReplicaSet) -> None:
+    leader, follower, _ = cluster.start()
+    leader.write(b"before")
+    follower.crash()
+    leader.write(b"missed")
+    cluster.hold(lambda message: message.to == follower.id and getattr(message, "entries", None))
+    follower.restart()
+    cluster.until(lambda: follower.raft.has_state)
+    assert follower.value(b"before") and not follower.value(b"missed")
+
+
+def test_a_restarted_server_that_needs_a_snapshot_serves_its_own_state_meanwhile(cluster: ReplicaSet) -> None:
+    leader, follower, _ = cluster.start()
+    leader.write(b"before")
+    leader.write(b"last")
+    cluster.leave_behind(leader, follower)
+    follower.restart()
+    follower.executor.hold()
+    cluster.heal()
+    cluster.until(lambda: follower.raft.has_state)
+    assert follower.value(b"before") and not follower.value(b"missed")
+
+
+def test_a_restarted_server_does_not_wait_for_entries_that_were_never_committed(cluster: ReplicaSet) -> None:
+    former, *others = cluster.start()
+    cluster.isolate(former)
+    former.write(*(b"%d" % number for number in range(9)))
+    cluster.until(lambda: any(each.raft.leads_and_caught_up for each in others))
+    former.restart()
+    cluster.heal()
+    cluster.until(lambda: former.raft.has_state)
+    assert former.value(b"0") is None
+
+
+def test_a_single_server_that_restarts_on_a_full_disk_has_its_state(cluster: ReplicaSet) -> None:
+    [server] = cluster.start("a")
+    server.write(b"before")
+    server.write(b"last")
+    server.crash()
+    server.open()
+    server.fail_disk()
+    server.start()
+    cluster.until(lambda: server.raft.has_state)
+    assert server.value(b"before")
+
+
 # Out of service
 
 

@@ -1,0 +1,44 @@
+"""The part of a server's readiness that says that the next server may go: it votes, and its predecessor does not.
+
+Client agents do not ask for it, because a server without a vote serves them as well as any. Reasons are as in
+readiness.py.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyconsul.errors import PyconsulError
+from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.leadership.autopilot import ALIVE, is_replaced, policy_in, removable_voters
+from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNCONFIRMED
+
+NO_VOTE = "This server has no vote yet."
+PREDECESSOR = "The server that this one replaces still has its vote."
+
+
+async def why_not_a_voter(server: ConsensusServer, is_starting: bool) -> str:
+    """A predecessor counts only while a server ``is_starting``: the others must stay in service meanwhile."""
+    core = server.raft.core
+    voters = [each.id for each in core.configurations.at(core.commit_index)[1].servers if each.voter]
+    if core.id not in voters or core.is_incomplete:
+        return NO_VOTE
+    return await _predecessor(server, voters) if is_starting else ""
+
+
+async def _predecessor(server: ConsensusServer, voters: list[str]) -> str:
+    store = server.consensus.store
+    policy = policy_in(store)
+    suspects = [each for each in voters if is_replaced(each, voters, store.catalog)]
+    if not suspects or not removable_voters(len(voters), policy):
+        return ""
+    try:  # only the leader knows which of them answer
+        async with asyncio.timeout(DIAL_ROUND_TRIPS * CONFIRM_SECONDS_MAX):
+            state = await server.operators.autopilot_state()
+    except (TimeoutError, PyconsulError):
+        return UNCONFIRMED
+    if state is None:
+        return PREDECESSOR
+    absent = (each for each in state.servers if each.id in suspects and each.node_status != ALIVE and not each.leader)
+    is_dead = any(not each.last_index or each.last_contact_ns > policy.last_contact_threshold_ns for each in absent)
+    return PREDECESSOR if is_dead else ""

@@ -1,0 +1,69 @@
+"""Which servers a leader adds to Raft, and what a server does that leaves."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from pyconsul.gossip.member import LEFT
+from pyconsul.server import admission, leaving
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
+
+async def found_alone(cluster: Cluster, number: int):
+    cluster.configure(bootstrap=True, bootstrap_expect=0)
+    server = await cluster.start(number)
+    cluster.configure(bootstrap=False)
+    return server
+
+
+def peers(server) -> set[str]:
+    return {each.id for each in server.raft.core.configuration.servers}
+
+
+async def test_a_silent_server_keeps_only_itself_out_and_is_named(cluster: Cluster, caplog) -> None:
+    cluster.configure(bootstrap_expect=0)
+    await cluster.start(1)
+    await cluster.stop(1)
+    leader, new = await found_alone(cluster, 0), await cluster.start(2)
+    await asyncio.sleep(50)
+    assert peers(leader) == {leader.config.node_id, new.config.node_id}
+    [record] = [each for each in caplog.records if each.getMessage() == admission.SILENT]
+    assert record.pairs["server"] == "n1" and record.pairs["address"]
+    await cluster.start(1)
+    await cluster.voters(3)
+
+
+async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: Cluster, caplog) -> None:
+    one, other = await found_alone(cluster, 0), await found_alone(cluster, 1)
+    new = await cluster.start(2)
+    await asyncio.sleep(30)
+    assert [len(peers(each)) for each in (one, other, new)] == [1, 1, 0]
+    assert admission.OTHER_CLUSTER in caplog.text
+    await cluster.stop(1)
+    await until(lambda: peers(new) == {one.config.node_id, new.config.node_id}, "the new server is added", 15)
+
+
+async def test_a_leaving_server_passes_on_the_leadership_that_another_leaver_hands_it(cluster: Cluster) -> None:
+    leader = await cluster.start_voters()
+    leaver, stays = (each for each in cluster.running if each is not leader)
+    await leaver.prepare_leave()
+    await leader.operators.transfer_leadership(leaver.config.node_id)
+    await leader.prepare_leave()
+    for each in (leader, leaver):
+        cluster.fail(cluster.servers.index(each), LEFT)
+    assert await asyncio.gather(leader.finish_leave(), leaver.finish_leave()) == [[], []]
+    await until(lambda: stays.raft.is_leader and stays.raft.core.is_alone, "the last server leads alone")
+
+
+async def test_a_server_that_no_leader_removes_says_so(cluster: Cluster, caplog) -> None:
+    leader, _ = await cluster.lose_a_follower()
+    await cluster.stop(cluster.servers.index(leader))
+    [last] = cluster.running
+    await last.prepare_leave()
+    assert await last.finish_leave() == [leaving.NOT_REMOVED]
+    assert leaving.NOT_REMOVED in caplog.text

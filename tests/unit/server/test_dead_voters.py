@@ -1,0 +1,91 @@
+"""When a voter that gossip does not have as a server loses its vote, and what readiness says meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from pyconsul.server.leadership.autopilot_runner import CLEANUP_SECONDS, UNKNOWN_GRACE_SECONDS
+from pyconsul.server.readiness import why_not_ready
+from pyconsul.server.succession import NO_VOTE, PREDECESSOR, why_not_a_voter
+from pyconsul.server.tags import client_tags
+from tests.kit.cluster import Cluster
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
+NEW_ID = "00000000-0000-4000-8000-000000000001"
+
+
+async def start_successor(cluster: Cluster, number: int):
+    """It has the name of that server, an empty disk, and another address."""
+    config = cluster._configs[number]
+    cluster._configs[number] = msgspec.structs.replace(config, node_id=NEW_ID, data_dir=config.data_dir / "new")
+    return await cluster.start(number)
+
+
+async def test_a_replaced_identity_loses_its_vote_although_leaders_last_only_seconds(cluster: Cluster) -> None:
+    cluster.configure(autopilot={"MinQuorum": 3})
+    leader, away = await cluster.lose_a_follower()
+    await start_successor(cluster, away)
+    for _ in range(3):
+        await asyncio.sleep(4.0)
+        await leader.operators.transfer_leadership("")
+    await asyncio.sleep(4.0)
+    assert set(leader.raft.core.voters) == {each.config.node_id for each in cluster.running}
+
+
+async def test_a_successor_is_ready_when_it_votes_and_its_predecessor_does_not(cluster: Cluster) -> None:
+    cluster.configure(autopilot={"MinQuorum": 3, "ServerStabilizationTime": "2s"})
+    leader, away = await cluster.lose_a_follower()
+    await asyncio.sleep(3.0)
+    new, reasons = await start_successor(cluster, away), []
+    while await why_not_ready(new, ""):
+        await asyncio.sleep(0.05)
+    while reason := await why_not_a_voter(new, is_starting=True):
+        reasons.append(reason)
+        assert await why_not_a_voter(leader, is_starting=False) == ""
+        await asyncio.sleep(0.05)
+    assert list(dict.fromkeys(reasons)) == [NO_VOTE, PREDECESSOR]
+    assert set(leader.raft.core.voters) == {each.config.node_id for each in cluster.running}
+
+
+@pytest.mark.parametrize("settings", [{"MinQuorum": 4}, {"CleanupDeadServers": False}])
+async def test_autopilots_settings_keep_a_predecessor_and_its_successor_is_ready(cluster: Cluster, settings) -> None:
+    cluster.configure(autopilot=settings)
+    leader, away = await cluster.lose_a_follower()
+    new = await start_successor(cluster, away)
+    await asyncio.sleep(2 * UNKNOWN_GRACE_SECONDS)
+    assert len(leader.raft.core.voters) == 4
+    assert await why_not_a_voter(new, is_starting=True) == ""
+
+
+async def test_a_voter_that_is_a_client_agent_now_loses_only_its_vote(cluster: Cluster) -> None:
+    leader, away = await cluster.lose_a_follower()
+    name, node_id = cluster._configs[away].node_name, cluster._configs[away].node_id
+    cluster.gossip.announce(name, client_tags(node_id, "dc1", 0))
+    cluster.gossip.force_leave = lambda *arguments: pytest.fail("the agent is alive")
+    leader.members_changed(joined_server=False)
+    await until(lambda: node_id not in leader.raft.core.voters, "its removal", 3.5 * CLEANUP_SECONDS)
+    assert leader.consensus.store.catalog.node(name) is not None
+
+
+async def test_a_voter_that_may_only_be_late_keeps_its_vote_for_the_grace_period(cluster: Cluster) -> None:
+    leader, away = await cluster.lose_a_follower()
+    await until(lambda: leader.consensus.store.catalog.node(f"n{away}"), "its node")
+    del cluster.gossip.known[f"n{away}"]
+    await asyncio.sleep(UNKNOWN_GRACE_SECONDS - CLEANUP_SECONDS)
+    assert len(leader.raft.core.voters) == 3
+    await until(lambda: len(leader.raft.core.voters) == 2, "its removal", 4 * CLEANUP_SECONDS)
+
+
+async def test_a_voter_that_answers_is_never_removed_as_unknown(cluster: Cluster) -> None:
+    leader = await cluster.start_voters()
+    unknown, other = (each for each in cluster.running if each is not leader)
+    del cluster.gossip.known[unknown.config.node_name]
+    await asyncio.sleep(2 * UNKNOWN_GRACE_SECONDS)
+    assert leader.consensus.store.catalog.node(unknown.config.node_name) is None
+    assert len(leader.raft.core.voters) == 3
+    assert await why_not_a_voter(other, is_starting=True) == ""
