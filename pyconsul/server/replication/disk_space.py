@@ -65,6 +65,11 @@ class DiskSpace:
         return self.lacks(self.needed_bytes)
 
     @property
+    def is_critical_beside_newest(self) -> bool:
+        """As ``is_critical``. A snapshot that was finished since the last tick still counts as free in that."""
+        return self.lacks(self.needed_bytes + (self._peak_bytes if self._is_freeing else 0))
+
+    @property
     def is_exhausted(self) -> bool:
         """Whether the rest must be kept for deletes, and is not just taken for a moment by two snapshots."""
         is_passing = self._is_freeing or self._raft.core.incoming is not None
@@ -86,6 +91,7 @@ class DiskSpace:
         later = data_bytes(log.entries[log.applied - log.offset : max(log.stable, log.applied) - log.offset])
         self.snapshot_bytes = self._peak_bytes = size
         self._stored_offset = size + later - self._storage.written_bytes
+        self._raft.writer.pause_at = self._log_limit(False)  # a follower may get a long backlog before the next tick
         return policy.has_shrunk(peak, size)
 
     def estimate(self) -> None:
@@ -109,9 +115,10 @@ class DiskSpace:
 
     def _log_limit(self, waiting_helps: bool) -> int | None:
         """If waiting would free nothing, the log goes on, but only by so much per tick that a snapshot can begin."""
-        if self._free_and_written is None or not self.is_short:
+        if self._free_and_written is None or not (waiting_helps or self.is_short):
             return None
-        floor = self._free_and_written - int(FLOOR * self.snapshot_bytes) - FLOOR_BYTES
+        size = self._peak_bytes if waiting_helps else self.snapshot_bytes  # a delete does not shrink a running snapshot
+        floor = self._free_and_written - int(FLOOR * size) - FLOOR_BYTES
         if waiting_helps:
             return floor
         return max(floor, self._storage.written_bytes + policy.least_garbage(self.snapshot_bytes))

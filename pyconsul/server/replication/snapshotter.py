@@ -66,6 +66,7 @@ class Snapshotter:
         self._dropped_to = 0  # ``EntryApplier.dropped_to`` at the last tick
         self._last_taken = 0.0
         self._receiving_since = 0.0
+        self._log_end_then = 0  # the last index of the log when the last chunk came
         self._checked_index = 0  # the applied index at the last tick
         self._log_bytes_then = 0  # ``Log.bytes_added`` when the last snapshot was begun
         self._has_shrunk = False  # at the snapshot that is being taken
@@ -100,8 +101,8 @@ class Snapshotter:
         self.space.tick(now, self._taking is not None, self._is_reclaiming)
 
     def _start_work(self, now: float, before: int) -> None:
-        if self._storage.snapshots.is_receiving and self.raft.core.incoming is None and self.space.is_short:
-            self.raft.writer.free(self._storage.snapshots.forget)  # the transfer was abandoned
+        if self._storage.snapshots.is_receiving and self.space.is_short:
+            self._drop_abandoned_transfer()
         self._is_reclaiming = self._should_reclaim(now)
         if self._is_reclaiming:
             self._taking = self._tasks.start(self._reclaim())
@@ -122,6 +123,8 @@ class Snapshotter:
             return True
         fits = self.space.snapshot_fits
         if self.error:
+            if fits and self.space.is_critical and core.log.bytes_added - self._log_bytes_then >= policy.GARBAGE_BYTES:
+                return True  # in a pause, the log would take its room for good
             return now - self._failed_at >= (policy.RETRY_SECONDS if fits else policy.HOPELESS_RETRY_SECONDS)
         if fits and core.applied_index > self.last_index and self.space.snapshot_frees_much:
             return True
@@ -180,7 +183,8 @@ class Snapshotter:
 
     def _saved(self, meta: SnapshotMeta) -> None:
         raft = self.raft
-        self.last_index, self.last_term, self.error = meta.index, meta.term, ""
+        if meta.index >= self.last_index:  # else the leader's was installed meanwhile
+            self.last_index, self.last_term, self.error = meta.index, meta.term, ""
         up_to = raft.core.snapshot_saved(meta)
         retained = self._retain()
         if retained is not None:
@@ -211,6 +215,13 @@ class Snapshotter:
         """A write has failed. With a quota of the file system, that happens although much seems to be free."""
         self._reclaim_wanted |= self.space.free_bytes is not None and not self.raft.writer.lacks_descriptors
 
+    def _drop_abandoned_transfer(self) -> None:
+        core = self.raft.core
+        if core.incoming is not None and not core.incoming.complete and core.last_index != self._log_end_then:
+            self._failed(core.incoming.meta)  # a new leader sends entries instead
+        if core.incoming is None:
+            self.raft.writer.free(self._storage.snapshots.forget)
+
     def _should_reclaim(self, now: float) -> bool:
         """A follower that receives an older snapshot may finish, unless the next snapshot needs the space."""
         if self.raft.disk_full:
@@ -221,7 +232,7 @@ class Snapshotter:
         if now - self._unreadable_at < policy.RETRY_SECONDS or self._storage.snapshots.info(self.last_index) is None:
             return False
         oldest = self._retain()
-        return oldest is None or oldest >= self.last_index or self.raft.disk_full or space.is_critical
+        return oldest is None or oldest >= self.last_index or self.raft.disk_full or space.is_critical_beside_newest
 
     async def _reclaim(self) -> None:
         """Deletes the older snapshots and the log that the newest one covers. They are its only substitute."""
@@ -300,6 +311,7 @@ class Snapshotter:
             return
         if chunk.offset == 0:
             self._receiving_since = self._clock.monotonic()
+        self._log_end_then = self.raft.core.last_index
         writer, snapshots = self.raft.writer, self._storage.snapshots
 
         def store() -> None:
@@ -337,6 +349,7 @@ class Snapshotter:
         try:
             self._logger.info("Installing remote snapshot", extra=pairs(index=meta.index))
             await raft.writer.finish(lambda: self._storage.snapshots.finish(meta))
+            await raft.writer.finish(self.space.measure)  # the entries after it must not count on its room
             machine = await self._restore()
         except DiskFullError:
             self.installing = False

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import itertools
+from functools import partial
 from typing import Any
 
 import pytest
 
+from pyconsul.errors import DiskFullError
+from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk
-from pyconsul.server.replication import disk_space, snapshot_policy, snapshotter
+from pyconsul.server.replication import disk_space, snapshot_policy, snapshotter, startup
 from pyconsul.server.replication.snapshot_policy import HOPELESS_RETRY_SECONDS, RETRY_SECONDS
 from pyconsul.state.fsm.commands import KVDeleteTree
 from pyconsul.storage import raft_storage
-from tests.unit.server.replication.kit import Replica, ReplicaSet, logged
+from tests.unit.server.replication.kit import TRAILING, Replica, ReplicaSet, logged, raising
 
 VALUE_BYTES, KEYS = 2000, 25
 STATE_BYTES = VALUE_BYTES * KEYS
@@ -170,6 +173,51 @@ def test_writes_that_outpace_the_snapshots_wait_and_do_not_take_their_room(clust
     assert server.snapshots.last_index > index and outcomes == [[True]] * 4 * KEYS
 
 
+def test_a_delete_does_not_give_the_room_of_a_running_snapshot_to_the_log(cluster: ReplicaSet) -> None:
+    """The room was kept for the state as it is, but the snapshot has the larger one from before."""
+    server = alone_on(cluster, 3 * STATE_BYTES)
+    write_all_keys(server)
+    cluster.wait(3)
+    server.write(b"k")
+    server.executor.hold()
+    index = server.take_snapshot()
+    server.propose(KVDeleteTree(b"data/"))
+    cluster.until(lambda: server.snapshots.space.snapshot_bytes < STATE_BYTES / 2)
+    for byte in range(4 * KEYS):
+        server.write(b"k", value=bytes([byte]) * VALUE_BYTES)
+    server.executor.release()
+    assert (server.snapshots.last_index, server.snapshots.error) == (index, "")
+
+
+def test_a_failed_snapshot_is_retried_before_the_log_takes_its_room(cluster: ReplicaSet) -> None:
+    """The log filled the disk for good in the pause before the retry."""
+    server = alone_on(cluster, 3 * STATE_BYTES)
+    write_all_keys(server)
+    server.fail_disk(operation="create")
+    server.take_snapshot()
+    server.mend_disk()
+    assert server.snapshots.error
+    assert all(write_all_keys(server, byte) == [True] * KEYS for byte in range(4))
+
+
+def test_a_snapshot_that_keeps_failing_on_a_critical_disk_is_not_retried_for_small_writes(
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
+) -> None:
+    server = with_two_snapshots(cluster)
+    server.files.capacity = used_bytes(server)
+    cluster.wait(3)
+    server.files.capacity = used_bytes(server) + int(1.25 * STATE_BYTES)
+    server.storage.snapshots.create = raising(DiskFullError("over the quota"))
+    server.write(b"k")
+    server.take_snapshot()
+    cluster.wait(3)
+    assert server.snapshots.space.is_critical and server.snapshots.space.snapshot_fits
+    for _ in range(5):
+        assert server.write(b"k") == [True]
+        cluster.tick()
+    assert len(logged(caplog, "failed to take snapshot")) == 1
+
+
 def test_nothing_is_dropped_for_a_snapshot_that_does_not_read_back(
     cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -225,6 +273,106 @@ def test_the_file_of_an_abandoned_transfer_is_removed_from_a_short_disk(
     cluster.isolate(follower)
     cluster.tick(2)
     assert follower.snapshot_files() == []
+
+
+def assert_keeps_up(leader: Replica, follower: Replica) -> None:
+    """With overwrites of several times its disk."""
+    for byte in range(4):
+        assert write_all_keys(leader, byte) == [True] * KEYS
+    leader.cluster.wait(1)
+    assert follower.core.applied_index == leader.core.applied_index and not follower.snapshots.error
+
+
+def test_a_snapshot_that_is_being_sent_is_deleted_before_one_that_follows_the_last_at_once(
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The one just written still counted as free space, so a third one was begun, and filled the disk."""
+    leader, _, follower = cluster.start()
+    restart_on(follower, int(2.5 * STATE_BYTES))
+    write_all_keys(leader)
+    cluster.wait(3)
+    follower.take_snapshot()
+    cluster.wait(3)
+    follower.executor.hold()
+    leader.write(b"k")
+    cluster.tick(2)
+    index = follower.take_snapshot()
+    follower.call(
+        follower.snapshots.send_chunk, ChunkRequest("b", follower.core.term, follower.snapshots.last_index, 0)
+    )
+    leader.propose(KVDeleteTree(b"data/1"))
+    cluster.tick(2)
+    follower.executor.release()
+    assert follower.snapshots.last_index == index
+    follower.take_snapshot()
+    cluster.until(lambda: follower.snapshots.last_index > index)
+    assert not logged(caplog, "failed to take snapshot")
+
+
+def test_a_follower_whose_own_snapshot_ends_after_the_leaders_deletes_its_own(cluster: ReplicaSet) -> None:
+    """The older one counted as the newest. So both stayed, no third one fitted, and the log filled the disk."""
+    leader, _, follower = cluster.start()
+    write_all_keys(leader)
+    cluster.wait(1)
+    restart_on(follower, LARGE_DISK_BYTES)
+    cluster.until(lambda: follower.value(b"data/24"))
+    follower.executor.hold()
+    follower.take_snapshot()
+    index = cluster.leave_behind(leader, follower)
+    cluster.heal()
+    cluster.until(lambda: follower.snapshots.installing)
+    follower.executor.release()
+    assert len(follower.snapshot_files()) == 2
+    follower.files.capacity = used_bytes(follower) + STATE_BYTES // 2
+    cluster.wait(3)
+    assert (follower.snapshots.last_index, len(follower.snapshot_files())) == (index, 1)
+    assert_keeps_up(leader, follower)
+
+
+@pytest.mark.parametrize("has_collided", [False, True])
+def test_a_transfer_that_the_next_leader_replaces_by_its_log_gives_its_room_back(
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, has_collided: bool
+) -> None:
+    """The core still waited for its next chunk, so its file stayed in the room for the follower's own snapshots."""
+    monkeypatch.setattr(snapshotter, "CHUNK_BYTES", VALUE_BYTES)
+    leader, successor, follower = cluster.start()
+    restart_on(follower, int(2.7 * STATE_BYTES))
+    write_all_keys(leader)
+    cluster.wait(3)
+    cluster.leave_behind(leader, follower)
+    cluster.held.clear()
+    cluster.hold(lambda message: type(message) is SnapshotChunk and message.offset > 0.9 * STATE_BYTES)
+    cluster.until(lambda: cluster.held)
+    leader.call(leader.core.transfer_leadership, successor.id)
+    if has_collided:
+        follower.take_snapshot()
+        assert follower.snapshots.error
+    cluster.until(lambda: successor.raft.leads_and_caught_up)
+    assert_keeps_up(successor, follower)
+
+
+@pytest.mark.parametrize("needs_snapshot", [False, True])
+def test_a_backlog_before_the_next_tick_does_not_take_the_room_of_the_next_snapshot(
+    cluster: ReplicaSet, monkeypatch: pytest.MonkeyPatch, needs_snapshot: bool
+) -> None:
+    """After a start the log had no limit yet, and after the leader's snapshot still that for the former state."""
+    monkeypatch.setattr(startup, "RaftConfig", partial(RaftConfig, max_entries_per_append=1, max_inflight=1))
+    leader, _, follower = cluster.start(trailing_logs=TRAILING if needs_snapshot else 1000)
+    restart_on(follower, int(2.7 * STATE_BYTES))
+    if needs_snapshot:
+        cluster.isolate(follower)
+    write_all_keys(leader)
+    leader.take_snapshot()
+    cluster.wait(0 if needs_snapshot else 3)
+    follower.crash()
+    monkeypatch.setattr(snapshot_policy, "LOG_BYTES", LARGE_DISK_BYTES)
+    for byte in range(2):
+        write_all_keys(leader, byte)
+    cluster.heal()
+    cluster.tick(0.5)  # the leader's tick comes first
+    follower.restart()
+    cluster.until(lambda: follower.core.applied_index == leader.core.applied_index)
+    assert_keeps_up(leader, follower)
 
 
 @pytest.mark.parametrize("keeps", [(False,), pytest.param((True, False, True), marks=pytest.mark.slow)])
