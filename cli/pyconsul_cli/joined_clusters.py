@@ -1,6 +1,7 @@
 """Finds servers of another cluster in this one's gossip pools, for ``doctor``.
 
-The leader adds each server of its datacenter to Raft as soon as it joins, unless that server has a cluster of its own.
+The leader adds each server of its datacenter to Raft as soon as it joins, unless that server has a cluster of its own,
+or does not answer.
 """
 
 from __future__ import annotations
@@ -30,20 +31,24 @@ LAN_REMEDY = (
     f"{SEPARATE.format('agents', 'retry_join', 'NODE')} If there is no other cluster, the leader's log says why it "
     f"adds no server. {MORE}"
 )
+OPEN_PORT = "Open it between all servers. If it is open, the leader's log says why it does not add this server."
 WAN_REMEDY = f"{SEPARATE.format('servers', 'retry_join_wan', '-wan NODE.DATACENTER')} {MORE}"
 
 
 def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Finding], list[str]]:
     """Findings and notes. It needs a leader. ``has_wan``: the agent is a server, and so knows the WAN pool."""
     try:
-        lan, wan = _outsiders(client, datacenter, has_wan)
-        if lan or wan:
+        lan, wan, closed = _outsiders(client, datacenter, has_wan)
+        if lan or wan or closed:
             time.sleep(RECHECK_SECONDS)
-            still_lan, still_wan = _outsiders(client, datacenter, has_wan)
-            lan, wan = lan & still_lan, wan & still_wan
+            still_lan, still_wan, still_closed = _outsiders(client, datacenter, has_wan)
+            lan, wan, closed = lan & still_lan, wan & still_wan, closed & still_closed
     except ClientError as error:
         return [], [f"Whether another cluster has joined this one could not be checked: {error}"]
-    return [
+    unreached = [
+        Finding(f"A server is alive, but not in Raft: {each} is closed.", OPEN_PORT) for each in sorted(closed)
+    ]
+    return unreached + [
         Finding(
             f"Two clusters seem to be joined. These servers of {datacenter} are alive in the {pool} gossip pool, but "
             f"are no Raft peers of this cluster: {', '.join(sorted(servers))}.",
@@ -54,8 +59,11 @@ def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Fin
     ], []
 
 
-def _outsiders(client: Client, datacenter: str, has_wan: bool) -> tuple[set[str], set[str]]:
-    """The alive servers of the datacenter that Raft lacks: those in the LAN pool, and those only in the WAN pool."""
+def _outsiders(client: Client, datacenter: str, has_wan: bool) -> tuple[set[str], set[str], set[str]]:
+    """The alive servers of the datacenter that Raft lacks: those in the LAN pool, and those only in the WAN pool.
+
+    Third, the server ports in the LAN pool that are closed, although this host reaches those of Raft's peers.
+    """
     with lookup_client(client) as lookup:
         lan = _servers(lookup.get(MEMBERS).json_objects(), datacenter)
         wan = _servers(lookup.get(MEMBERS, [("wan", "1")]).json_objects(), datacenter) if has_wan else {}
@@ -64,7 +72,11 @@ def _outsiders(client: Client, datacenter: str, has_wan: bool) -> tuple[set[str]
     # The WAN pool takes a minute to notice that a removed server has stopped, and its successor may have its address.
     only_wan = [wan[id_] for id_ in wan.keys() - lan.keys() - ids]
     running = [each for each in only_wan if join_host_port(*_rpc_address(each)) not in addresses and _listens(each)]
-    return {_described(lan[id_]) for id_ in lan.keys() - ids}, set(map(_described, running))
+    closed = {id_ for id_ in lan.keys() - ids if not _listens(lan[id_])}
+    if closed and not any(_listens(lan[id_]) for id_ in lan.keys() & ids):
+        closed.clear()
+    ports = {f"port {_rpc_address(lan[id_])[1]} of {_described(lan[id_])}" for id_ in closed}
+    return {_described(lan[id_]) for id_ in lan.keys() - ids - closed}, set(map(_described, running)), ports
 
 
 def _servers(members: list[dict[str, Any]], datacenter: str) -> dict[str, Mapping[str, Any]]:

@@ -77,7 +77,7 @@ class Raft(RaftState):
         elif self.election_elapsed >= self.election_timeout:
             if on_config.may_campaign(self):
                 on_vote.campaign(self, pre_vote=self.config.pre_vote)
-            else:
+            elif not self.keeps_leader:
                 self.set_leader("")
 
     def _tick_leader(self) -> None:

@@ -42,10 +42,10 @@ OTHER_CLUSTER = (
     "If it is meant to belong to this cluster, delete its whole data directory instead, and start it with retry_join "
     "and without -bootstrap"
 )
-STRAYED = (
-    "A server of another cluster counts this one as a member: this one has lost its Raft log, and begun a second "
-    "cluster. Each keeps its own data. To return to the first, save what you need from here, stop this server, delete "
-    "its whole data directory, and start it with retry_join and without -bootstrap"
+CLAIMED = (
+    "A server of another cluster counts this one as a member: this one may have bootstrapped after it had lost its "
+    "log. Each keeps its own data, so first find out with kv export -stale which is right. Stop each server with the "
+    "wrong data, delete its whole data directory, and start it with retry_join and without -bootstrap"
 )
 
 
@@ -175,8 +175,7 @@ class Admission:
     def _log_foreign(self, own: Lineage, server: ServerInfo, other: Lineage) -> None:
         if server.bootstrap and self._config.bootstrap:
             self._log(TWO_CLUSTERS, server.name, other=server.name)
-        has_strayed = own.id in other.peers and other.id not in own.peers and not own.is_recovered_from(other)
-        self._log(STRAYED if has_strayed else OTHER_CLUSTER, server.name, other=server.name)
+        self._log(CLAIMED if own.id in other.peers else OTHER_CLUSTER, server.name, other=server.name)
 
     def _log(self, message: str, name: str, **fields: object) -> None:
         now = self._clock.monotonic()

@@ -235,6 +235,7 @@ class ConsensusServer:
     async def prepare_leave(self) -> None:
         """Transfers leadership to another server, if one can take it: now, and whenever this one gets it again."""
         raft, clock, logger = self.raft, self._clock, self._logger
+        raft.core.keeps_leader = True
         await leaving.transfer_leadership(
             raft, self._staying_successor() or self._peer_health.successor(), clock, logger
         )

@@ -16,6 +16,7 @@ RECOVER = (
     '(more: "When most servers are lost" in docs/reference/repair.md)'
 )
 LOST = f"If they are lost for good, {RECOVER}."
+NOT_JOINED = "If they are running, run pyconsul join here with the address of one. "
 FORMER_ID = (
     f"If a server has lost its data, {RECOVER}. If it still has its raft folder, set node_id to its former ID and "
     "restart it. This shows the IDs that Raft knows"
@@ -70,7 +71,8 @@ def explain(
     if len(servers) > 1:
         return Leaderless(
             f"The server at {join_address} waits until the others take it into their cluster, which has no leader.",
-            "Ask one of them for the reason",
+            "If they all say this, run pyconsul join here with the address of a server that has a cluster. Otherwise, "
+            "ask one of them for the reason",
             "pyconsul doctor",
         )
     return Leaderless(
@@ -112,7 +114,7 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo],
         return Leaderless(cause, start + FORMER_ID, "pyconsul operator raft list-peers -stale")
     which = stopped[0] if len(stopped) == 1 else f"{needed - alive} of these"
     listed = "" if len(stopped) == 1 else f": {', '.join(stopped)}"
-    return Leaderless(cause, f"Start {which} again{listed}. {LOST}")
+    return Leaderless(cause, f"Start {which} again{listed}. {NOT_JOINED if len(servers) == 1 else ''}{LOST}")
 
 
 def _before_bootstrap(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:

@@ -34,16 +34,13 @@ class Lineage(msgspec.Struct, array_like=True, frozen=True):
     def is_new(self) -> bool:
         return not (self.peers or self.leader)
 
-    def is_recovered_from(self, other: Lineage) -> bool:
-        """Whether a recovery, which begins another origin, may lie between the two logs."""
-        return self.last_term >= other.last_term + TERM_GAP
-
 
 def may_lead(leader: Lineage, follower: Lineage) -> bool:
     """Whether the two have the same log. Where origins cannot tell, a common peer is taken as the sign."""
     if leader.origin and leader.origin == follower.origin:
         return True
-    if leader.origin and follower.origin and not leader.is_recovered_from(follower):
+    may_be_recovered = leader.last_term >= follower.last_term + TERM_GAP  # which begins another origin
+    if leader.origin and follower.origin and not may_be_recovered:
         return False
     return not set(leader.peers).isdisjoint(follower.peers)
 

@@ -12,6 +12,7 @@ import contextlib
 import contextvars
 import errno
 import heapq
+import inspect
 import itertools
 import os
 import random
@@ -141,7 +142,7 @@ class SimLoop(asyncio.AbstractEventLoop):
 
     def create_task(self, coro: Any, **_: Any) -> Any:
         if self.process.dead:
-            coro.close()
+            _end(coro)
             raise Crash(False)
         task: asyncio.Task[Any] = SimTask(coro, self)
         self.tasks[task] = None
@@ -373,10 +374,7 @@ class Process:
         _stepping.append(self)
         for task in list(self.loop.tasks):
             task._log_destroy_pending = False  # type: ignore[attr-defined]
-            coroutine = task.get_coro()
-            with contextlib.suppress(BaseException):
-                while coroutine is not None:  # until it has ended: after ``close``, its cleanup may wait again
-                    coroutine.throw(Crash(False))
+            _end(task.get_coro())
         self.loop.tasks.clear()
         for generator in self.loop.generators:
             with contextlib.suppress(BaseException):
@@ -384,6 +382,16 @@ class Process:
         self.loop.generators.clear()
         _stepping.pop()
         asyncio._set_running_loop(running)
+
+
+def _end(coroutine: Any) -> None:
+    """Ends a coroutine of a dead process, and those that it was going to await."""
+    if inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
+        for each in filter(inspect.iscoroutine, inspect.getcoroutinelocals(coroutine).values()):
+            _end(each)
+    with contextlib.suppress(BaseException):
+        while True:  # after ``close``, its cleanup could wait again
+            coroutine.throw(Crash(False))
 
 
 def _ignore_crash(power: bool) -> None:

@@ -92,9 +92,9 @@ class AutopilotRunner:
         voters, catalog = self._raft.core.voters, self._raft.machine.store.catalog
         absent = [each for each in state.servers if each.node_status in (NONE, LEFT) and self._is_silent(each)]
         has_promoted = self._has_replacement(state)
-        if replaced := removable(
-            [each for each in absent if is_replaced(each.id, voters, catalog)], len(voters), policy
-        ):
+        # One that has followed this leader gets the time for a restart.
+        gone = [each for each in absent if not each.last_index or each.last_contact_ns >= CLEANUP_SECONDS * SECOND]
+        if replaced := removable([each for each in gone if is_replaced(each.id, voters, catalog)], len(voters), policy):
             return replaced
         if not has_promoted and now < self._cleanup_at:
             return []
@@ -104,11 +104,8 @@ class AutopilotRunner:
         return self._autopilot.removals(policy, lost, has_promoted)
 
     def _is_silent(self, server: AutopilotServer) -> bool:
-        """One that has followed this leader gets the time for a restart."""
-        seconds = (
-            CLEANUP_SECONDS if server.last_index else self._raft.core.config.election_ticks * self._raft.tick_seconds
-        )
-        return server.last_contact_ns >= seconds * SECOND
+        peer = self._raft.core.peers.get(server.id)
+        return peer is not None and not self._raft.core.is_in_contact(peer)
 
     def _is_client_agent(self, membership: Membership, server_id: str) -> bool:
         node = self._raft.machine.store.catalog.node_by_id(server_id)

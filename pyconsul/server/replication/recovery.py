@@ -14,6 +14,7 @@ from zlib import crc32
 from pyconsul.errors import ConfigError, DiskFullError
 from pyconsul.raft.config import encode_configuration
 from pyconsul.raft.messages import Configuration, SnapshotMeta
+from pyconsul.server.lineage import TERM_GAP
 from pyconsul.server.replication.apply import EntryApplier
 from pyconsul.server.replication.snapshotter import restore_newest
 from pyconsul.state.fsm.apply import StateMachine
@@ -23,9 +24,6 @@ from pyconsul.storage.raft_storage import RaftStorage, Recovered
 from pyconsul.storage.skipped_entries import remember_skipped
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
-
-TERM_GAP = 1000
-"""A recovery skips at least this many terms."""
 
 
 def open_storage(

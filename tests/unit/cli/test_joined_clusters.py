@@ -51,6 +51,15 @@ def test_a_server_in_both_pools_that_raft_lacks_is_reported_once(run: Run, agent
     assert "\n2. " not in stdout
 
 
+def test_a_server_behind_a_closed_port_is_not_taken_for_another_cluster(
+    run: Run, agent: CannedAgent, unused_port: int
+) -> None:
+    agent.says(f"GET {MEMBERS}", [server("a", agent.server.server_port), server("b", unused_port)])
+    code, stdout, _ = run("doctor", environ=agent.environ)
+    assert code == 2 and f"not in Raft: port {unused_port} of b (127.0.0.1) is closed" in stdout
+    assert "Two clusters" not in stdout
+
+
 def test_a_running_server_that_shares_only_the_wan_pool_is_reported(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {MEMBERS}?wan", [server("a.dc1"), server("b.dc1", agent.server.server_port)])
     code, stdout, _ = run("doctor", environ=agent.environ)

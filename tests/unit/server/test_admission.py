@@ -8,6 +8,7 @@ import pytest
 
 from pyconsul.gossip.member import LEFT
 from pyconsul.server import admission, leaving
+from pyconsul.state.fsm.commands import KVSet
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until
 
@@ -58,6 +59,16 @@ async def test_a_leaving_server_passes_on_the_leadership_that_another_leaver_han
         cluster.fail(cluster.servers.index(each), LEFT)
     assert await asyncio.gather(leader.finish_leave(), leaver.finish_leave()) == [[], []]
     await until(lambda: stays.raft.is_leader and stays.raft.core.is_alone, "the last server leads alone")
+
+
+async def test_a_server_that_has_left_forwards_writes_until_it_stops(cluster: Cluster) -> None:
+    leader = await cluster.start_voters()
+    leaver = next(each for each in cluster.running if each is not leader)
+    await leaver.prepare_leave()
+    cluster.fail(cluster.servers.index(leaver), LEFT)
+    assert await leaver.finish_leave() == []
+    await asyncio.sleep(5)
+    assert await leaver.consensus.write(KVSet(b"a", b"1")) is True
 
 
 async def test_a_server_that_no_leader_removes_says_so(cluster: Cluster, caplog) -> None:

@@ -195,10 +195,8 @@ class TestRemoval:
         ],
     )
     def test_a_majority_and_the_minimum_stay(self, dead: str, voters: int, min_quorum: int, expected: str) -> None:
-        servers = [server(id_) for id_ in dead]
-        assert (
-            "".join(each.id for each in removable(servers, voters, AutopilotPolicy(min_quorum=min_quorum))) == expected
-        )
+        servers, policy = [server(id_) for id_ in dead], AutopilotPolicy(min_quorum=min_quorum)
+        assert "".join(each.id for each in removable(servers, voters, policy)) == expected
 
     def test_the_dead_without_a_vote_may_all_go(self) -> None:
         servers = [server("b", voter=False), server("c"), server("d", voter=False), server("e")]

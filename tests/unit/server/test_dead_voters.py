@@ -68,7 +68,7 @@ async def test_a_voter_that_is_a_client_agent_now_loses_only_its_vote(cluster: C
     cluster.gossip.announce(name, client_tags(node_id, "dc1", 0))
     cluster.gossip.force_leave = lambda *arguments: pytest.fail("the agent is alive")
     leader.members_changed(joined_server=False)
-    await until(lambda: node_id not in leader.raft.core.voters, "its removal", 3.5 * CLEANUP_SECONDS)
+    await until(lambda: node_id not in leader.raft.core.voters, "its removal", 2.5 * CLEANUP_SECONDS)
     assert leader.consensus.store.catalog.node(name) is not None
 
 

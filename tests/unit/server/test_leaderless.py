@@ -7,7 +7,7 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.raft.messages import Configuration, Server
-from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, OUTDATED, SILENT, UNREACHED, explain
+from pyconsul.server.leaderless import FORMER_ID, JOIN, LOCAL, LOST, NOT_JOINED, OUTDATED, SILENT, UNREACHED, explain
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 HERE = "10.0.0.97"
@@ -42,7 +42,12 @@ NO_VOTE = "than Raft knows, and so no vote."
             0,
             f"1 of 3 servers is alive, 2 are needed. Start 1 of these again: 10.0.0.98, 10.0.0.99. {LOST}",
         ),
-        (cluster("ab"), [server("a")], 0, f"1 of 2 servers is alive, 2 are needed. Start 10.0.0.98 again. {LOST}"),
+        (
+            cluster("ab"),
+            [server("a")],
+            0,
+            f"1 of 2 servers is alive, 2 are needed. Start 10.0.0.98 again. {NOT_JOINED}{LOST}",
+        ),
         (
             cluster("a"),
             [reinstalled("a")],
@@ -121,7 +126,8 @@ NO_VOTE = "than Raft knows, and so no vote."
             0,
             (
                 "The server at 10.0.0.97 waits until the others take it into their cluster, which has no leader. "
-                "Ask one of them for the reason: pyconsul doctor"
+                "If they all say this, run pyconsul join here with the address of a server that has a cluster. "
+                "Otherwise, ask one of them for the reason: pyconsul doctor"
             ),
         ),
         (

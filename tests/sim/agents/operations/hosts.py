@@ -12,6 +12,7 @@ from pyconsul.agent.client_agent import ClientAgent
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import LogConflictError
+from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.core import Raft
 from pyconsul.storage.peers_file import NAME as PEERS_FILE
 from pyconsul.storage.text_file import TextFile
@@ -47,7 +48,7 @@ class Host(AgentMachine):
         self.messages: dict[str, float] = {}
         self.log: Log | None = None
         self.applied = 0
-        self.was_ready = False
+        self.was_ready = self.began_empty = False
         cluster.nodes[name] = cluster.network.by_host[self.host] = self
 
     @property
@@ -62,13 +63,18 @@ class Host(AgentMachine):
     def leads(self) -> bool:
         return self.core is not None and self.agent.consensus.raft.leads_and_caught_up
 
+    def knows(self, other: Host) -> bool:
+        """Whether its gossip has the other one alive, at its present address."""
+        member = self.agent and self.agent.lan.member(other.node_name)
+        return bool(member) and (member.address_text, member.status) == (other.host, ALIVE)
+
     def says(self, words: str, since: float = 0.0) -> list[str]:
         return [text for text, at in self.messages.items() if words in text and at >= since]
 
     def start(self) -> None:
         if not self.runs:
             self.cluster.log("--", f"start {self.name} as {self.node_name} at {self.host}, ID {self.node_id[-4:]}")
-            self.messages, self.was_ready = {}, False
+            self.messages, self.was_ready, self.began_empty = {}, False, self.log is None
             super().start()
             self.process.step_seconds = self.cluster.setting.step_seconds
 

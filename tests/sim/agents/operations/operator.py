@@ -147,6 +147,10 @@ class Operator:
                 if each.is_wanted:
                     each.start()
         await step
+        agents = [*self.cluster.servers, *self.cluster.clients]
+        for each in agents:
+            each.retry_join = [server.host for server in self.cluster.servers]
+        await Remedies(self).join(agents)
 
     # For the steps
 
@@ -201,15 +205,15 @@ class Operator:
         if core is not None and not host.was_ready and not self.has_erred:
             if not core.is_voter or core.is_incomplete:
                 raise Violation(f"{host.name} is ready, and cannot vote")
-            if self._dead_voters(host):
+            if host.began_empty and self._dead_voters(host):
                 raise Violation(f"{host.name} is ready, and the dead keep their votes: {self._dead_voters(host)}")
         host.was_ready = host.agent is not None
         return True
 
     def _dead_voters(self, at: Host) -> list[str]:
-        """The voters whose identities are gone for good, if autopilot's settings let one go."""
+        """The voters whose identities are gone for good, if they enlarge the quorum."""
         voters, known = at.core.voters, {each.node_id for each in self.cluster.hosts}
-        return [each for each in voters if each not in known and len(voters) > max(3, self.cluster.setting.min_quorum)]
+        return [each for each in voters if each not in known and len(voters) in (4, 6)]
 
     # After a step
 
@@ -254,4 +258,6 @@ class Operator:
         for each in (*servers, *self.cluster.clients):
             if not await self.is_ready(each):
                 return f"{each.name} is not ready"
+            if strangers := [server.name for server in servers if not (each.knows(server) and server.knows(each))]:
+                return f"{each.name} and {strangers[0]} do not know each other"
         return ""

@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from pyconsul.gossip.member import ALIVE
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.hosts import Host, expects
 from tests.sim.runtime import Violation
@@ -33,7 +32,7 @@ class Remedies:
             if any(2 * len(ids.intersection(each.core.voters)) > len(each.core.voters) for each in strangers):
                 continue
             for each in servers:
-                if each.log is None and self._is_out(each, leader) and leader.agent.lan.member(each.node_name):
+                if each.log is None and self._is_out(each, leader) and leader.knows(each):
                     raise Violation(f"{each.name} is new and is kept out, although no other cluster can elect a leader")
 
     @staticmethod
@@ -84,7 +83,7 @@ class Remedies:
         for host, text in advice.items():
             self._cluster.log("--", f"doctor at {host.name}: {text}")
         said = " ".join(advice.values())
-        if await self._join([host for host, text in advice.items() if "pyconsul join" in text]):
+        if await self.join([host for host, text in advice.items() if "pyconsul join" in text]):
             return True
         if found := re.search(r"force-leave (?:-prune )?(\w+)", said):
             await request(next(iter(advice)), "PUT", f"/v1/agent/force-leave/{found[1]}")
@@ -114,17 +113,12 @@ class Remedies:
     async def _join_client_agents(self) -> bool:
         """Those that say that they know no server."""
         ready = [(each, await request(each, "GET", "/v1/status/ready")) for each in self._cluster.clients]
-        return await self._join([each for each, response in ready if b"knows no server" in response.body])
+        return await self.join([each for each, response in ready if b"knows no server" in response.body])
 
-    async def _join(self, hosts: Iterable[Host]) -> bool:
+    async def join(self, hosts: Iterable[Host]) -> bool:
         """Returns whether one of them was not yet a member at one of the servers."""
         servers = [each for each in self._cluster.servers if each.agent]
-        missing = [(host, server) for host in hosts for server in servers if not self._knows(host, server)]
+        missing = [(host, server) for host in hosts for server in servers if not host.knows(server)]
         for host, server in missing:
             await request(host, "PUT", f"/v1/agent/join/{server.host}")
         return bool(missing)
-
-    @staticmethod
-    def _knows(host: Host, server: Host) -> bool:
-        member = host.agent and host.agent.lan.member(server.node_name)
-        return bool(member) and (member.address_text, member.status) == (server.host, ALIVE)

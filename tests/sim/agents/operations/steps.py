@@ -145,6 +145,8 @@ class Steps:
         await self._retire(old)
 
     async def _add(self) -> None:
+        if not self._cluster.servers:
+            raise GivenUp
         new = self._new(self._operator.setting_for_a_new_disk(self._cluster.servers[0]))
         self._operator.start(new)
         await self._until_ready(new)
@@ -251,6 +253,8 @@ class Steps:
     async def _recover(self) -> None:
         """Most servers are lost. Their disks may be back later, if the operator leaves them a chance."""
         hosts = self._choose(0)
+        if len(hosts) < 3:
+            raise GivenUp
         for each in hosts[: len(hosts) // 2 + 1]:
             each.is_wanted = False
             each.kill(power=True)

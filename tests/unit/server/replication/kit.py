@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import json
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -29,6 +30,7 @@ from pyconsul.server.replication.disk_writer import DiskWriter, Item
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.replication.snapshotter import Snapshotter
 from pyconsul.state.fsm.commands import Command, KVSet, encode
+from pyconsul.storage.files import Guard, replace_file
 from pyconsul.storage.raft_storage import RaftStorage
 from pyconsul.system.clock import seeded_random
 from pyconsul.telemetry.metrics import Metrics
@@ -59,6 +61,13 @@ def types(outcomes: list[Any]) -> list[type]:
 def logged(caplog: Any, text: str) -> list[dict[str, Any]]:
     """The key-value pairs of each log record that contains the text."""
     return [getattr(record, "pairs", {}) for record in caplog.records if text in record.getMessage()]
+
+
+def stop_with_peers(server: Replica, ids: str) -> None:
+    """Stops the server, and writes a ``peers.json`` with a voter for each letter."""
+    server.crash()
+    peers = [{"id": each, "address": address(each)} for each in ids]
+    replace_file(server.files, Guard(), server.path / "peers.json", json.dumps(peers).encode())
 
 
 class Thread:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import json
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -20,16 +19,17 @@ from pyconsul.server.replication.recovery import TERM_GAP, log_progress, open_st
 from pyconsul.state.changes.timeline import RECOVERED
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import FormatSet, KVSet
-from pyconsul.storage.files import Guard, replace_file
 from pyconsul.storage.raft_storage import RaftStorage
-from tests.unit.server.replication.kit import LOGGER, SEGMENT_BYTES, Replica, ReplicaSet, address, logged, raising
-
-
-def stop_with_peers(server: Replica, ids: str) -> None:
-    """Stops the server, and writes a ``peers.json`` with a voter for each letter."""
-    server.crash()
-    peers = [{"id": each, "address": address(each)} for each in ids]
-    replace_file(server.files, Guard(), server.path / "peers.json", json.dumps(peers).encode())
+from tests.unit.server.replication.kit import (
+    LOGGER,
+    SEGMENT_BYTES,
+    Replica,
+    ReplicaSet,
+    address,
+    logged,
+    raising,
+    stop_with_peers,
+)
 
 
 def has_peers_file(server: Replica) -> bool:

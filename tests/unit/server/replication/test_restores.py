@@ -9,9 +9,8 @@ import pytest
 
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm.commands import Command, RestoreEnd
-from tests.unit.server.replication.kit import Replica, ReplicaSet
-from tests.unit.server.replication.test_recovery import stop_with_peers
-from tests.unit.state.fsm.test_restore import piece
+from tests.unit.server.replication.kit import Replica, ReplicaSet, stop_with_peers
+from tests.unit.state.fsm.pieces import piece
 
 FIRST, SECOND, END, ABORT = piece("x", 0, b"a"), piece("x", 1, b"b"), RestoreEnd("x", 2, 90, 50), RestoreEnd("x")
 OTHER = [piece("y", 0, b"c"), RestoreEnd("y", 1, 90, 50)]

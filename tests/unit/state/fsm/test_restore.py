@@ -11,11 +11,7 @@ from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import KVSet, RestoreEnd, RestorePiece
 from pyconsul.state.fsm.state_stream import encode_rows
 from pyconsul.state.store import KEYS, Store
-
-
-def piece(id_: str, number: int, *names: bytes) -> RestorePiece:
-    (rows,) = encode_rows([KVEntry(name, b"new", 0, 50, 50) for name in names])
-    return RestorePiece(id_, number, KEYS, rows)
+from tests.unit.state.fsm.pieces import piece
 
 
 def machine() -> StateMachine:
