@@ -153,11 +153,8 @@ class LeaderLoop:
             membership.view,
         )
         if now >= self._gone_from:
-            core = self._raft.core
-            for action in gone_actions(known, self._raft.machine.store, core.configuration, core.id):
-                peer = core.peers.get(action.id) if isinstance(action, DropServer) else None
-                if peer is None or not core.is_in_contact(peer):
-                    await self._act(action, "")
+            for action in gone_actions(known, self._raft.machine.store, self._raft.core.id):
+                await self._act(action, "")
 
     async def _reconcile_members(
         self, members: Iterable[MemberView], view: Callable[[str], MemberView | None]

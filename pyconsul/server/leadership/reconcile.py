@@ -93,8 +93,11 @@ def raft_only_actions(
     return [each for each in reaped_actions(member, store, configuration, own_id) if isinstance(each, DropServer)]
 
 
-def gone_actions(members: Collection[str], store: Store, configuration: Configuration, own_id: str) -> list[Action]:
-    """The changes for nodes without a member, because it was reaped while another server was the leader."""
+def gone_actions(members: Collection[str], store: Store, own_id: str) -> list[Action]:
+    """The changes for nodes without a member, because it was reaped while another server was the leader.
+
+    Autopilot then removes such a server from Raft, unless it answers.
+    """
     actions: list[Action] = []
     known = {name.lower() for name in members}  # the catalog may have another spelling
     for node in store.catalog.nodes():
@@ -102,7 +105,6 @@ def gone_actions(members: Collection[str], store: Store, configuration: Configur
             continue
         if store.catalog.check(node.node, SERF_CHECK_ID) is not None:
             actions.append(Deregister(node.node))
-            actions += [DropServer(each.id) for each in configuration.servers if each.id == node.id]
     return actions
 
 

@@ -352,13 +352,17 @@ class TestLife:
             cluster.start()
             leaving = cluster.followers()[0]
             done = run_command("leave", address=leaving.address)
-            assert (done.returncode, done.stdout) == (0, "Graceful leave complete\n"), done
+            assert (done.returncode, done.stdout, done.stderr) == (0, "Graceful leave complete\n", ""), done
             assert leaving.wait_exit() == 0
             left = [agent for agent in cluster.agents if agent.running]
             for agent in left:
                 wait_for(f"{agent.name} sees {leaving.name} left", partial(has_left, agent, leaving.name))
             wait_for(f"{leaving.name} has no vote", lambda: leaving.name not in left[0].voters())
             left[0].kv_put("after-leave", b"1")
+
+            left[1].kill9()
+            done = run_command("leave", address=left[0].address)
+            assert done.returncode == 0 and "no leader has removed it from Raft" in done.stderr, done
             cluster.assert_no_tracebacks()
 
     def test_client_address_of_the_other_family(self, tmp_path: Path) -> None:

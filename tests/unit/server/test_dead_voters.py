@@ -81,6 +81,15 @@ async def test_a_voter_that_may_only_be_late_keeps_its_vote_for_the_grace_period
     await until(lambda: len(leader.raft.core.voters) == 2, "its removal", 4 * CLEANUP_SECONDS)
 
 
+async def test_min_quorum_keeps_a_voter_that_gossip_does_not_know(cluster: Cluster) -> None:
+    cluster.configure(autopilot={"MinQuorum": 3})
+    leader, away = await cluster.lose_a_follower()
+    await until(lambda: leader.consensus.store.catalog.node(f"n{away}"), "its node")
+    del cluster.gossip.known[f"n{away}"]
+    await asyncio.sleep(2 * UNKNOWN_GRACE_SECONDS)
+    assert len(leader.raft.core.voters) == 3
+
+
 async def test_a_voter_that_answers_is_never_removed_as_unknown(cluster: Cluster) -> None:
     leader = await cluster.start_voters()
     unknown, other = (each for each in cluster.running if each is not leader)

@@ -168,8 +168,8 @@ def test_a_member_whose_node_name_differs_in_case_is_not_deregistered() -> None:
     take(made, actions(made, member()))
     take(made, [Register(Node("c1-id", "C1", "10.0.0.9", "dc1", meta={"rack": "7"}))])
     assert [node.node for node in made.store.catalog.nodes()] == ["C1"]
-    assert gone_actions(["c1"], made.store, Configuration(()), "s1-id") == []
-    assert gone_actions([], made.store, Configuration(()), "s1-id") == [Deregister("C1")]
+    assert gone_actions(["c1"], made.store, "s1-id") == []
+    assert gone_actions([], made.store, "s1-id") == [Deregister("C1")]
 
 
 def test_a_copied_machine_does_not_take_the_place_of_the_first() -> None:
