@@ -44,6 +44,7 @@ from pyconsul.rpc.forwarding.server_list import ServerList
 from pyconsul.rpc.forwarding.to_leader import ForwardingDnsBackend, LeaderForwarder
 from pyconsul.rpc.forwarding.tokens import RemoteResolver
 from pyconsul.rpc.wire.router import WanRouter
+from pyconsul.server import leaving
 from pyconsul.server.backend import CaApi, KeyringResponse, Leaderless, ReadMode
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.consensus_server import ConsensusServer
@@ -107,7 +108,8 @@ class ServerAgent(MemberAgent):
         default = acl.default_policy == "allow"
         local = TokenResolver(
             lambda: self.consensus.store_in_service(), self._clock, self.datacenter, default=default,
-            metrics=self.metrics, check_has_state=None if self._primary else lambda: self.consensus.check_has_state(),
+            metrics=self.metrics,
+            check_has_state=None if self._primary else lambda is_known: self.consensus.check_has_state(is_known),
         )  # fmt: skip
         if self._primary is None:
             return local
@@ -221,14 +223,20 @@ class ServerAgent(MemberAgent):
             self._tasks.supervise("WAN rebalance", self.wan_router.rebalance, self._part_logger)
 
     async def _leave_cluster(self) -> list[str]:
-        await self._server.prepare_leave()
-        if self.wan is not None:
-            await self.wan.leave()
-        await self.lan.leave(self._server.refuse_requests)
-        drain = self.config.leave_drain_seconds
-        self._part_logger.info("Waiting to drain RPC traffic", extra=pairs(drain_time=f"{drain:g}s"))
-        await asyncio.sleep(drain)
-        return await self._server.finish_leave()
+        try:
+            await self._server.prepare_leave()
+            if self.wan is not None:
+                await self.wan.leave()
+            await self.lan.leave(self._server.refuse_requests)
+            drain = self.config.leave_drain_seconds
+            self._part_logger.info("Waiting to drain RPC traffic", extra=pairs(drain_time=f"{drain:g}s"))
+            await asyncio.sleep(drain)
+            await self._server.finish_leave()
+        finally:  # a leave after a signal has a time limit
+            warnings = [] if leaving.is_removed(self._server.raft) else [leaving.NOT_REMOVED]
+            for warning in warnings:
+                self._part_logger.warning(warning)
+        return warnings
 
     async def _read_key(self, key: str) -> bytes | None:
         entry = self.consensus.store.kv.get(key.encode())

@@ -44,8 +44,8 @@ OTHER_CLUSTER = (
 )
 CLAIMED = (
     "A server of another cluster counts this one as a member: this one may have bootstrapped after it had lost its "
-    "log. Each keeps its own data, so first find out with kv export -stale which is right. Stop each server with the "
-    "wrong data, delete its whole data directory, and start it with retry_join and without -bootstrap"
+    "log. Each keeps its own data, so first decide which is right. Stop each server with the wrong data, move its "
+    "whole data directory away, and start it with retry_join and without -bootstrap"
 )
 
 
@@ -76,11 +76,12 @@ class Admission:
 
     def _own(self) -> Lineage | None:
         """None during a replay, which may not have come to the timeline yet."""
-        core, origin = self._consensus.raft.core, self._consensus.store.timeline.origin
+        core, store = self._consensus.raft.core, self._consensus.store
+        origin = store.timeline.origin
         if not origin and core.applied_index < core.commit_index:
             return None
-        peers = [each.id for each in core.configuration.servers]
-        return Lineage(core.id, peers, list(core.voters), core.leader_id, origin, core.last_term)
+        peers, voters = [each.id for each in core.configuration.servers], list(core.voters)
+        return Lineage(core.id, peers, voters, core.leader_id, origin, core.last_term, store.may_have_lost_origin)
 
     # At the leader
 

@@ -145,9 +145,13 @@ class Consensus:
             raise self.health.error()
         return self.raft.machine.store
 
-    def check_has_state(self) -> None:
-        """Raises NoLeaderError while this server has joined a cluster, and has not received its state."""
-        if self.raft.heard_from_leader and not self.raft.has_state:
+    def check_has_state(self, is_known: bool) -> None:
+        """For a token: raises NoLeaderError while this server has joined a cluster, and has not received its state.
+
+        A restarted server goes on accepting a token that ``is_known``, as it does before it hears a leader.
+        """
+        raft = self.raft
+        if raft.heard_from_leader and not raft.has_state and (raft.started_empty or not is_known):
             raise self.health.error()
 
     def confirmed_meta(self) -> ReadMeta:

@@ -239,7 +239,12 @@ class ConsensusServer:
         await leaving.transfer_leadership(
             raft, self._staying_successor() or self._peer_health.successor(), clock, logger
         )
-        self._tasks.start(leaving.refuse_leadership(raft, self._staying_successor, clock, logger))
+        self._tasks.start(leaving.refuse_leadership(raft, self._successor_after_leave, clock, logger))
+
+    def _successor_after_leave(self) -> str | None:
+        """None until gossip has this server as leaving: until then, another that leaves would hand leadership back."""
+        own = self._known_server(self.config.node_id)
+        return None if own is not None and own.status == ALIVE else self._staying_successor()
 
     def _staying_successor(self) -> str | None:
         servers = (self._known_server(peer.id) for peer in self._peer_health.successors())
@@ -251,12 +256,9 @@ class ConsensusServer:
             await leaving.step_down(self.raft, self._clock)
             self.consensus.held_requests.give_up()
 
-    async def finish_leave(self) -> list[str]:
-        """Waits until the leader has removed this server from the Raft configuration. Returns a warning if none has."""
-        if await leaving.until_removed(self.raft, self._clock):
-            return []
-        self._logger.warning(leaving.NOT_REMOVED)
-        return [leaving.NOT_REMOVED]
+    async def finish_leave(self) -> None:
+        """Waits until the leader has removed this server from the Raft configuration, or gives up."""
+        await leaving.until_removed(self.raft, self._clock)
 
     async def stop(self) -> None:
         """Goes on after a step that raises, so that the data directory is released in any case."""

@@ -17,7 +17,7 @@ REMOVED_SECONDS_MAX = 5.0
 POLL_SECONDS = 0.02
 
 NOT_REMOVED = (
-    "This server has left gossip, but no leader has removed it from Raft, so it may still count towards the quorum. "
+    "This server stops, but no leader has removed it from Raft, so it may still count towards the quorum. "
     "If the other servers have no leader, start it again, and let it leave when they have one"
 )
 
@@ -58,15 +58,11 @@ async def step_down(raft: RaftLoop, clock: Clock) -> None:
     raft.resign()
 
 
-async def until_removed(raft: RaftLoop, clock: Clock) -> bool:
-    """Waits until the leader has removed this server from the Raft configuration. Returns False if it has not.
+def is_removed(raft: RaftLoop) -> bool:
+    """Whether this server is out of the Raft configuration. The last one needs no removal."""
+    ids = {each.id for each in raft.core.configuration.servers}
+    return raft.core.id not in ids or len(ids) == 1
 
-    The last server needs no removal.
-    """
-    core = raft.core
 
-    def is_out() -> bool:
-        ids = {each.id for each in core.configuration.servers}
-        return core.id not in ids or len(ids) == 1
-
-    return await poll_until(is_out, REMOVED_SECONDS_MAX, clock, POLL_SECONDS)
+async def until_removed(raft: RaftLoop, clock: Clock) -> None:
+    await poll_until(lambda: is_removed(raft), REMOVED_SECONDS_MAX, clock, POLL_SECONDS)

@@ -29,6 +29,7 @@ class Lineage(msgspec.Struct, array_like=True, frozen=True):
     leader: str = ""
     origin: str = ""
     last_term: int = 0
+    may_have_lost_origin: bool = False
 
     @property
     def is_new(self) -> bool:
@@ -40,7 +41,7 @@ def may_lead(leader: Lineage, follower: Lineage) -> bool:
     if leader.origin and leader.origin == follower.origin:
         return True
     may_be_recovered = leader.last_term >= follower.last_term + TERM_GAP  # which begins another origin
-    if leader.origin and follower.origin and not may_be_recovered:
+    if leader.origin and follower.origin and not (may_be_recovered or leader.may_have_lost_origin):
         return False
     return not set(leader.peers).isdisjoint(follower.peers)
 

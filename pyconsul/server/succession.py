@@ -18,12 +18,12 @@ PREDECESSOR = "The server that this one replaces still has its vote."
 
 
 async def why_not_a_voter(server: ConsensusServer, is_starting: bool) -> str:
-    """A predecessor counts only while a server ``is_starting``: the others must stay in service meanwhile."""
+    """A predecessor counts only while a new server ``is_starting``: the others must stay in service meanwhile."""
     core = server.raft.core
     voters = [each.id for each in core.configurations.at(core.commit_index)[1].servers if each.voter]
     if core.id not in voters or core.is_incomplete:
         return NO_VOTE
-    return await _predecessor(server, voters) if is_starting else ""
+    return await _predecessor(server, voters) if is_starting and server.raft.started_empty else ""
 
 
 async def _predecessor(server: ConsensusServer, voters: list[str]) -> str:

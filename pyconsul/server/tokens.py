@@ -60,7 +60,7 @@ def forwarded_secret(resolver: Resolver, secret: str) -> str:
 class TokenResolver:
     """A ``Resolver``. ``default``: whether the default policy is allow.
 
-    ``check_has_state``: raises while the store cannot tell which secrets are valid.
+    ``check_has_state(is_known)``: raises while the store cannot tell which secrets are valid.
     """
 
     prefetch: Prefetch | None = None
@@ -73,7 +73,7 @@ class TokenResolver:
         *,
         default: bool,
         metrics: Metrics | None = None,
-        check_has_state: Callable[[], None] | None = None,
+        check_has_state: Callable[[bool], None] | None = None,
     ) -> None:
         self._check_has_state = check_has_state
         self._store = store
@@ -123,10 +123,10 @@ class TokenResolver:
         """
         if secret in _RESERVED:
             raise CallerError("Cannot resolve root ACL", 500)
-        if secret and self._check_has_state is not None:
-            self._check_has_state()
         acl = self._store().acl
         token = acl.tokens.get(secret or ANONYMOUS_SECRET)
+        if secret and self._check_has_state is not None:
+            self._check_has_state(token is not None)
         if token is None:
             if secret:
                 raise UnknownTokenError(bootstrapped=acl.bootstrap_index > 0)

@@ -233,6 +233,11 @@ class Store:
         self.effects.clear()
         self.watches.fire_all()
 
+    @property
+    def may_have_lost_origin(self) -> bool:
+        """Whether a restore by a version before 0.6.0 may have changed the timeline's origin."""
+        return SHIFT in self.index_table and not self.timeline.has_kept_origin
+
     def end_timeline(self) -> None:
         """For a recovery by ``peers.json``: the indexes after this one may have meant something else before."""
         if self.format >= FORMAT_5:

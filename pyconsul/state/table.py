@@ -214,6 +214,9 @@ class IndexTable:
     def __len__(self) -> int:
         return len(self._index_table)
 
+    def __contains__(self, name: str) -> bool:
+        return name in self._index_table
+
     def get(self, name: str) -> int:
         """Returns 0 if it was never set."""
         return self._index_table.get(name, 0)

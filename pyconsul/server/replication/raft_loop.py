@@ -240,13 +240,18 @@ class RaftLoop:
         return self.out_of_service is FAILED
 
     @property
+    def started_empty(self) -> bool:
+        """Whether this server is new, or has lost its disk."""
+        return not self._own_log_end
+
+    @property
     def has_state(self) -> bool:
         """Whether it has applied what was committed when it first met a leader: after a restart, of its own log."""
         applied = self.machine.store.applied_index
         if applied >= self._has_state_from:
             return True
         # A single server commits nothing while its disk is full, and a backup must be possible then.
-        return self.disk_full and self.is_leader and self._own_log_end > 0 and applied >= self.core.commit_index
+        return self.disk_full and self.is_leader and not self.started_empty and applied >= self.core.commit_index
 
     @property
     def is_writing(self) -> bool:

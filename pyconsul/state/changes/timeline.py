@@ -19,6 +19,8 @@ RECOVERED = "recovered"
 they cannot choose a random one. Two recoveries share it, so no reader resumes with it."""
 
 ORIGIN_DIGITS = 8
+VERSION_DIGIT, KEPT_ORIGIN = 14, "8"
+"""Where a UUID has its version, and that of an ID with an earlier origin. Random ones have version 4."""
 
 
 class Timeline:
@@ -39,9 +41,15 @@ class Timeline:
         """The first digits of the ID, which a restore keeps: they tell clusters apart. Empty unless it is set."""
         return self.id[:ORIGIN_DIGITS] if self.is_set else ""
 
+    @property
+    def has_kept_origin(self) -> bool:
+        return self.id[VERSION_DIGIT : VERSION_DIGIT + 1] == KEPT_ORIGIN
+
     def after_restore(self, random_id: str) -> str:
-        """The ID for the timeline that a restore begins."""
-        return self.origin + random_id[len(self.origin) :]
+        """The ID for the timeline that a restore begins. Before 0.6.0, it was all random."""
+        if not self.is_set:
+            return random_id
+        return self.origin + random_id[ORIGIN_DIGITS:VERSION_DIGIT] + KEPT_ORIGIN + random_id[VERSION_DIGIT + 1 :]
 
     def set(self, id_: str, inherits_up_to: int = 0) -> None:
         self.id, self.inherits_up_to = id_, inherits_up_to

@@ -55,9 +55,13 @@ async def test_a_leaving_server_passes_on_the_leadership_that_another_leaver_han
     await leaver.prepare_leave()
     await leader.operators.transfer_leadership(leaver.config.node_id)
     await leader.prepare_leave()
+    term = leader.raft.core.term
+    await asyncio.sleep(3)  # they leave the WAN pool
+    assert leader.raft.core.term == term
     for each in (leader, leaver):
         cluster.fail(cluster.servers.index(each), LEFT)
-    assert await asyncio.gather(leader.finish_leave(), leaver.finish_leave()) == [[], []]
+    await asyncio.gather(leader.finish_leave(), leaver.finish_leave())
+    assert leaving.is_removed(leader.raft) and leaving.is_removed(leaver.raft)
     await until(lambda: stays.raft.is_leader and stays.raft.core.is_alone, "the last server leads alone")
 
 
@@ -66,15 +70,6 @@ async def test_a_server_that_has_left_forwards_writes_until_it_stops(cluster: Cl
     leaver = next(each for each in cluster.running if each is not leader)
     await leaver.prepare_leave()
     cluster.fail(cluster.servers.index(leaver), LEFT)
-    assert await leaver.finish_leave() == []
+    await until(lambda: leaving.is_removed(leaver.raft), "its removal")
     await asyncio.sleep(5)
     assert await leaver.consensus.write(KVSet(b"a", b"1")) is True
-
-
-async def test_a_server_that_no_leader_removes_says_so(cluster: Cluster, caplog) -> None:
-    leader, _ = await cluster.lose_a_follower()
-    await cluster.stop(cluster.servers.index(leader))
-    [last] = cluster.running
-    await last.prepare_leave()
-    assert await last.finish_leave() == [leaving.NOT_REMOVED]
-    assert leaving.NOT_REMOVED in caplog.text

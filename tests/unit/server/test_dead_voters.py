@@ -11,7 +11,7 @@ from pyconsul.server.leadership.autopilot_runner import CLEANUP_SECONDS, UNKNOWN
 from pyconsul.server.readiness import why_not_ready
 from pyconsul.server.succession import NO_VOTE, PREDECESSOR, why_not_a_voter
 from pyconsul.server.tags import client_tags
-from tests.kit.cluster import Cluster
+from tests.kit.cluster import Cluster, until_readiness
 from tests.kit.virtual_time import until
 
 pytestmark = pytest.mark.virtual_time
@@ -79,6 +79,15 @@ async def test_a_voter_that_may_only_be_late_keeps_its_vote_for_the_grace_period
     await asyncio.sleep(UNKNOWN_GRACE_SECONDS - CLEANUP_SECONDS)
     assert len(leader.raft.core.voters) == 3
     await until(lambda: len(leader.raft.core.voters) == 2, "its removal", 4 * CLEANUP_SECONDS)
+
+
+async def test_a_restarted_server_is_nobodys_successor(cluster: Cluster) -> None:
+    _, away = await cluster.lose_a_follower()
+    server = await cluster.start(away)
+    await until_readiness(server, "")
+    server.consensus.store.catalog.node_by_id = lambda node_id: None
+    server.operators.autopilot_state = lambda: pytest.fail("it waits for no removal")
+    assert await why_not_a_voter(server, is_starting=True) == ""
 
 
 async def test_min_quorum_keeps_a_voter_that_gossip_does_not_know(cluster: Cluster) -> None:

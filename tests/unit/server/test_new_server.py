@@ -110,3 +110,13 @@ async def test_every_stale_read_fails_at_a_new_server_that_has_lost_its_leader(c
             agent = guarded if "/acl/" in route else plain
             response = await agent.respond("GET", target + ("&stale" if "?" in target else "?stale"))
             assert NO_STATE.encode() in response.body, route
+
+
+async def test_a_restarted_server_that_replays_refuses_only_the_tokens_that_it_does_not_know(cluster) -> None:
+    _, away = await cluster.lose_a_follower()
+    server = await cluster.start(away)
+    server.raft.heard_from_leader = True
+    assert not server.raft.has_state
+    server.consensus.check_has_state(is_known=True)
+    with pytest.raises(NoLeaderError):
+        server.consensus.check_has_state(is_known=False)
