@@ -79,9 +79,7 @@ def a_snapshot_is_of_the_state_after_the_tick_that_chose_it(patch: Patch) -> Non
 @bug("expect-3 power-cut", r"answers from entry \d+, and had applied")
 def a_restarted_server_answers_while_it_replays(patch: Patch) -> None:
     state_index = RaftLoop._state_index
-    patch.setattr(
-        RaftLoop, "_state_index", lambda self, told: 0 if self._own_log_end else state_index(self, told)
-    )
+    patch.setattr(RaftLoop, "_state_index", lambda self, told: 0 if self._own_log_end else state_index(self, told))
 
 
 @bug("expect-3 down-and-up", "the dead keep their votes")

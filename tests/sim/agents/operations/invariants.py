@@ -12,6 +12,7 @@ A log whose voters have lost half of their disks is *forfeit*: only the first tw
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -152,9 +153,10 @@ class OperatorChecker:
         self, host: Host, _: Any, applier: EntryApplier, machine: StateMachine, entry: Entry, *more: Any
     ) -> None:
         log, store, core = host.log, machine.store, host.core
-        if log is None or log.is_forfeit or entry.index < FIRST_OWN_INDEX:
+        is_recovering = asyncio._get_running_loop() is None  # a recovery also applies what was never committed
+        if log is None or log.is_forfeit or is_recovering or entry.index < FIRST_OWN_INDEX:
             return
-        if log.parent is not None and (core is None or entry.term < TERM_GAP):
+        if log.parent is not None and entry.term < TERM_GAP:
             return  # the servers of a recovery may have had different entries before it
         host.applied = max(host.applied, entry.index)
         found = (entry.term, entry.kind, bytes(entry.data)), (len(store.kv), store.kv.size, store.timeline.id)
