@@ -96,14 +96,16 @@ class Host(AgentMachine):
             self.kill()
 
     def move(self) -> None:
-        """Gives it a new address. Its agent must be down."""
+        """Gives it a new address."""
+        self.kill()
         del self.cluster.network.by_host[self.host]
         self.host = host_of(self.cluster.new_number())
         self.address = f"{self.host}:8300"
         self.cluster.network.by_host[self.host] = self
 
     def wipe(self, keeps_id: bool) -> None:
-        """``keeps_id``: only the folder ``raft`` goes. Its agent must be down."""
+        """``keeps_id``: only the folder ``raft`` goes."""
+        self.kill()
         self.cluster.log("--", f"{self.name} loses {'its Raft data' if keeps_id else 'its data directory'}")
         if keeps_id:
             self.files.lose(DATA / "raft")

@@ -34,19 +34,21 @@ ON_ANY_CLUSTER = (*FOUNDINGS, "grow", "move-all", "restore", "power-cut")
 """The other steps need three servers."""
 PATIENCE_SECONDS = 100.0
 """Gossip takes up to a minute to give a name to a new address, and autopilot some more seconds."""
-UNKNOWN_SECONDS = 60.0
-"""After a mistake, autopilot may also have to wait for a server that may only be late."""
+LONG_PATIENCE_SECONDS = 200.0
+"""After a mistake, autopilot may wait for a server that may only be late. And when several servers move at once, a
+client agent may tell one of them the old addresses of the others, which then take a few push/pulls to correct.
+"""
 REMEDIES_MAX = 6
 POLL_SECONDS = 0.5
 SERVER_PORT = 8300
 
 
 class Operator:
-    """``has_erred``: in this step. ``outages``: how often it has stopped a majority of the servers, or may have."""
+    """``has_erred``, ``has_moved_several``: in this step. ``outages``: how often a majority may have been down."""
 
     def __init__(self, cluster: OperatorSimulation) -> None:
         self.cluster = cluster
-        self.has_erred = False
+        self.has_erred = self.has_moved_several = False
         self.outages = self.recoveries = 0
         self._mistake = ""
         self._steps: list[Steps] = []
@@ -189,8 +191,10 @@ class Operator:
                 self.start(each)
                 await asyncio.sleep(0.5)
 
-    async def until(self, condition: Callable[[], object], seconds: float = PATIENCE_SECONDS) -> bool:
-        deadline = self.cluster.runtime.now + seconds
+    async def until(self, condition: Callable[[], object], is_step: bool = False) -> bool:
+        """``is_step``: the wait is within a step, which a mistake may keep from ever ending."""
+        is_slow = self.has_moved_several or (self.has_erred and not is_step)
+        deadline = self.cluster.runtime.now + (LONG_PATIENCE_SECONDS if is_slow else PATIENCE_SECONDS)
         while not (await found if inspect.isawaitable(found := condition()) else found):
             if self.cluster.runtime.now > deadline:
                 return False
@@ -223,7 +227,7 @@ class Operator:
             for each in (*self.cluster.servers, *self.cluster.clients):
                 if not each.says("cannot go on"):
                     each.start()
-            if await self.until(self._is_whole, PATIENCE_SECONDS + self.has_erred * UNKNOWN_SECONDS):
+            if await self.until(self._is_whole):
                 break
             problem = f"the cluster does not heal after {after}: {await self._problem()}"
             remedies.check_nobody_else_is_kept_out()
@@ -232,7 +236,7 @@ class Operator:
         else:
             raise Violation(f"the messages do not heal the cluster after {after}: {await self._problem()}")
         self.cluster.log("--", "operator: the cluster is whole")
-        self.has_erred = False
+        self.has_erred = self.has_moved_several = False
         for each in self.cluster.servers:
             promised = dict(each.log.promised)
             keys = await request(each, "GET", f"/v1/kv/{PREFIX}?keys")

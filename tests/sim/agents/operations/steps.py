@@ -226,6 +226,7 @@ class Steps:
         await self._start_at_new_addresses(hosts)
 
     async def _start_at_new_addresses(self, hosts: Sequence[Host]) -> None:
+        self._operator.has_moved_several |= len(hosts) > 1
         for each in hosts:
             each.move()
         for each in hosts:
@@ -292,5 +293,5 @@ class Steps:
         await self._until(is_ready, f"{', '.join(each.name for each in hosts)} did not become ready")
 
     async def _until(self, condition: Callable[[], object], failure: str) -> None:
-        if not await self._operator.until(condition):
+        if not await self._operator.until(condition, is_step=True):
             raise GivenUp if self._operator.has_erred else Violation(f"{failure}, although nobody made a mistake")
