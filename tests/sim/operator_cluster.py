@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.operator import MISTAKES
-from tests.sim.agents.operations.steps import FOUNDINGS, STEPS
+from tests.sim.agents.operations.steps import FOUNDINGS, GROWINGS, STEPS
 from tests.sim.runtime import Violation
 
 
@@ -31,7 +31,8 @@ def run_seed(seed: int, plan: Sequence[str] | None = None) -> OperatorSimulation
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("seed", type=int)
-    known = [name + mistake for name in (*FOUNDINGS, *STEPS) for mistake in ("", *(f":{each}" for each in MISTAKES))]
+    endings = ["", *(f":{each}" for each in MISTAKES)]
+    known = [name + ending for name in (*FOUNDINGS, *STEPS, *GROWINGS) for ending in endings]
     parser.add_argument("--plan", nargs="+", choices=known, metavar="STEP", help="else as the seed says")
     chosen = parser.parse_args()
     cluster = OperatorSimulation(chosen.seed, chosen.plan, story=True)

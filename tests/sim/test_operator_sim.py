@@ -15,8 +15,11 @@ from tests.sim.operator_cluster import run_seed
 from tests.support import seeds
 
 SCENARIOS = (
-    "tutorial:closed-port",
+    "tutorial",
+    "tutorial-at-once",
     "tutorial-at-once:closed-port",
+    "expect-1 grow-by-tutorial:closed-port",
+    "expect-1 grow-by-tutorial-at-once:closed-port",
     "expect-1 grow:closed-port",
     "bootstrap-and-two rebuild:leftovers",
     "expect-3 replace-all:sleeper",
@@ -35,7 +38,7 @@ def test_a_cluster_needs_no_help_after_a_step_without_a_mistake(step: str) -> No
 @pytest.mark.parametrize(
     "number", [pytest.param(each, marks=pytest.mark.slow if each else pytest.mark.gate) for each in range(8)]
 )
-def test_a_mistake_that_once_did_harm_loses_nothing(plan: str, number: int) -> None:
+def test_no_second_cluster_harms_the_first(plan: str, number: int) -> None:
     assert run_seed(seeds.first_seed() + number, plan.split()).counts["writes"]
 
 

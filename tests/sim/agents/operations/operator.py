@@ -22,7 +22,7 @@ from tests.sim.agents.http import request
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host, expects
 from tests.sim.agents.operations.programs import PREFIX, Bystander
 from tests.sim.agents.operations.remedies import Remedies
-from tests.sim.agents.operations.steps import FOUNDINGS, SERVERS_MAX, GivenUp, Steps
+from tests.sim.agents.operations.steps import FOUNDINGS, GROWINGS, SERVERS_MAX, GivenUp, Steps
 from tests.sim.agents.operations.steps import STEPS as ALL_STEPS
 from tests.sim.runtime import Violation
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from tests.sim.agents.operations.cluster import OperatorSimulation
 
 MISTAKES = ("two-at-once", "killed", "closed-port", "sleeper", "leftovers")
-ON_ANY_CLUSTER = (*FOUNDINGS, "grow", "move-all", "restore", "power-cut")
+ON_ANY_CLUSTER = (*FOUNDINGS, *GROWINGS, "grow", "move-all", "restore", "power-cut")
 """The other steps need three servers."""
 PATIENCE_SECONDS = 100.0
 """Gossip takes up to a minute to give a name to a new address, and autopilot some more seconds."""
@@ -75,9 +75,11 @@ class Operator:
 
     async def _take(self, name: str) -> None:
         self.cluster.count(f"mistake: {self._mistake or 'none'}")
-        mistake = getattr(self, f"_{self._mistake.replace('-', '_')}", None) if self._mistake else None
-        step = self.cluster.begin(self._step(name)) if self._mistake != "sleeper" else None
-        await (mistake(step or name) if mistake else step)
+        if self._mistake == "sleeper":
+            await self._sleeper(name)
+            return
+        step = self.cluster.begin(self._step(name))
+        await (getattr(self, f"_{self._mistake.replace('-', '_')}")(step) if self._mistake else step)
 
     async def _step(self, name: str) -> None:
         self._steps.append(steps := Steps(self))

@@ -18,6 +18,8 @@ STEPS = (
     "grow", "shrink", "shrink-by-two", "replace", "replace-dead", "replace-all", "rebuild", "new-volume",
     "new-volumes", "down-and-up", "demote", "rename", "move", "move-all", "restore", "recover", "power-cut",
 )  # fmt: skip
+GROWINGS = ("grow-by-tutorial", "grow-by-tutorial-at-once")
+"""Two of the ways in which ``grow`` may go, for plans that need them."""
 SERVERS_MAX = 5
 
 
@@ -87,12 +89,12 @@ class Steps:
 
     # Growing and shrinking
 
-    async def _grow(self, to: int = 0) -> None:
+    async def _grow(self, to: int = 0, founding: str = "", at_once: bool | None = None) -> None:
         """By two, so that the number stays odd. The new servers have the setting of the tutorial or of the manual."""
         old = self._cluster.servers
         if len(old) >= SERVERS_MAX:
             raise GivenUp
-        founding = expects(self._chance.choice([0, 2, 3]))
+        founding = founding or expects(self._chance.choice([0, 2, 3]))
         if len(old) == 1 and self._chance.random() < 0.7:
             (only,) = self._choose(1, of_at_least=1)
             await only.stop()
@@ -105,10 +107,16 @@ class Steps:
             for each in new:
                 each.start()
             await asyncio.sleep(1.0)
-            await self._join(new, old[0], at_once=self._chance.random() < 0.5)
+            await self._join(new, old[0], self._chance.random() < 0.5 if at_once is None else at_once)
         for each in new:
             self._operator.start(each)
         await self._until_ready(*new)
+
+    async def _grow_by_tutorial(self) -> None:
+        await self._grow(founding=expects(2), at_once=False)
+
+    async def _grow_by_tutorial_at_once(self) -> None:
+        await self._grow(founding=expects(2), at_once=True)
 
     async def at_least_three(self) -> None:
         if len(self._cluster.servers) < 3:
