@@ -127,7 +127,8 @@ NO_VOTE = "than Raft knows, and so no vote."
             (
                 "The server at 10.0.0.97 waits until the others take it into their cluster, which has no leader. "
                 "If they all say this, run pyconsul join here with the address of a server that has a cluster, or "
-                "start them with -bootstrap-expect for a new one. Otherwise, ask one of them for the reason: pyconsul doctor"
+                "start them with -bootstrap-expect for a new one. Otherwise, ask one of them for the reason: "
+                "pyconsul doctor"
             ),
         ),
         (
