@@ -164,7 +164,9 @@ class RetryJoin:
                 return
             if self._is_over():
                 return
-            if self._retry_max and not joined and attempt > self._retry_max and not self._has_ever_joined():
+            if self._retry_max and self._knows_other_members():
+                self._retry_max = 0  # for good: they may be reaped later
+            if self._retry_max and not joined and attempt > self._retry_max:
                 self._unexhausted.discard(lookup)
                 if not self._unexhausted:
                     error = f"agent: max join {name} retry exhausted, exiting"
@@ -182,8 +184,8 @@ class RetryJoin:
             if not await self._pause(pause):
                 return
 
-    def _has_ever_joined(self) -> bool:
-        """In any way. The WAN pool does not tell: the servers of a datacenter join it by themselves."""
+    def _knows_other_members(self) -> bool:
+        """Whether it has joined in any way. The WAN pool does not tell: a datacenter's servers join it unasked."""
         return self._name == "LAN" and self._pool.count() > 1
 
     async def _pause(self, seconds: float) -> bool:
@@ -210,7 +212,7 @@ class ClientJoin(RetryJoin):
         self._has_no_server.set()
 
     def members_changed(self, has_server: bool) -> None:
-        if self._pool.count() > 1:
+        if self._knows_other_members():
             self._is_member.set()
         (self._has_server if has_server else self._has_no_server).set()
         (self._has_no_server if has_server else self._has_server).clear()

@@ -133,5 +133,11 @@ async def test_the_log_names_the_remedy_for_a_wrong_port(caplog: pytest.LogCaptu
 async def test_retry_max_ends_no_server_that_has_joined_in_another_way(monkeypatch: pytest.MonkeyPatch) -> None:
     network = Network(monkeypatch, {"b"}, find=[["a"], ["a"], ["a"], ["b"]])
     network.reached.append("joined by hand")
+
+    async def reap() -> list[str]:
+        network.reached.clear()
+        return ["a"]
+
+    network.results["find"][2] = reap
     await network.run("exec=find", retry_max=1)
     assert not network.gave_up and "b" in network.reached
