@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 
@@ -17,7 +17,6 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, may_lead
-from pyconsul.server.membership import Membership, by_id
 from pyconsul.server.rpc_methods import LINEAGE, PEER_IDS, STATUS_PEERS
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.server.tags import ServerInfo
@@ -50,15 +49,15 @@ CLAIMED = (
 
 
 class Admission:
-    """Keeps two clusters apart that share a gossip pool."""
+    """Keeps two clusters apart that share a gossip pool. ``servers()``: those that gossip knows, by their IDs."""
 
     def __init__(
-        self, config: ServerConfig, consensus: Consensus, membership: Callable[[], Membership | None], clock: Clock,
+        self, config: ServerConfig, consensus: Consensus, servers: Callable[[], Mapping[str, ServerInfo]], clock: Clock,
         tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self._config = config
         self._consensus = consensus
-        self._membership = membership
+        self._servers = servers
         self._clock = clock
         self._tasks = tasks
         self._logger = logger
@@ -152,10 +151,6 @@ class Admission:
         asyncio.get_running_loop().call_later(seconds, partial(self._may_follow.pop, server.id))
 
     # Both
-
-    def _servers(self) -> dict[str, ServerInfo]:
-        membership = self._membership()
-        return by_id(membership.servers() if membership is not None else (), self._consensus.raft.core.configuration)
 
     async def _ask(self, server: ServerInfo) -> Lineage | str | None:
         """Its answer, or an error's text. An older release only tells its peers, the first one by their addresses."""

@@ -165,7 +165,7 @@ class ConsensusServer:
         self._leader_changes = LeaderChanges(consensus, logger)
         self.ca = ForwardingCa(consensus, self._local_ca)
         self.bootstrap = Bootstrapper(config, raft, pool, lambda: self.membership, self._tasks, logger)
-        admission = Admission(config, consensus, lambda: self.membership, clock, self._tasks, logger)
+        admission = Admission(config, consensus, self._known_servers, clock, self._tasks, logger)
         raft.peers.may_follow = admission.may_follow
         self.duties = LeaderDuties(
             config, consensus, self._expiry, self._local_ca, admission, lambda: self.membership, peers.problems,
@@ -284,10 +284,9 @@ class ConsensusServer:
 
     def members_changed(self, joined_server: bool, names: Collection[str] | None = None) -> None:
         """Called after every event of the LAN pool. ``names``: the members concerned; None: check all."""
-        membership = self.membership
-        if membership is None:
+        if self.membership is None:
             return
-        servers = by_id(membership.servers(), self.raft.core.configuration)
+        servers = self._known_servers()
         self.raft.peers.known_addresses = addresses(servers)
         self.consensus.format_gate.members_changed(servers)
         self.duties.members_changed(names)
@@ -408,5 +407,8 @@ class ConsensusServer:
         return self._known_server(self.raft.core.leader_id)
 
     def _known_server(self, server_id: str) -> ServerInfo | None:
-        servers = self.membership.servers() if self.membership is not None and server_id else ()
-        return by_id(servers, self.raft.core.configuration).get(server_id)
+        return self._known_servers().get(server_id) if server_id else None
+
+    def _known_servers(self) -> dict[str, ServerInfo]:
+        """The servers that gossip knows, by their IDs."""
+        return by_id(self.membership.servers() if self.membership is not None else (), self.raft.core.configuration)

@@ -15,17 +15,13 @@ from collections.abc import Sequence
 from tests.sim.agents.cluster import AgentSimulation
 from tests.sim.agents.liveness import BOUND_SECONDS
 from tests.sim.agents.nemesis import FAULTS
-from tests.sim.runtime import Violation
+from tests.sim.agents.replay import run_replayably, run_with_story
 
 
 def run_seed(seed: int, faults: Sequence[str] | None = None) -> AgentSimulation:
     """Raises Violation with the command that replays it."""
     cluster = AgentSimulation(seed, faults)
-    try:
-        cluster.run()
-    except Exception as error:
-        again = f"python -m tests.sim.agent_cluster {seed} --faults {','.join(cluster.setting.faults)}"
-        raise Violation(f"{type(error).__name__}: {error}\nreplay with: {again}") from error
+    run_replayably(cluster, f"tests.sim.agent_cluster {seed} --faults {','.join(cluster.setting.faults)}")
     return cluster
 
 
@@ -40,10 +36,8 @@ def main() -> None:
         parser.error(f"unknown faults: {', '.join(sorted(unknown))}")
     cluster = AgentSimulation(chosen.seed, faults, chosen.bound, story=True)
     try:
-        cluster.run()
+        run_with_story(cluster)
     finally:
-        print("\n".join(cluster.story or []))
-        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.counts.items())))
         for (fault, what), seconds in cluster.liveness.longest.items():
             print(f"{fault}: no {what} for {seconds:.1f} s")
 

@@ -13,17 +13,13 @@ from collections.abc import Sequence
 
 from tests.sim.agents.discovery.cluster import DiscoverySimulation
 from tests.sim.agents.discovery.nemesis import FAULTS
-from tests.sim.runtime import Violation
+from tests.sim.agents.replay import run_replayably, run_with_story
 
 
 def run_seed(seed: int, faults: Sequence[str] | None = None) -> DiscoverySimulation:
     """Raises Violation with the command that replays it."""
     cluster = DiscoverySimulation(seed, faults)
-    try:
-        cluster.run()
-    except Exception as error:
-        again = f"python -m tests.sim.discovery_cluster {seed} --faults {' '.join(cluster.setting.faults)}"
-        raise Violation(f"{type(error).__name__}: {error}\nreplay with: {again}") from error
+    run_replayably(cluster, f"tests.sim.discovery_cluster {seed} --faults {' '.join(cluster.setting.faults)}")
     return cluster
 
 
@@ -33,11 +29,7 @@ def main() -> None:
     parser.add_argument("--faults", nargs="*", choices=FAULTS, help="one after the other, else as the seed says")
     chosen = parser.parse_args()
     cluster = DiscoverySimulation(chosen.seed, chosen.faults, story=True)
-    try:
-        cluster.run()
-    finally:
-        print("\n".join(cluster.story or []))
-        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.counts.items())))
+    run_with_story(cluster)
 
 
 if __name__ == "__main__":

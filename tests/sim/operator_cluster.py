@@ -14,17 +14,13 @@ from collections.abc import Sequence
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.operator import MISTAKES
 from tests.sim.agents.operations.steps import FOUNDINGS, GROWINGS, STEPS
-from tests.sim.runtime import Violation
+from tests.sim.agents.replay import run_replayably, run_with_story
 
 
 def run_seed(seed: int, plan: Sequence[str] | None = None) -> OperatorSimulation:
     """Raises Violation with the command that replays it."""
     cluster = OperatorSimulation(seed, plan)
-    try:
-        cluster.run()
-    except Exception as error:
-        again = f"python -m tests.sim.operator_cluster {seed} --plan {' '.join(cluster.setting.plan)}"
-        raise Violation(f"{type(error).__name__}: {error}\nreplay with: {again}") from error
+    run_replayably(cluster, f"tests.sim.operator_cluster {seed} --plan {' '.join(cluster.setting.plan)}")
     return cluster
 
 
@@ -36,11 +32,7 @@ def main() -> None:
     parser.add_argument("--plan", nargs="+", choices=known, metavar="STEP", help="else as the seed says")
     chosen = parser.parse_args()
     cluster = OperatorSimulation(chosen.seed, chosen.plan, story=True)
-    try:
-        cluster.run()
-    finally:
-        print("\n".join(cluster.story or []))
-        print(", ".join(f"{what}: {count}" for what, count in sorted(cluster.counts.items())))
+    run_with_story(cluster)
 
 
 if __name__ == "__main__":

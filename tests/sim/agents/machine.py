@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -99,11 +99,14 @@ class AgentMachine(Machine):
         self.files = SimFiles()
         self.files.on_operation = self._on_disk_operation
 
+    def write_peers(self, servers: Sequence[AgentMachine]) -> None:
+        self.files.owner_dead = False
+        peers = [{"id": each.node_id, "address": each.address} for each in servers]
+        TextFile(DATA / "raft" / PEERS_FILE, self.files).write(json.dumps(peers))
+
     def write_peers_file(self) -> None:
         """It names this server alone."""
-        self.files.owner_dead = False
-        peers = [{"id": self.node_id, "address": self.address}]
-        TextFile(DATA / "raft" / PEERS_FILE, self.files).write(json.dumps(peers))
+        self.write_peers([self])
         self.is_recovering = True
 
     def start(self) -> None:
@@ -127,8 +130,11 @@ class AgentMachine(Machine):
             return
         self.agent = agent
         await agent.ended.wait()
+        await self._ended(agent)
+
+    async def _ended(self, agent: ServerAgent | ClientAgent) -> None:
         note_exception(agent.failure)
-        runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
+        self.cluster.runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
 
     async def terminate(self) -> None:
         """As by SIGTERM."""

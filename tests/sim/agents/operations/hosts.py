@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import uuid
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pyconsul.agent.client_agent import ClientAgent
@@ -14,12 +12,9 @@ from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import LogConflictError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.core import Raft
-from pyconsul.storage.peers_file import NAME as PEERS_FILE
-from pyconsul.storage.text_file import TextFile
 from tests.sim.agents.discovery.clients import DNS_PORT
 from tests.sim.agents.machine import DATA, AgentMachine, configuration, host_of
-from tests.sim.agents.surroundings import AGENT_LOG
-from tests.sim.runtime import Violation, note_exception
+from tests.sim.runtime import IO
 
 if TYPE_CHECKING:
     from tests.sim.agents.operations.cluster import OperatorSimulation
@@ -112,13 +107,8 @@ class Host(AgentMachine):
         else:
             self.replace_disk()
             self.node_id = str(uuid.uuid4())
-        self.log, self.applied, self.is_recovering = None, 0, False
+        self.log, self.applied = None, 0
         self.cluster.history.count_disks()
-
-    def write_peers(self, peers: Sequence[Host]) -> None:
-        self.files.owner_dead = False
-        text = json.dumps([{"id": each.node_id, "address": each.address} for each in peers])
-        TextFile(DATA / "raft" / PEERS_FILE, self.files).write(text)
 
     def _configuration(self) -> RuntimeConfig:
         setting = self.cluster.setting
@@ -132,20 +122,10 @@ class Host(AgentMachine):
             "\n".join(lines), tuple(self.retry_join),
         )  # fmt: skip
 
-    async def _live(self) -> None:
-        runtime, process = self.cluster.runtime, self.process
-        kind = ServerAgent if self.is_server else ClientAgent
-        agent = kind(self._configuration(), self.node_id, DATA, AGENT_LOG, self._configuration, process, runtime.random)
-        try:
-            await agent.start()
-        except Exception as error:
-            runtime.failures.append(error)
-            return
-        self.agent = agent
-        await agent.ended.wait()
+    async def _ended(self, agent: ServerAgent | ClientAgent) -> None:
+        process = self.process
         if agent.failure is None:  # it has left
             await agent.stop()
         elif not (isinstance(agent.failure, LogConflictError) or self.cluster.history.is_forfeit(self)):
-            note_exception(agent.failure)
-            runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
-        runtime.push(0.0, "io", lambda: self.kill() if self.process is process else None)
+            await super()._ended(agent)
+        self.cluster.runtime.push(0.0, IO, lambda: self.kill() if self.process is process else None)
