@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pyconsul.errors import DiskFullError, StorageError
+from pyconsul.storage.reserved_blocks import withheld_bytes
 from pyconsul.system.descriptors import from_reserve
 
 FULL = (errno.ENOSPC, errno.EDQUOT)
@@ -29,7 +30,7 @@ Progress = Callable[[int, int], None]  # (bytes done, bytes total)
 
 
 class Space(NamedTuple):
-    """The bytes of a file system. ``free`` leaves out what is reserved for root."""
+    """The bytes of a file system. ``free``: those that this process can use."""
 
     free: int
     total: int
@@ -103,16 +104,16 @@ class Files:
     def reserve(self, handle: int, offset: int, size: int) -> bool:
         """Extends the file to at least ``offset + size`` bytes with zeros, and reserves disk space for them.
 
-        Returns False if there is no space or the system does not support this; the file may be a little longer then.
+        Returns False if that is refused; the file may be a little longer then. Only a failing disk raises.
         """
         if not hasattr(os, "posix_fallocate"):
             return False
         try:
             os.posix_fallocate(handle, offset, size)
         except OSError as error:
-            if error.errno in (*FULL, errno.EINVAL, errno.EOPNOTSUPP, errno.ENOSYS):
-                return False
-            raise
+            if error.errno == errno.EIO:
+                raise
+            return False
         return True
 
     def sync(self, handle: int) -> None:
@@ -150,7 +151,10 @@ class Files:
             if error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):
                 return None
             raise
-        return Space(found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize) if found.f_blocks else None
+        free = found.f_bavail * found.f_frsize
+        if found.f_bfree > found.f_bavail and (withheld := withheld_bytes(path)) is not None:
+            free = max(free, found.f_bfree * found.f_frsize - withheld)
+        return Space(free, found.f_blocks * found.f_frsize) if found.f_blocks else None
 
     def unique_id(self) -> bytes:
         """16 random bytes that identify a file; not guessable, because they also salt checksums."""

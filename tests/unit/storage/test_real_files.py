@@ -120,7 +120,8 @@ def test_a_permission_is_not_taken_for_a_broken_disk(number: int, advice: str) -
         assert str(error.value).endswith(advice)
 
 
-def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("number", [errno.ENOSYS, errno.EPERM, errno.ENODEV])
+def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     """Shared folders of virtual machines cannot sync a folder, and sandboxes cannot reserve room."""
     sync = os.fsync
 
@@ -130,7 +131,7 @@ def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: p
         sync(handle)
 
     def reserve_nothing(*_: int) -> None:
-        raise OSError(errno.ENOSYS, "Function not implemented")
+        raise OSError(number, os.strerror(number))
 
     monkeypatch.setattr(os, "fsync", sync_files_only)
     monkeypatch.setattr(os, "posix_fallocate", reserve_nothing)
