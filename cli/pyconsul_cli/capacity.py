@@ -8,7 +8,7 @@ from typing import Any
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError
-from pyconsul.model.server_health import DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
+from pyconsul.model.server_health import DATA_DIR, DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
 from pyconsul_cli.diagnostics import Finding
 from pyconsul_cli.hint_tools import lookup_client
 from pyconsul_cli.progress import format_size
@@ -19,11 +19,14 @@ SEE = 'More: "A server runs out of room" in docs/reference/repair.md.'
 MAKE_ROOM = f"Delete data, or give the server more room. {SEE}"
 """For a kind of warning that only a later version knows."""
 REMEDIES = {
-    REFUSAL: f"Delete data, or raise limits.quota_bytes or free disk space. Deletes, locks and checks go on. {SEE}",
-    DISK: f"Delete data, or free disk space, before new keys, instances and tokens are refused. {SEE}",
+    REFUSAL: "Delete data, or raise limits.quota_bytes or free disk space. Deletes and checks go on, and so do new "
+    f"instances and tokens unless they leak. {SEE}",
+    DISK: f"Delete data, or free disk space, before new keys are refused. {SEE}",
     MEMORY: f"Delete data, or raise its memory limit, before it is killed. {SEE}",
-    QUOTA: f"Delete data, or raise the quota: beyond it, new keys, instances and tokens are refused. {SEE}",
+    QUOTA: f"Delete data, or raise the quota: beyond it, new keys are refused. {SEE}",
     SNAPSHOT: f"Free disk space: its log grows until a snapshot succeeds. It retries by itself. {SEE}",
+    DATA_DIR: "Restart no server yet: its memory may hold the only copy. First save a backup on another disk with "
+    f"pyconsul snapshot save -stale FILE. Then check the directory, its mount and its permissions. {SEE}",
 }
 
 
@@ -34,7 +37,8 @@ def examine(client: Client, servers: Sequence[Mapping[str, Any]]) -> tuple[list[
         Finding(f"The server {name} warns that {each['Reason']}.", REMEDIES.get(each["Kind"], MAKE_ROOM))
         for name, each in warned
     ]
-    return findings, [_largest(client, warned[0][0])] if warned else []
+    short = [name for name, each in warned if each["Kind"] != DATA_DIR]
+    return findings, [_largest(client, short[0])] if short else []
 
 
 def _largest(client: Client, server: str) -> str:

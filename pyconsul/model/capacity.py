@@ -8,9 +8,10 @@ import msgspec
 class Capacity(msgspec.Struct, frozen=True):
     """``state_bytes``: the keys and tables, which ``quota_bytes`` limits unless it is 0.
 
-    ``free_bytes``: of the data disk; None if its file system does not tell. ``needed_bytes``: how many of them the next
-    snapshot needs, with a margin. ``refusal``: the error for a write that would add data; empty if it would pass.
-    ``snapshot_error``: why the last snapshot failed; empty if it did not.
+    ``free_bytes``: of the data disk; None if it is unknown. ``needed_bytes``: how many of them the next snapshot
+    needs, with a margin. ``refusal``: the error for growth if the state is at its limit; otherwise empty.
+    ``snapshot_error``, ``measurement_error``: why the last snapshot, or the last measurement of the disk, failed; empty
+    if it did not.
     """
 
     state_bytes: int
@@ -19,6 +20,7 @@ class Capacity(msgspec.Struct, frozen=True):
     needed_bytes: int
     refusal: str
     snapshot_error: str
+    measurement_error: str
 
 
 class DiskLimit(msgspec.Struct, array_like=True, frozen=True):

@@ -13,8 +13,9 @@ DISK_FULL, DISK_STALLED, STARVED = "disk-full", "disk-stalled", "starved"
 SLOWNESS = (BEHIND, DISK_STALLED, STARVED)
 """The kinds of problems with which a server may still do all its work, only late."""
 
-REFUSAL, DISK, MEMORY, QUOTA, SNAPSHOT = WARNING_KINDS = "refusal", "disk", "memory", "quota", "snapshot"
+WARNING_KINDS = "refusal", "disk", "memory", "quota", "snapshot", "data-dir"
 """The kinds of capacity warnings. They are no problems: the server stays healthy."""
+REFUSAL, DISK, MEMORY, QUOTA, SNAPSHOT, DATA_DIR = WARNING_KINDS
 
 
 class Problem(msgspec.Struct, array_like=True, frozen=True):

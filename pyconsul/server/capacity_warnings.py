@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from pyconsul.model.capacity import Capacity
-from pyconsul.model.server_health import DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
+from pyconsul.model.server_health import DATA_DIR, DISK, MEMORY, QUOTA, REFUSAL, SNAPSHOT
 from pyconsul.server.quota import SMALL_BYTES
 from pyconsul.system.memory import memory_bytes, memory_limit
 
@@ -33,6 +33,8 @@ def warnings_of(capacity: Capacity, is_leader: bool, resident_bytes: int, limit_
         found[QUOTA] = f"the state takes {_mib(state)} of the {_mib(quota)} that limits.quota_bytes allows"
     if capacity.snapshot_error:
         found[SNAPSHOT] = f"its last Raft snapshot has failed: {capacity.snapshot_error}"
+    if capacity.measurement_error:
+        found[DATA_DIR] = f"it cannot measure its disk, so its data directory may be gone: {capacity.measurement_error}"
     return found
 
 

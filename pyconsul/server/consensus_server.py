@@ -40,6 +40,7 @@ from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
 from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.quota import Quota
+from pyconsul.server.replication.disk_space import Level
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.failures import describe
 from pyconsul.server.replication.history_pager import HistoryPager
@@ -361,7 +362,7 @@ class ConsensusServer:
             await asyncio.sleep(CHECK_SECONDS)
             self._expiry.tick()
             withheld_votes.check()
-            history.tick(has_room=not self.snapshots.space.is_critical)
+            history.tick(has_room=not self.snapshots.space.is_below(Level.CRITICAL))
             self.verifier.tick()
             self._warn_of_own_data()
 
@@ -385,7 +386,7 @@ class ConsensusServer:
         """The size of the state, and the room for it. Only the leader's ``refusal`` considers the other disks."""
         space, quota = self.snapshots.space, self._quota
         sizes = self.raft.machine.store.size, max(0, quota.quota_bytes), space.free_bytes, space.needed_bytes
-        return Capacity(*sizes, quota.refusal(), self.snapshots.error)
+        return Capacity(*sizes, quota.refusal(), self.snapshots.error, space.error)
 
     def autopilot_summary(self) -> AutopilotSummary | None:
         """The health of the cluster, as far as this server knows it."""

@@ -18,12 +18,12 @@ from pyconsul.net.rpc import RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.raft.quorum import majority
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.replication.disk_space import FLOOR, FLOOR_BYTES, MARGIN, DiskSpace
+from pyconsul.server.replication.disk_space import DiskSpace, Level
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import DISK_LIMIT, RpcPool
 from pyconsul.server.rpc_replies import send_reply
-from pyconsul.state.fsm.commands import Command, RestorePiece
-from pyconsul.state.fsm.growth import grows, writes_keys_or_sessions
+from pyconsul.state.fsm.commands import Command, RestorePiece, encode
+from pyconsul.state.fsm.growth import DataKind, growing_kinds, writes_keys_or_sessions
 from pyconsul.state.own_data import keeps_own_data
 from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
@@ -33,10 +33,17 @@ SMALL_BYTES = 2 << 20
 """No disk limits a smaller state: deleting it would not help."""
 DEDICATED_SHARE = 0.5
 """A disk counts as dedicated if the state and the free space are this share of it."""
+MINOR_SHARE = 1 / 32
+"""Keys that take less than this share of the limit are not what has reached it."""
+HEADROOM_SHARE, HEADROOM_BYTES = 1 / 32, 1 << 20
+"""Instances may exceed the disks' limit by this share of it and these bytes. So may tokens: a snapshot still fits."""
+LEAST_HEADROOM = 0.25
+"""The part of it that they get if the state is beyond that already. Each new leader grants it again."""
 POLL_SECONDS = 1.0
 
 NO_ROOM = "the cluster has no room for more data: "
 OVER_QUOTA = NO_ROOM + "its state has reached limits.quota_bytes. Delete keys, instances or tokens, or raise the quota"
+ALONE_OVER_QUOTA = NO_ROOM + "its {} alone have reached limits.quota_bytes. Delete some, or raise the quota"
 DISK_SHORT = (
     NO_ROOM + "a server needs the rest of its disk for a snapshot. Delete keys, instances or tokens, or free disk space"
 )
@@ -62,6 +69,10 @@ class Quota:
         self._reports: dict[str, DiskLimit | None] = {}
         self._polling: asyncio.Task[None] | None = None
         self._unchecked_to = 0.0  # until ``Log.bytes_added`` reaches this, no write needs a closer look
+        self._ceilings: dict[DataKind, float] = {}  # while the state is at the disks' limit
+        self._epoch: object = None  # of the store that they are for
+        self._admitted = dict.fromkeys(DataKind, 0)  # at the limit: about the bytes that are not applied yet
+        self._had_room = True  # for a snapshot, before the restore that is in progress
 
     def register(self, server: RpcServer) -> None:
         server.register(DISK_LIMIT, lambda _, reply: send_reply(reply, self._own_limit()))
@@ -70,42 +81,85 @@ class Quota:
         self._unchecked_to = 0.0
         if not self._raft.is_leader:
             self._reports.clear()
+            self._ceilings.clear()
             return
         store, core = self._raft.machine.store, self._raft.core
         if store.restoring is None:
             self._unchecked_to = core.log.bytes_added + self._limit()[0] - store.size - core.uncommitted.size
+            if self._space.is_settled:
+                self._had_room = not self._space.is_below(Level.RESERVE, store.size)
+        self._admitted = {kind: min(size, self._pending_bytes) for kind, size in self._admitted.items()}
+        self._update_ceilings()
         if store.size >= SMALL_BYTES and (self._polling is None or self._polling.done()):
             self._polling = self._tasks.start(self._poll())
 
     def refusal(self) -> str:
-        """The error for a write that would add data; empty if it would pass."""
+        """The error for growth if the state is at its limit; otherwise empty."""
         limit, text = self._limit()
-        return text if self._raft.machine.store.size + self._raft.core.uncommitted.size >= limit else ""
+        return text if self._raft.machine.store.size + self._pending_bytes >= limit else ""
 
     def check(self, command: Command[Any]) -> ApplyError | None:
         """At the leader: the error if the command is refused.
 
         Anti-entropy, also that of older agents, goes on with its other writes only after this kind of error.
         """
-        if self._raft.core.log.bytes_added < self._unchecked_to or not (text := self._why_refused(command)):
+        raft = self._raft
+        if raft.core.log.bytes_added + raft.queued_bytes < self._unchecked_to or not (
+            text := self._why_refused(command)
+        ):
             return None
         limit_reached("state_bytes", self._raft.machine.store.size, text)
         return ApplyError(text)
 
+    @property
+    def _pending_bytes(self) -> int:
+        return self._raft.queued_bytes + self._raft.core.uncommitted.size
+
     def _why_refused(self, command: Command[Any]) -> str:
-        config, space, store = self._config, self._space, self._raft.machine.store
-        if isinstance(command, RestorePiece):  # whether it ends or is aborted, a snapshot must compact its log
-            size = max(store.size, store.restoring.store.size if store.restoring else 0)
-            needed = FLOOR * size + FLOOR_BYTES + self._raft.core.uncommitted.size
-            return RESTORE_TOO_LARGE if size >= SMALL_BYTES and space.lacks(needed) else ""
-        if not (refusal := self.refusal()):
+        config, store = self._config, self._raft.machine.store
+        if isinstance(command, RestorePiece):
+            return "" if self._restore_fits() else RESTORE_TOO_LARGE
+        if not self.refusal():
             return ""
         disks = self._disk_limits()
-        if sum(not (each and each.is_exhausted and each.is_dedicated) for each in disks) < self._quorum(len(disks)):
-            refusal = DISK_EXHAUSTED
-            if writes_keys_or_sessions(command):
-                return refusal
-        return refusal if grows(command, store, config.names_primary and not keeps_own_data(config, store)) else ""
+        with_room = sum(not (each and each.is_exhausted and each.is_dedicated) for each in disks)
+        if with_room < self._quorum(len(disks)) and writes_keys_or_sessions(command):
+            return DISK_EXHAUSTED
+        self._update_ceilings()
+        kinds = growing_kinds(command, store, config.names_primary and not keeps_own_data(config, store))
+        if refusal := next(filter(None, map(self._refusal_for, kinds)), ""):
+            return refusal
+        for kind in kinds:
+            self._admitted[kind] += len(encode(command))
+        return ""
+
+    def _refusal_for(self, kind: DataKind) -> str:
+        """At the limit, each kind is judged by its own size, so that a leak of another one does not keep it out."""
+        size = kind.size(self._raft.machine.store)
+        if kind is DataKind.KEYS:
+            limit, text = self._limit()
+            return text if size + self._pending_bytes >= int(MINOR_SHARE * limit) else ""
+        size += min(self._admitted[kind], self._pending_bytes)
+        if 0 < self.quota_bytes <= size:
+            return ALONE_OVER_QUOTA.format(kind.value)
+        return DISK_SHORT if size >= self._ceilings.get(kind, math.inf) else ""
+
+    def _update_ceilings(self) -> None:
+        """They stay while the state is at the limit: no size tells a leak from a large catalog, only growth does."""
+        store, limit = self._raft.machine.store, self._disk_limit()
+        if (size := store.size + self._pending_bytes) < limit or not self._raft.leads_and_caught_up:
+            self._ceilings.clear()
+        elif not self._ceilings or self._epoch is not store.epoch:
+            headroom = HEADROOM_SHARE * limit + HEADROOM_BYTES
+            room = max(limit + headroom - size, LEAST_HEADROOM * headroom)
+            self._ceilings = {kind: kind.size(store) + room for kind in (DataKind.INSTANCES, DataKind.TOKENS)}
+            self._epoch = store.epoch
+
+    def _restore_fits(self) -> bool:
+        """A snapshot must compact its log: of the new state, or after an abort, of the old one if that had room."""
+        store = self._raft.machine.store
+        size = max(store.size if self._had_room else 0, store.restoring.store.size if store.restoring else 0)
+        return size < SMALL_BYTES or not self._space.is_below(Level.RESERVE, size, taken=self._pending_bytes)
 
     def _own_limit(self) -> DiskLimit | None:
         """Each byte of growth takes one from the free space, and adds to the next snapshot."""
@@ -113,17 +167,22 @@ class Quota:
         if (free := space.free_bytes) is None:
             return None
         size = self._raft.machine.store.size
-        limit = size + int((free - space.needed_bytes) / (1 + MARGIN))
+        limit = size + int((free - space.needed_bytes) / (1 + Level.CRITICAL.factor))
         is_dedicated = size + free >= DEDICATED_SHARE * space.total_bytes
-        return DiskLimit(max(SMALL_BYTES, limit), is_dedicated, size >= SMALL_BYTES and space.is_exhausted)
+        is_exhausted = size >= SMALL_BYTES and space.is_settled and space.is_below(Level.EXHAUSTED, size)
+        return DiskLimit(max(SMALL_BYTES, limit), is_dedicated, is_exhausted)
 
     def _disk_limits(self) -> list[DiskLimit | None]:
         return [self._own_limit(), *(self._reports.get(each.id) for each in self._other_voters())]
 
-    def _limit(self) -> tuple[float, str]:
-        """The largest state, and the error beyond it. Only a majority must have room: one sick server stops nothing."""
+    def _disk_limit(self) -> float:
+        """The largest state for the disks. Only a majority must have room: one sick server stops nothing."""
         limits = sorted((each.state_bytes if each else math.inf for each in self._disk_limits()), reverse=True)
-        limit = limits[self._quorum(len(limits)) - 1]
+        return limits[self._quorum(len(limits)) - 1]
+
+    def _limit(self) -> tuple[float, str]:
+        """The largest state, and the error beyond it."""
+        limit = self._disk_limit()
         return (self.quota_bytes, OVER_QUOTA) if 0 < self.quota_bytes <= limit else (limit, DISK_SHORT)
 
     def _quorum(self, in_contact: int) -> int:

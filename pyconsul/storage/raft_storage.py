@@ -50,7 +50,7 @@ class Recovered(msgspec.Struct):
     trailing: list[Entry] = msgspec.field(default_factory=list)
     damaged: Path | None = None
     accepted_loss: bool = False
-    space: Space | None = None
+    space: Space | StorageError | None = None
 
 
 class RaftStorage:
@@ -133,10 +133,12 @@ class RaftStorage:
         self.recovered = Recovered(self.recovered.hard_state, [], self.recovered.snapshot, self.recovered.torn_bytes)
         yield from self._wal.compact_in_steps(index)
 
-    def space(self) -> Space | None:
-        """The space of the disk; None if the file system does not tell. Raises StorageError."""
-        with self._guard.reading(self.path):
+    def space(self) -> Space | StorageError | None:
+        """The space of the disk; None if the file system does not tell. An error is returned: it harms no data."""
+        try:
             return self._files.space(self.path)
+        except OSError as error:
+            return StorageError(f"{self.path}: {error.strerror or error}")
 
     def use_small_segments(self, small: bool) -> None:
         """For a disk that is short of space: compaction cannot delete the segment in use."""

@@ -2,87 +2,95 @@
 
 from __future__ import annotations
 
+import logging
 import math
+from enum import Enum
 
+from pyconsul.errors import StorageError
 from pyconsul.raft.log import data_bytes
 from pyconsul.server.replication import snapshot_policy as policy
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.storage.files import Space
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.system.log import pairs
 
-MARGIN, MARGIN_BYTES = 1.25, 6 << 20
-"""The free space that is needed: a multiple of the next snapshot, and bytes for the segments that it cannot free."""
+MIB = 1 << 20
 
-SPARE_BYTES = 32 << 20
-"""Space is short with less than this and twice the needed bytes."""
+MEASURE_SECONDS = 2.0
+"""The disk is measured after this time, or a MiB of log. In between, the log's growth is subtracted."""
+LOG_SECONDS = 600.0
+"""The least time between two log lines about failed measurements."""
 
-FLOOR, FLOOR_BYTES = 1.1, 2 << 20
-"""The log waits for a snapshot rather than leave less than this multiple of it, and these bytes."""
 
-LAST_SHARE = 0.75
-"""The share of the state's size that is kept free for deletes, and for the snapshot after them."""
+class Level(Enum):
+    """Free space: a multiple of the next snapshot, and MiB for the segments that it cannot free. The comments say what
+    happens below it.
+    """
 
-MEASURE_SECONDS, MEASURE_BYTES = 2.0, 1 << 20
-"""The disk is measured after this time, or this much log. In between, the log's growth is subtracted."""
+    SHORT = 2.5, 44  # older snapshots and the log that they need are deleted
+    CRITICAL = 1.25, 6  # growth is refused, and snapshots are not throttled
+    RESERVE = 1.1, 2  # the log waits for a snapshot, and a restore is aborted
+    NO_SNAPSHOT = 1.0, 0  # only a snapshot that is due for other reasons than space is tried
+    EXHAUSTED = 0.75, 0  # of the state's size: the rest is for deletes, and for the snapshot after them
+
+    def __init__(self, factor: float, mib: int) -> None:
+        self.factor, self.mib = factor, mib
+
+    def bytes_for(self, size: int) -> int:
+        return int(self.factor * size) + self.mib * MIB
 
 
 class DiskSpace:
-    """``snapshot_bytes``: the estimated size of the next snapshot. ``total_bytes``: the size of the disk."""
+    """``snapshot_bytes``: the estimated size of the next snapshot. ``total_bytes``: the size of the disk.
 
-    def __init__(self, storage: RaftStorage, raft: RaftLoop) -> None:
+    ``error``: why the last measurement failed; empty if it did not.
+    """
+
+    def __init__(self, storage: RaftStorage, raft: RaftLoop, logger: logging.Logger) -> None:
         self.snapshot_bytes = self.total_bytes = 0
+        self.error = ""
         self._storage = storage
         self._raft = raft
+        self._logger = logger
         self._free_and_written: int | None = None  # the sum does not change when the log grows
         self._peak_bytes = 0  # the largest ``snapshot_bytes`` since the last snapshot
         self._stored_offset = 0  # with ``written_bytes``, the size of that snapshot and of the log after it
         self._is_freeing = self._is_measuring = False
         self._measured_at, self._written_then = 0.0, 0
+        self._logged_at = -math.inf
         self._estimated = 0, 0, 0.0  # what tells whether the estimate may have changed
         self._measured(storage.written_bytes, storage.recovered.space)
+        self._ever_tells = storage.recovered.space is not None
         self.count_anew()
 
     @property
     def free_bytes(self) -> int | None:
-        """None if the file system does not tell. What an unfinished snapshot has taken counts as free."""
+        """None if it is unknown. What an unfinished snapshot has taken counts as free."""
         return None if self._free_and_written is None else max(0, self._free_and_written - self._storage.written_bytes)
 
     @property
     def needed_bytes(self) -> int:
-        return int(MARGIN * self.snapshot_bytes) + MARGIN_BYTES
+        return Level.CRITICAL.bytes_for(self.snapshot_bytes)
 
-    def lacks(self, size: float) -> bool:
-        """Whether less than this is known to be free."""
+    def is_below(self, level: Level, size: int | None = None, taken: int = 0) -> bool:
+        """Whether that is known. ``size``: in place of ``snapshot_bytes``. ``taken``: bytes that only seem free."""
         free = self.free_bytes
-        return free is not None and free < size
+        return free is not None and free - taken < level.bytes_for(self.snapshot_bytes if size is None else size)
 
     @property
-    def is_short(self) -> bool:
-        return self.lacks(2 * self.needed_bytes + SPARE_BYTES)
+    def uncounted_bytes(self) -> int:
+        """A snapshot that was finished since the last tick still counts as free."""
+        return self._peak_bytes if self._is_freeing else 0
 
     @property
-    def is_critical(self) -> bool:
-        return self.lacks(self.needed_bytes)
-
-    @property
-    def is_critical_beside_newest(self) -> bool:
-        """As ``is_critical``. A snapshot that was finished since the last tick still counts as free in that."""
-        return self.lacks(self.needed_bytes + (self._peak_bytes if self._is_freeing else 0))
-
-    @property
-    def is_exhausted(self) -> bool:
-        """Whether the rest must be kept for deletes, and is not just taken for a moment by two snapshots."""
-        is_passing = self._is_freeing or self._raft.core.incoming is not None
-        return not is_passing and self.lacks(LAST_SHARE * self._raft.machine.store.size)
-
-    @property
-    def snapshot_fits(self) -> bool:
-        return not self.lacks(self.snapshot_bytes)
+    def is_settled(self) -> bool:
+        """False while two snapshots take the room for a moment."""
+        return not self._is_freeing and self._raft.core.incoming is None
 
     @property
     def snapshot_frees_much(self) -> bool:
         stored, spare = self._stored_offset + self._storage.written_bytes, (self.free_bytes or 0) - self.needed_bytes
-        is_worth_it = self.is_short and policy.is_due_by_space(stored, self.snapshot_bytes, spare)
+        is_worth_it = self.is_below(Level.SHORT) and policy.is_due_by_space(stored, self.snapshot_bytes, spare)
         return is_worth_it or policy.has_shrunk(self._peak_bytes, self.snapshot_bytes)
 
     def count_anew(self) -> bool:
@@ -105,31 +113,38 @@ class DiskSpace:
         if self._is_freeing and not is_freeing:
             self._measured_at = -math.inf
         self._is_freeing, written = is_freeing, self._storage.written_bytes
-        is_due = now - self._measured_at >= MEASURE_SECONDS or written - self._written_then >= MEASURE_BYTES
+        is_due = now - self._measured_at >= MEASURE_SECONDS or written - self._written_then >= MIB
         if is_due and not self._is_measuring:
             self._measured_at, self._written_then = now, written
-            if self._free_and_written is not None:
+            if self._ever_tells:
                 self._is_measuring = True
                 self._raft.writer.free(self.measure)
-        self._raft.writer.pause_at = self._log_limit(is_freeing and (is_reclaiming or self.snapshot_fits))
+        if self.error and now - self._logged_at >= LOG_SECONDS:
+            self._logged_at = now
+            self._logger.error("cannot measure the free disk space", extra=pairs(error=self.error))
+        waiting_helps = is_freeing and (is_reclaiming or not self.is_below(Level.NO_SNAPSHOT))
+        self._raft.writer.pause_at = self._log_limit(waiting_helps)
 
     def _log_limit(self, waiting_helps: bool) -> int | None:
         """If waiting would free nothing, the log goes on, but only by so much per tick that a snapshot can begin."""
-        if self._free_and_written is None or not (waiting_helps or self.is_short):
+        if self._free_and_written is None or not (waiting_helps or self.is_below(Level.SHORT)):
             return None
         size = self._peak_bytes if waiting_helps else self.snapshot_bytes  # a delete does not shrink a running snapshot
-        floor = self._free_and_written - int(FLOOR * size) - FLOOR_BYTES
+        floor = self._free_and_written - Level.RESERVE.bytes_for(size)
         if waiting_helps:
             return floor
         return max(floor, self._storage.written_bytes + policy.least_garbage(self.snapshot_bytes))
 
     def measure(self) -> None:
         """Runs in the disk writer's thread."""
-        self._storage.use_small_segments(self.is_short)
+        self._storage.use_small_segments(self.is_below(Level.SHORT))
         self._raft.writer.report(self._measured, self._storage.written_bytes, self._storage.space())
 
-    def _measured(self, written: int, space: Space | None) -> None:
-        self._is_measuring = False
-        if space is not None:
+    def _measured(self, written: int, space: Space | StorageError | None) -> None:
+        """Without a new figure, the last one is forgotten: it would refuse or pause writes for good."""
+        self._is_measuring, self.error = False, str(space) if isinstance(space, StorageError) else ""
+        if isinstance(space, Space):
             before = self._free_and_written if self._is_freeing else None
             self._free_and_written, self.total_bytes = max(space.free + written, before or 0), space.total
+        else:
+            self._free_and_written = None

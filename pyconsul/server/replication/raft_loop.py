@@ -170,6 +170,8 @@ class RaftLoop:
         self.proposals_max = PROPOSALS_MAX
         self.times = RaftMetrics(metrics or Metrics(), clock.monotonic)
         self._proposals: list[_Proposal[Any]] = []
+        self.queued_bytes = 0
+        """Of the commands that were proposed in this turn of the event loop, and are not in the log yet."""
         self._cascades = CascadeQueue()
         self._pending: dict[int, _Proposal[Any]] = {}
         self._finished: list[_Proposal[Any]] = []  # taken from ``_pending`` by ``_apply``, and not answered yet
@@ -306,6 +308,7 @@ class RaftLoop:
             return
         if not (type(command) in CASCADING and self._cascades.takes((command, data, done), self.machine.store)):
             self._proposals.append(_Proposal(command, data, done))
+            self.queued_bytes += len(data)
         if not self._pump_scheduled:
             self._loop.call_soon(self._run, self._pump)
             self._pump_scheduled = True
@@ -461,7 +464,7 @@ class RaftLoop:
                 break
 
     def _propose_all(self) -> None:
-        proposals, self._proposals = self._proposals, []
+        proposals, self._proposals, self.queued_bytes = self._proposals, [], 0
         core = self.core
         try:
             index = core.propose([proposal.data for proposal in proposals])
@@ -554,7 +557,7 @@ class RaftLoop:
         for proposal in (*finished, *pending.values()):
             call_back(proposal.done, error)
         self._cascades.fail(error)
-        proposals, self._proposals = self._proposals, []
+        proposals, self._proposals, self.queued_bytes = self._proposals, [], 0
         for proposal in proposals:
             call_back(proposal.done, NotLeaderError())
 

@@ -18,7 +18,7 @@ from pyconsul.config.sections import RaftTiming
 from pyconsul.errors import DecodeError, DiskFullError, RetryError, StorageError
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk, SnapshotMeta
 from pyconsul.server.replication import snapshot_policy as policy
-from pyconsul.server.replication.disk_space import DiskSpace
+from pyconsul.server.replication.disk_space import DiskSpace, Level
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.store import Store
@@ -80,7 +80,7 @@ class Snapshotter:
 
     def attach(self, raft: RaftLoop) -> None:
         self._raft = raft
-        self.space = DiskSpace(self._storage, raft)
+        self.space = DiskSpace(self._storage, raft, self._logger)
 
     @property
     def raft(self) -> RaftLoop:
@@ -101,7 +101,7 @@ class Snapshotter:
         self.space.tick(now, self._taking is not None, self._is_reclaiming)
 
     def _start_work(self, now: float, before: int) -> None:
-        if self._storage.snapshots.is_receiving and self.space.is_short:
+        if self._storage.snapshots.is_receiving and self.space.is_below(Level.SHORT):
             self._drop_abandoned_transfer()
         self._is_reclaiming = self._should_reclaim(now)
         if self._is_reclaiming:
@@ -121,9 +121,10 @@ class Snapshotter:
             return False  # the new state is in the log only
         if self.last_index < self._wanted <= core.applied_index:
             return True
-        fits = self.space.snapshot_fits
+        fits = not self.space.is_below(Level.NO_SNAPSHOT)
         if self.error:
-            if fits and self.space.is_critical and core.log.bytes_added - self._log_bytes_then >= policy.GARBAGE_BYTES:
+            has_garbage = core.log.bytes_added - self._log_bytes_then >= policy.GARBAGE_BYTES
+            if fits and has_garbage and self.space.is_below(Level.CRITICAL):
                 return True  # in a pause, the log would take its room for good
             return now - self._failed_at >= (policy.RETRY_SECONDS if fits else policy.HOPELESS_RETRY_SECONDS)
         if fits and core.applied_index > self.last_index and self.space.snapshot_frees_much:
@@ -177,7 +178,7 @@ class Snapshotter:
 
     async def _throttle(self, begun: float) -> float:
         """Throttles after work that began at this time. Returns the start time of the next step."""
-        worked = 0.0 if self.space.is_critical else self._clock.monotonic() - begun
+        worked = 0.0 if self.space.is_below(Level.CRITICAL) else self._clock.monotonic() - begun
         await asyncio.sleep(min(REST_SHARE * worked, REST_SECONDS_MAX))
         return self._clock.monotonic()
 
@@ -227,12 +228,13 @@ class Snapshotter:
         if self.raft.disk_full:
             self._lacked_space()
         space = self.space
-        if self.last_index <= self._reclaimed_index or not (self._reclaim_wanted or space.is_short):
+        if self.last_index <= self._reclaimed_index or not (self._reclaim_wanted or space.is_below(Level.SHORT)):
             return False
         if now - self._unreadable_at < policy.RETRY_SECONDS or self._storage.snapshots.info(self.last_index) is None:
             return False
         oldest = self._retain()
-        return oldest is None or oldest >= self.last_index or self.raft.disk_full or space.is_critical_beside_newest
+        is_needed = self.raft.disk_full or space.is_below(Level.CRITICAL, taken=space.uncounted_bytes)
+        return oldest is None or oldest >= self.last_index or is_needed
 
     async def _reclaim(self) -> None:
         """Deletes the older snapshots and the log that the newest one covers. They are its only substitute."""

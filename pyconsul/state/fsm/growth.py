@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import Enum
 from typing import Any
 
 from pyconsul.acl.resolver import ANONYMOUS_SECRET
@@ -21,20 +22,34 @@ SEMAPHORE_FLAGS = 0xE0F69A2BAA414DE0
 _KEY_VERBS: dict[type, str] = {c.KVSet: "set", c.KVCas: "cas", c.KVLock: "lock", c.KVUnlock: "unlock"}
 
 
-def grows(command: c.Command[Any], store: Store, replicates_tokens: bool) -> bool:
-    """Whether it adds bytes of keys, an instance or a token. ``replicates_tokens``: global ones are the primary's."""
+class DataKind(Enum):
+    """The kinds of data whose growth can be refused."""
+
+    KEYS = "keys"
+    INSTANCES = "instances"
+    TOKENS = "tokens"
+
+    def size(self, store: Store) -> int:
+        """Instances count with nodes and checks, which leak with them."""
+        if self is DataKind.INSTANCES:
+            return store.catalog.service_table.size + store.catalog.node_table.size + store.catalog.check_table.size
+        return store.kv.size if self is DataKind.KEYS else store.acl.tokens.size
+
+
+def growing_kinds(command: c.Command[Any], store: Store, replicates_tokens: bool) -> list[DataKind]:
+    """To which it adds: bytes of keys, an instance or a token. ``replicates_tokens``: global ones are the primary's."""
     if isinstance(command, c.AclSet):
         token = command.record
         if not isinstance(token, Token) or token.secret == ANONYMOUS_SECRET or token.secret in store.acl.tokens:
-            return False
-        return token.local or not replicates_tokens
+            return []
+        return [DataKind.TOKENS] if token.local or not replicates_tokens else []
     if isinstance(command, c.Register):
-        return command.service is not None and _is_new(command.node.node, command.service, store)
+        is_new = command.service is not None and _is_new(command.node.node, command.service, store)
+        return [DataKind.INSTANCES] if is_new else []
     ops = _operations(command)
     services = [op.service for op in ops if isinstance(op, c.ServiceOp) and op.verb in ("set", "cas")]
-    if any(_is_new(service.node, service, store) for service in services):
-        return True
-    return _keys_grow([op for op in ops if isinstance(op, c.KVOp)], store.kv)
+    kinds = [DataKind.INSTANCES] if any(_is_new(service.node, service, store) for service in services) else []
+    return [*kinds, DataKind.KEYS] if _keys_grow([op for op in ops if isinstance(op, c.KVOp)], store.kv) else kinds
 
 
 def writes_keys_or_sessions(command: c.Command[Any]) -> bool:

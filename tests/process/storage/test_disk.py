@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import os
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul.storage.files import Files
 from tests.kit.processes import AgentProcess, Cluster, call_api, command_output, raft_stats, wait_for, wait_for_log
 
 pytestmark = pytest.mark.storage
@@ -152,6 +154,19 @@ class TestFullDisk:
             cluster.assert_no_tracebacks()
 
 
+class TestReservedBlocks:
+    def test_free_space_is_what_root_can_write_on_ext4(self, tmp_path: Path) -> None:
+        script = "truncate -s 200M image && mkfs.ext4 -q -m 20 image && mkdir disk && mount -o loop image disk"
+        done = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False)
+        if done.returncode:
+            pytest.skip(f"no ext4 on a loop device here: {done.stderr.strip()}")
+        try:
+            free = Files().space(tmp_path / "disk").free
+            assert fill(tmp_path / "disk").stat().st_size == pytest.approx(free, abs=1 << 20)
+        finally:
+            unmount(tmp_path / "disk")
+
+
 class TestLeak:
     @pytest.mark.gate
     @pytest.mark.slow
@@ -178,6 +193,8 @@ class TestLeak:
         assert written * LEAKED_BYTES > SMALL_MIB * 2**20 / 4
 
         call_api(agent, "PUT", "/v1/agent/service/register", {"Name": "new"})
+        wait_for("a new instance is in the catalog", lambda: call_api(agent, "GET", "/v1/catalog/service/new"))
+        leak_instances(agent)
         call_api(agent, "PUT", "/v1/agent/check/pass/service:web")
         wait_for("a check changes", lambda: call_api(agent, "GET", "/v1/health/service/web?passing"))
         session = call_api(agent, "PUT", "/v1/session/create")["ID"]
@@ -188,6 +205,7 @@ class TestLeak:
         command_output(agent, "snapshot", "save", "-stale", str(cluster.agents[0].folder / "before.snap"))
         assert "leak/" in command_output(agent, "snapshot", "inspect", "-kvdetails", str(agent.folder / "before.snap"))
         command_output(agent, "kv", "delete", "-recurse", "-forget", "leak/")
+        call_api(agent, "PUT", "/v1/catalog/deregister", {"Node": "leak"})
         for each in cluster.agents:
             wait_for("the disk has room", lambda: shutil.disk_usage(each.data_dir).used < 4 << 20)  # noqa: B023
             each.kill9()
@@ -204,6 +222,16 @@ def leak(agent: AgentProcess, prefix: str) -> int:
             assert b"the cluster has no room for more data" in text
             break
     return number
+
+
+def leak_instances(agent: AgentProcess) -> None:
+    """Registers new instances until the cluster refuses them."""
+    for number in itertools.count():
+        service = {"Service": "leak", "ID": str(number), "Tags": [os.urandom(5000).hex()]}
+        body = json.dumps({"Node": "leak", "Address": "127.0.0.9", "Service": service}).encode()
+        if (answer := agent.request("PUT", "/v1/catalog/register", body)).status != 200:
+            assert b"the cluster has no room for more data" in answer.body
+            return
 
 
 def sees_key(agent: AgentProcess, key: str) -> bool:

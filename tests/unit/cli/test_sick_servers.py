@@ -104,6 +104,14 @@ def test_doctor_fails_for_a_capacity_warning_and_names_the_largest_data(
     assert code == 2 and stdout.startswith("1. The server b warns that it is short.\n   Delete data") and note in stdout
 
 
+def test_doctor_advises_a_backup_before_any_restart_if_a_data_directory_may_be_gone(
+    run: Run, agent: CannedAgent
+) -> None:
+    code, stdout = doctor(run, agent, server(healthy=True) | {"Warnings": [{"Kind": "data-dir", "Reason": "it is so"}]})
+    assert code == 2 and "Restart no server yet" in stdout and "snapshot save -stale" in " ".join(stdout.split())
+    assert "largest" not in stdout
+
+
 def test_doctor_says_if_it_may_not_read_the_health(run: Run, agent: CannedAgent) -> None:
     agent.says(f"GET {PATH}", b"Permission denied", 403)
     assert "Note: Whether all servers are healthy could not be read" in run("doctor", environ=agent.environ)[1]

@@ -11,7 +11,7 @@ from pyconsul.model.capacity import Capacity
 from pyconsul.server.capacity_warnings import warnings_of
 
 MIB = 1 << 20
-ROOMY = Capacity(40 * MIB, 0, 100 * MIB, 50 * MIB, "", "")
+ROOMY = Capacity(40 * MIB, 0, 100 * MIB, 50 * MIB, "", "", "")
 
 
 @pytest.mark.parametrize(
@@ -26,6 +26,7 @@ ROOMY = Capacity(40 * MIB, 0, 100 * MIB, 50 * MIB, "", "")
         ({"quota_bytes": 49 * MIB}, "quota", ""),
         ({"quota_bytes": 40 * MIB, "refusal": "no room"}, "refusal quota", ""),
         ({"snapshot_error": "no space"}, "snapshot", "snapshot"),
+        ({"free_bytes": None, "measurement_error": "no such file"}, "data-dir", "data-dir"),
     ],
 )
 def test_the_warnings_of_disk_and_quota(changes: dict[str, Any], at_leader: str, at_follower: str) -> None:

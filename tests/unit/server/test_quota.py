@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,7 @@ from pyconsul.config.setting import default
 from pyconsul.errors import ApplyError
 from pyconsul.formats import FORMAT_5
 from pyconsul.model.acl import Token
+from pyconsul.model.catalog import Node, Service
 from pyconsul.model.session import Session
 from pyconsul.server import quota
 from pyconsul.server.consensus_server import ConsensusServer
@@ -30,7 +32,9 @@ from pyconsul.state.fsm.commands import (
     KVOp,
     KVSet,
     KVUnlock,
+    Register,
     RestorePiece,
+    ServiceOp,
     SessionCreate,
     SessionDestroy,
     Txn,
@@ -56,6 +60,7 @@ def set_disks(monkeypatch: pytest.MonkeyPatch) -> SetDisks:
     spaces: dict[Path, Space] = {}
     monkeypatch.setattr(Files, "space", lambda _, path: spaces.get(path.parent, Space(1 << 39, 1 << 40)))
     monkeypatch.setattr(quota, "SMALL_BYTES", STATE_BYTES // 2)
+    monkeypatch.setattr(quota, "HEADROOM_BYTES", STATE_BYTES // 4)
 
     def set_(servers: list[ConsensusServer], space: Space) -> asyncio.Future[None]:
         spaces.update((server.config.data_dir, space) for server in servers)
@@ -107,9 +112,10 @@ async def test_the_quota_refuses_growth_before_the_log_until_data_is_deleted(clu
     assert await follower.consensus.write(KVSet(b"new", b""))
 
 
+@pytest.mark.parametrize("in_one_turn", [False, True])
 @pytest.mark.parametrize(("writes", "accepted"), [(9, 9), (30, 10)])
 async def test_uncommitted_writes_count_towards_the_quota(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, writes: int, accepted: int
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, writes: int, accepted: int, in_one_turn: bool
 ) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
     leader = await cluster.start_voters()
@@ -120,18 +126,113 @@ async def test_uncommitted_writes_count_towards_the_quota(
         for number in range(writes):
             command = KVSet(b"burst/%d" % number, bytes(STATE_BYTES // 10))
             refusals.append(asyncio.create_task(refusal_of(leader, command)))
-            await settle()
+            if not in_one_turn:
+                await settle()
+        await settle()
         assert not leader.consensus.store.kv.under(b"burst/")
     assert await asyncio.gather(*refusals) == [""] * accepted + [quota.OVER_QUOTA] * (writes - accepted)
     assert len(leader.consensus.store.kv.under(b"burst/")) == accepted
 
 
-@pytest.mark.parametrize(("primary", "refusal"), [("", quota.OVER_QUOTA), ("dc2", "")], ids=["primary", "secondary"])
-async def test_only_replicated_tokens_pass_the_quota(cluster: Cluster, primary: str, refusal: str) -> None:
+def instance(name: str, size: int = 1000) -> Register:
+    return Register(
+        Node("", "host", "10.0.0.9", "dc1"), Service(node="host", id=name, service="web", tags=["x" * size])
+    )
+
+
+def token(name: str, size: int = 1000) -> AclSet:
+    return AclSet(Token(name, name, "x" * size, local=True))
+
+
+async def leak(leader: ConsensusServer, command: Callable[[str], Command[Any]], prefix: str = "leak") -> int:
+    """The bytes that the state has grown by when the leak is refused."""
+    before = leader.consensus.store.size
+    for number in range(200):
+        if (await refusal_of(leader, command(f"{prefix}-{number}"))).startswith(quota.NO_ROOM):
+            return leader.consensus.store.size - before
+    raise AssertionError("the leak is not stopped")
+
+
+async def at_the_limit(cluster: Cluster, set_disks: SetDisks, space: Space | None) -> ConsensusServer:
+    """Of these disks, or else of a quota. Instances are the larger part of the state, and keys have taken the rest."""
+    cluster.configure(limits=default(Limits, quota_bytes=0 if space else STATE_BYTES))
+    leader = await cluster.start_voters()
+    await leader.consensus.write(instance("large", STATE_BYTES * 6 // 10))
+    await leader.consensus.write(KVSet(b"leak", bytes(STATE_BYTES // 2)))
+    if space:
+        await set_disks(cluster.running, space)
+    assert await refusal_of(leader, KVSet(b"new", b""))
+    return leader
+
+
+LIMITS = pytest.mark.parametrize("space", [None, DEDICATED, EXHAUSTED], ids=["quota", "disk", "exhausted"])
+
+
+@LIMITS
+async def test_a_leak_of_keys_keeps_out_no_instance_and_no_token(
+    cluster: Cluster, set_disks: SetDisks, space: Space | None
+) -> None:
+    leader = await at_the_limit(cluster, set_disks, space)
+    for command in (
+        token("login"),
+        instance("new"),
+        Txn([ServiceOp("set", instance("by-txn").service)]),
+        Deregister("host", "large"),
+        instance("returned", STATE_BYTES * 6 // 10),
+    ):
+        assert await refusal_of(leader, command) == "", command
+    assert await refusal_of(leader, Txn([ServiceOp("set", instance("with-key").service), KVOp("set", b"new")]))
+
+
+@LIMITS
+@pytest.mark.parametrize(("leaked", "other"), [(instance, token), (token, instance)], ids=["instances", "tokens"])
+async def test_a_leak_of_instances_or_tokens_is_stopped_and_lets_the_other_pass(
+    cluster: Cluster, set_disks: SetDisks, space: Space | None, leaked: Any, other: Any
+) -> None:
+    leader = await at_the_limit(cluster, set_disks, space)
+    assert 0 < await leak(leader, leaked) < (STATE_BYTES / 10 if space else 1.05 * STATE_BYTES)
+    await asyncio.sleep(10)
+    assert await leak(leader, leaked, "later") == 0
+    assert await refusal_of(leader, other("other")) == ""
+
+
+async def test_a_burst_of_instances_gets_no_more_room_than_a_slow_leak(cluster: Cluster, set_disks: SetDisks) -> None:
+    leader = await at_the_limit(cluster, set_disks, DEDICATED)
+    refusals = await asyncio.gather(*(refusal_of(leader, instance(f"leak-{number}")) for number in range(100)))
+    assert 0 < refusals.count("") < 10
+
+
+async def test_a_leak_of_instances_keeps_out_no_keys_while_they_are_few(cluster: Cluster) -> None:
+    cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES))
+    leader = await cluster.start_voters()
+    await leak(leader, instance)
+    assert "its instances alone" in await refusal_of(leader, instance("new"))
+    assert 0 < await leak(leader, lambda name: KVSet(name.encode(), bytes(100))) < STATE_BYTES / 20
+
+
+@pytest.mark.parametrize(("primary", "is_refused"), [("", True), ("dc2", False)], ids=["primary", "secondary"])
+async def test_only_replicated_tokens_pass_the_quota(cluster: Cluster, primary: str, is_refused: bool) -> None:
     cluster.configure(limits=default(Limits, quota_bytes=STATE_BYTES), primary_datacenter=primary)
-    leader, _ = await filled(cluster)
-    assert await refusal_of(leader, AclSet(Token("global", "global"))) == refusal
-    assert await refusal_of(leader, AclSet(Token("local", "local", local=True))) == quota.OVER_QUOTA
+    leader = await cluster.start_voters()
+    await leader.consensus.write(token("large", STATE_BYTES))
+    assert bool(await refusal_of(leader, AclSet(Token("global", "global")))) == is_refused
+    assert "its tokens alone" in await refusal_of(leader, token("local"))
+
+
+async def test_disks_that_cannot_be_measured_refuse_nothing_and_make_no_server_sick(
+    cluster: Cluster, set_disks: SetDisks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def gone(*_: object) -> None:
+        raise OSError(errno.ENOENT, "No such file or directory")
+
+    leader = await at_the_limit(cluster, set_disks, EXHAUSTED)
+    term = leader.raft.core.term
+    monkeypatch.setattr(Files, "space", gone)
+    await asyncio.sleep(30)
+    assert await leader.consensus.write(KVSet(b"new", b""))
+    for server in cluster.running:
+        assert "data-dir" in server.warnings.current() and server.consensus.health.report().problem is None
+        assert server.raft.core.term == term
 
 
 async def test_a_reload_sets_and_lifts_the_quota(cluster: Cluster) -> None:
@@ -265,3 +366,15 @@ async def test_a_restore_passes_the_quota_but_may_not_fill_the_disk(cluster: Clu
     await set_disks([leader], SHARED)
     with pytest.raises(ApplyError, match="this restore would fill"):
         await leader.consensus.write(RestorePiece("id", 1, KEYS, rows))
+
+
+async def test_a_restore_that_shrinks_the_state_needs_no_room_for_the_old_one(
+    cluster: Cluster, set_disks: SetDisks
+) -> None:
+    leader = await filled_and_locked(cluster)
+    kv = leader.consensus.store.kv
+    [small], [large] = (encode_rows([kv.get(key)]) for key in (b"lock", b"large"))
+    await set_disks(cluster.running, EXHAUSTED)
+    for number, rows in enumerate((small, large)):
+        assert await leader.consensus.write(RestorePiece("id", number, KEYS, rows))
+    assert await refusal_of(leader, RestorePiece("id", 2, KEYS, small)) == quota.RESTORE_TOO_LARGE

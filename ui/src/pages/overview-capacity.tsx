@@ -19,9 +19,10 @@ export function CapacityWarnings({ dc, servers }: { dc: string; servers: ServerH
   const top = useLive<TopReport>("operator/top", { query: { duration: "10ms", server: servers[0].Name }, every: MEASURE_MS, permission: ["operator:read"] });
   const [table, prefix] = [largest(top.data.value?.Tables), largest(top.data.value?.Prefixes)];
   const error = top.error.value ? errorText(top.error.value) : top.data.value?.Servers[0]?.Error;
-  const refuses = servers.some(({ Warnings }) => Warnings?.some(({ Kind }) => Kind === "refusal"));
+  const warns = (kind: string) => servers.some(({ Warnings }) => Warnings?.some(({ Kind }) => Kind === kind));
+  const grave = warns("data-dir") ? "Save a backup with -stale before any server is restarted" : warns("refusal") && "The cluster has no room for more data";
   return (
-    <Notice level={refuses ? "bad" : "warn"} title={refuses ? "New keys, instances and tokens are refused" : "The servers are running out of room"}>
+    <Notice level={grave ? "bad" : "warn"} title={grave || "The servers are running out of room"}>
       {servers.flatMap(({ Name, Warnings }) => Warnings?.map(({ Kind, Reason }) => <p key={`${Name} ${Kind}`}>{Name} warns that {Reason}.</p>))}
       <p>
         {table && <>The largest table is {described(table)}. </>}

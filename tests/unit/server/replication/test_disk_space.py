@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
+import os
+import re
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,6 +16,7 @@ from pyconsul.errors import DiskFullError
 from pyconsul.raft.config import RaftConfig
 from pyconsul.raft.messages import ChunkRequest, SnapshotChunk
 from pyconsul.server.replication import disk_space, snapshot_policy, snapshotter, startup
+from pyconsul.server.replication.disk_space import Level
 from pyconsul.server.replication.snapshot_policy import HOPELESS_RETRY_SECONDS, RETRY_SECONDS
 from pyconsul.state.fsm.commands import KVDeleteTree
 from pyconsul.storage import raft_storage
@@ -26,9 +31,7 @@ LARGE_DISK_BYTES = 1 << 40
 def small_sizes(monkeypatch: pytest.MonkeyPatch) -> None:
     """KiB in place of MiB."""
     for module, name in (
-        (disk_space, "SPARE_BYTES"), (disk_space, "MEASURE_BYTES"), (disk_space, "FLOOR_BYTES"),
-        (disk_space, "MARGIN_BYTES"),
-        (snapshot_policy, "LOG_BYTES"),
+        (disk_space, "MIB"), (snapshot_policy, "LOG_BYTES"),
         (snapshot_policy, "SHRUNK_BYTES"), (snapshot_policy, "GARBAGE_BYTES"), (raft_storage, "SMALL_SEGMENT_BYTES"),
     ):  # fmt: skip
         monkeypatch.setattr(module, name, getattr(module, name) >> 10)
@@ -110,6 +113,33 @@ def test_a_state_that_has_shrunk_leaves_the_disk_at_once(cluster: ReplicaSet, is
     assert server.value(b"kept") == b"v"
 
 
+@pytest.mark.parametrize("number", [errno.ENOENT, errno.EACCES, errno.ESTALE, errno.EIO])
+@pytest.mark.parametrize("at_start", [False, True])
+def test_a_failed_measurement_is_logged_once_and_retried_and_stops_nothing(
+    cluster: ReplicaSet, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, number: int, at_start: bool
+) -> None:
+    """It stopped every server whose data directory was removed, and with them the last copy of the data."""
+    server = alone_on(cluster, STATE_BYTES // 2)
+    with monkeypatch.context() as fault:
+        server.files.capacity = None
+        fault.setattr(type(server.files), "space", raising(OSError(number, os.strerror(number))))
+        if at_start:
+            server.restart()
+        cluster.wait(10)
+        assert os.strerror(number) in server.snapshots.space.error and server.snapshots.space.free_bytes is None
+        assert write_all_keys(server) == [True] * KEYS, "more than the last figure had room for"
+    server.files.capacity = LARGE_DISK_BYTES
+    cluster.wait(3)
+    assert not server.snapshots.space.error and server.snapshots.space.free_bytes
+    assert len(logged(caplog, "cannot measure the free disk space")) == 1
+
+
+def test_the_design_page_has_the_levels_of_the_code() -> None:
+    page = (Path(__file__).parents[4] / "docs/design/storage.md").read_text()
+    rows = re.findall(r"^\| `([A-Z_]+)` \| ([\d.]+) (?:\*S\* \+ (\d+) MiB)?", page, re.MULTILINE)
+    assert [(name, (float(factor), int(mib or 0))) for name, factor, mib in rows] == [(e.name, e.value) for e in Level]
+
+
 def test_a_small_delete_causes_no_snapshot(cluster: ReplicaSet) -> None:
     server = with_two_snapshots(cluster)
     before = server.snapshot_files()
@@ -157,7 +187,7 @@ def test_writes_wait_while_space_is_reclaimed_for_a_snapshot_that_does_not_fit_y
     assert outcome == []
     server.executor.release()
     cluster.until(lambda: outcome)
-    assert outcome == [True] and server.snapshots.space.snapshot_fits
+    assert outcome == [True] and not server.snapshots.space.is_below(Level.NO_SNAPSHOT)
 
 
 def test_writes_that_outpace_the_snapshots_wait_and_do_not_take_their_room(cluster: ReplicaSet) -> None:
@@ -211,7 +241,7 @@ def test_a_snapshot_that_keeps_failing_on_a_critical_disk_is_not_retried_for_sma
     server.write(b"k")
     server.take_snapshot()
     cluster.wait(3)
-    assert server.snapshots.space.is_critical and server.snapshots.space.snapshot_fits
+    assert server.snapshots.space.is_below(Level.CRITICAL) and not server.snapshots.space.is_below(Level.NO_SNAPSHOT)
     for _ in range(5):
         assert server.write(b"k") == [True]
         cluster.tick()

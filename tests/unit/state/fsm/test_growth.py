@@ -13,7 +13,7 @@ from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.session import Session
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.apply import StateMachine
-from pyconsul.state.fsm.growth import LOCK_VALUE_BYTES, grows
+from pyconsul.state.fsm.growth import LOCK_VALUE_BYTES, DataKind, growing_kinds
 from pyconsul.state.store import Store
 
 NODE = Node("", "n", "10.0.0.1", "dc1")
@@ -56,7 +56,7 @@ def machine() -> StateMachine:
     ],
 )
 def test_more_bytes_of_keys_new_instances_and_new_tokens_are_growth(machine: StateMachine, command: Any) -> None:
-    assert grows(command, machine.store, replicates_tokens=False)
+    assert growing_kinds(command, machine.store, replicates_tokens=False)
 
 
 @pytest.mark.parametrize(
@@ -82,12 +82,18 @@ def test_more_bytes_of_keys_new_instances_and_new_tokens_are_growth(machine: Sta
     ],
 )
 def test_other_writes_are_no_growth(machine: StateMachine, command: Any) -> None:
-    assert not grows(command, machine.store, replicates_tokens=False)
+    assert not growing_kinds(command, machine.store, replicates_tokens=False)
 
 
 @pytest.mark.parametrize("local", [False, True])
 def test_in_a_secondary_datacenter_only_local_tokens_are_growth(machine: StateMachine, local: bool) -> None:
-    assert grows(c.AclSet(Token("new", "new", local=local)), machine.store, replicates_tokens=True) == local
+    kinds = growing_kinds(c.AclSet(Token("new", "new", local=local)), machine.store, replicates_tokens=True)
+    assert kinds == [DataKind.TOKENS] * local
+
+
+def test_a_transaction_can_add_both_an_instance_and_keys(machine: StateMachine) -> None:
+    command = c.Txn([c.KVOp("set", b"new"), c.ServiceOp("set", service("db"))])
+    assert growing_kinds(command, machine.store, replicates_tokens=False) == [DataKind.INSTANCES, DataKind.KEYS]
 
 
 def test_the_sizes_depend_only_on_the_state(machine: StateMachine) -> None:
