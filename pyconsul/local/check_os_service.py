@@ -19,7 +19,7 @@ def why_not() -> str:
 async def run_os_service(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
     name = definition.os_service
     args = ["systemctl", "is-active", "--", name]
-    status, output = await run_program(args, timeout_seconds, definition.output_limit)
+    status, output = await run_program(definition, args, timeout_seconds)
     state = output.strip()
     if status == PASSING:
         return PASSING, f'Service "{name}" is healthy'

@@ -2,51 +2,99 @@
 
 They run only if ``enable_script_checks`` or ``enable_local_script_checks`` is set. A program has the agent's user,
 environment and working directory, and no input. It runs in its own process group, which is killed as a whole after the
-timeout.
+timeout. A run lasts until its output is closed, and a check never has two at a time.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import ExitStack
 
 from pyconsul.codec.duration import format_seconds
 from pyconsul.codec.utf8 import to_text
 from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
-from pyconsul.system.processes import StartError, child_process
+from pyconsul.system.processes import StartError, kill_group, living_members, start_child
 
 STATUSES = {0: PASSING, 1: WARNING}
 """Status by exit code. All other codes are critical."""
 
-_unkillable: dict[tuple[str, ...], asyncio.subprocess.Process] = {}
-"""Processes that outlived their timeout because they run as another user. No second one is started meanwhile."""
+POLL_SECONDS = 0.5
+
+_Key = tuple[object, ...]
+"""The event loop, which tells agents in one process apart, the ID of a check, and its command line."""
+_killed: dict[_Key, _KilledRun] = {}
+"""Runs that have not ended since they were killed. They outlast the registrations of their checks."""
 
 
 async def run_script(definition: CheckDefinition, timeout_seconds: float) -> StatusAndOutput:
-    return await run_program(definition.script_args, timeout_seconds, definition.output_limit)
+    return await run_program(definition, definition.script_args, timeout_seconds)
 
 
-async def run_program(args: Sequence[str], timeout_seconds: float, output_bytes_max: int) -> StatusAndOutput:
+async def run_program(check: CheckDefinition, args: Sequence[str], timeout_seconds: float) -> StatusAndOutput:
     """Runs the program and returns status and output. Never raises because of what the program does."""
-    key = tuple(args)
-    previous = _unkillable.pop(key, None)
-    if previous is not None and previous.returncode is None:
-        _unkillable[key] = previous
-        return CRITICAL, f"The last run has not ended, and may not be killed: process {previous.pid}"
-    output = Output(output_bytes_max)
+    key = (asyncio.get_running_loop(), check.check_id, *args)
+    if key in _killed and (why := await _killed[key].wait(check, timeout_seconds)):
+        return CRITICAL, why
+    output = Output(check.output_limit)
     try:
-        async with child_process(args, output) as process, asyncio.timeout(timeout_seconds):
-            code = await process.wait()
-            await output.ended.wait()  # its child processes may keep it open
+        process, pipes = await start_child(args, output)
     except StartError as error:
         return CRITICAL, str(error)
-    except TimeoutError:
-        if process.returncode is None:
-            _unkillable[key] = process
+    try:
+        async with asyncio.timeout(timeout_seconds):
+            code = await process.wait()
+            await output.ended.wait()  # its child processes may keep it open
+    except (TimeoutError, asyncio.CancelledError) as error:
+        kill_group(process)
+        _killed[key] = _KilledRun(key, check, process, output, pipes)
+        if isinstance(error, asyncio.CancelledError):
+            raise
         printed = output.text()
         return CRITICAL, f"Timed out ({format_seconds(timeout_seconds)}) running check" + (printed and f"\n\n{printed}")
+    pipes.close()
     return STATUSES.get(code, CRITICAL), output.text()
+
+
+class _KilledRun:
+    """Waits for what SIGKILL has not ended: processes that are blocked on a hung mount or are another user's, and
+    those that have left the group and keep the output open.
+    """
+
+    def __init__(
+        self, key: _Key, check: CheckDefinition, process: asyncio.subprocess.Process, output: Output, pipes: ExitStack
+    ) -> None:
+        self._key, self._check, self._pipes = key, check, pipes
+        self._members = [process.pid]
+        self._group_ended = asyncio.Event()
+        self._task = asyncio.create_task(self._follow(process, output))
+        self._task.add_done_callback(self._forget)
+
+    async def wait(self, check: CheckDefinition, timeout_seconds: float) -> str:
+        """Returns why the check cannot run yet, or "". One that was registered anew waits only for the group."""
+        try:
+            async with asyncio.timeout(timeout_seconds):
+                await (asyncio.wait([self._task]) if check is self._check else self._group_ended.wait())
+        except TimeoutError:
+            if self._members:
+                return f"The last run has not ended, and may not be killed: process {self._members[0]}"
+            return "The last run has not ended: a program that it has left in the background keeps its output open"
+        return ""
+
+    async def _follow(self, process: asyncio.subprocess.Process, output: Output) -> None:
+        await process.wait()
+        self._members = await asyncio.to_thread(living_members, process.pid)
+        while self._members:
+            await asyncio.sleep(POLL_SECONDS)
+            self._members = living_members(process.pid, self._members)
+        self._group_ended.set()
+        await output.ended.wait()
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        self._pipes.close()
+        if _killed.get(self._key) is self:
+            del _killed[self._key]
 
 
 class Output(asyncio.Protocol):

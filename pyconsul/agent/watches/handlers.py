@@ -15,13 +15,16 @@ from pyconsul.net.outbound.message import with_defaults
 from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import exit_text
-from pyconsul.system.processes import StartError, child_process
+from pyconsul.system.processes import StartError, start_child
 
 DEFAULT_HEADERS = [("User-Agent", "pyconsul"), ("Content-Type", "application/json")]
 
 
 async def handle(handler: ScriptHandler | HttpHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
-    """``payload``: JSON. Returns when the program or the request has finished. A failure is logged."""
+    """``payload``: JSON. Returns when the program or the request has finished. A failure is logged.
+
+    A cancellation leaves the program running, with its pipes closed: it may be in the middle of a deployment.
+    """
     if isinstance(handler, ScriptHandler):
         await _run(handler, payload, index, logger)
     else:
@@ -34,7 +37,8 @@ async def _run(script: ScriptHandler, payload: bytes, index: int, logger: loggin
     logged = script.words[0] if script.by_shell else list(script.words)
     output = Output(OUTPUT_BYTES_MAX)
     try:
-        async with child_process(words, output, payload, environ) as process:
+        process, pipes = await start_child(words, output, payload, environ, outlives_caller=True)
+        with pipes:
             why = exit_text(await process.wait(), " ".join(script.words))
             await output.ended.wait()  # its children may keep the pipe open
     except StartError as error:

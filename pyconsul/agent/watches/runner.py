@@ -52,7 +52,7 @@ class _LocalResponse(Answer):
 
 
 class AgentWatches:
-    """``configure`` starts and stops watches; ``stop`` also cancels their handlers."""
+    """``configure`` starts and stops watches; ``stop`` does not wait for their handlers."""
 
     def __init__(self, app: App, logger: logging.Logger) -> None:
         self._app = app

@@ -9,23 +9,48 @@ import logging
 import os
 import signal
 import subprocess
+from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
+from unittest import mock
 
 import pytest
 
 from pyconsul.codec.duration import SECOND
+from pyconsul.local import check_script
 from pyconsul.local.check_runner import CheckRunner
-from pyconsul.local.check_script import run_program
+from pyconsul.local.check_script import run_script
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.system.clock import seeded_random
 from pyconsul.system.oserrors import exit_text
+from pyconsul.system.processes import living_members, start_child
 
 LONG_S = 60.0
 
 
-async def shell(text: str, timeout_s: float = LONG_S, output_bytes_max: int = 4096) -> tuple[str, str]:
-    return await run_program(["/bin/sh", "-c", text], timeout_s, output_bytes_max)
+def shell_check(text: str, check_id: str = "", output_bytes_max: int = 0) -> CheckDefinition:
+    return CheckDefinition(check_id=check_id, script_args=["/bin/sh", "-c", text], output_max_bytes=output_bytes_max)
+
+
+async def program(args: list[str]) -> tuple[str, str]:
+    return await run_script(CheckDefinition(script_args=args), LONG_S)
+
+
+async def shell(text: str, timeout_s: float = LONG_S, output_bytes_max: int = 0) -> tuple[str, str]:
+    return await run_script(shell_check(text, "", output_bytes_max), timeout_s)
+
+
+async def killed_runs_end() -> None:
+    async with asyncio.timeout(LONG_S):
+        while check_script._killed:
+            await asyncio.sleep(0.01)
+
+
+@pytest.fixture(autouse=True)
+async def _nothing_stays() -> AsyncIterator[None]:
+    yield
+    await killed_runs_end()
 
 
 @pytest.mark.parametrize(
@@ -57,7 +82,7 @@ async def test_binary_output_of_a_script_is_tolerated() -> None:
     ],
 )
 async def test_a_program_that_cannot_be_started_is_critical(words: list[str], why: str) -> None:
-    assert await run_program(words, LONG_S, 4096) == (CRITICAL, why)
+    assert await program(words) == (CRITICAL, why)
 
 
 async def test_a_script_gets_an_empty_standard_input() -> None:
@@ -81,7 +106,7 @@ async def gone(pid: int) -> None:
 
 
 def _lives(pid: int) -> bool:
-    with contextlib.suppress(FileNotFoundError):
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     return False
 
@@ -107,7 +132,8 @@ async def test_no_descriptor_leaks_however_a_script_ends() -> None:
         await shell("true")
         await shell("sleep 1000", timeout_s=0.1)
         await shell("setsid sleep 0.5 &", timeout_s=0.1)  # leaves the group, and keeps the output open
-        await run_program(["/no/such/program"], LONG_S, 4096)
+        await program(["/no/such/program"])
+        await killed_runs_end()
 
     await rounds()
     before = open_files()
@@ -117,39 +143,107 @@ async def test_no_descriptor_leaks_however_a_script_ends() -> None:
 
 async def test_a_check_that_is_ended_kills_its_program(tmp_path: Path) -> None:
     pid = tmp_path / "pid"
-    task = asyncio.create_task(shell(f"echo $$ > {pid}; exec sleep 1000"))
+    await gone(await cancelled_run(shell_check(f"echo $$ > {pid}; exec sleep 1000"), pid))
+
+
+async def written_pid(path: Path) -> int:
     async with asyncio.timeout(LONG_S):
-        while not pid.exists() or not pid.read_text():
+        while not path.exists() or not path.read_text().endswith("\n"):
             await asyncio.sleep(0.01)
+    return int(path.read_text())
+
+
+async def cancelled_run(check: CheckDefinition, pid: Path) -> int:
+    """Ends a run as a deregistration does, once it has written ``pid``."""
+    has_started = asyncio.Event()
+
+    async def start(*arguments: Any) -> object:
+        child = await start_child(*arguments)
+        has_started.set()
+        return child
+
+    with mock.patch.object(check_script, "start_child", start):
+        task = asyncio.create_task(run_script(check, LONG_S))
+        await asyncio.wait_for(has_started.wait(), LONG_S)
+    number = await written_pid(pid)
     task.cancel()
-    with contextlib.suppress(asyncio.CancelledError):
-        await task
-    await gone(int(pid.read_text()))
+    done, _ = await asyncio.wait([task], timeout=LONG_S)
+    assert done
+    return number
 
 
-async def test_a_program_that_may_not_be_killed_is_not_waited_for_nor_started_twice(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def refuse(group: int, number: int) -> None:
+    raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
+
+
+@pytest.mark.parametrize("killpg", [refuse, lambda group, number: None], ids=["another user's", "blocked"])
+async def test_a_program_that_cannot_be_killed_is_not_waited_for_nor_started_twice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, killpg: object
 ) -> None:
-    def refuse(group: int, number: int) -> None:
-        raise PermissionError(errno.EPERM, os.strerror(errno.EPERM))
-
-    monkeypatch.setattr(os, "killpg", refuse)
-    text = f"test -e {tmp_path}/end || exec sleep 100"
+    monkeypatch.setattr(os, "killpg", killpg)
+    text = f"test -e {tmp_path}/end || exec sleep 1000"
     assert await shell(text, timeout_s=0.1) == (CRITICAL, "Timed out (100ms) running check")
-    status, output = await shell(text)
+    status, output = await shell(text, timeout_s=0.1)
     why, _, pid = output.rpartition(" ")
     assert (status, why) == (CRITICAL, "The last run has not ended, and may not be killed: process")
     (tmp_path / "end").touch()
     os.kill(int(pid), signal.SIGKILL)
-    while (result := await shell(text)) == (status, output):
-        await asyncio.sleep(0.01)
-    assert result == (PASSING, "")
+    assert await shell(text) == (PASSING, "")
+
+
+@pytest.mark.parametrize("redirection", ["", ">/dev/null 2>&1"])
+async def test_a_blocked_child_of_a_shell_holds_up_only_its_own_check(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redirection: str
+) -> None:
+    monkeypatch.setattr(os, "killpg", os.kill)
+    text = f"test -e {tmp_path}/pid && exit; sleep 1000 {redirection} & echo $! > {tmp_path}/pid; wait"
+    pid = await cancelled_run(shell_check(text, "a"), tmp_path / "pid")
+    async with asyncio.timeout(LONG_S):
+        while not (result := await run_script(shell_check(text, "a"), 0.1))[1].endswith(f" {pid}"):
+            assert result[0] == CRITICAL
+    assert await run_script(shell_check(text, "b"), LONG_S) == (PASSING, "")
+    assert await run_script(shell_check("true", "a"), LONG_S) == (PASSING, "")
+    os.kill(pid, signal.SIGKILL)
+    assert await run_script(shell_check(text, "a"), LONG_S) == (PASSING, "")
+
+
+async def test_a_daemon_with_the_output_open_holds_up_its_check_until_that_is_registered_anew(tmp_path: Path) -> None:
+    daemon = f"echo $$ > {tmp_path}/pid; until test -e {tmp_path}/go; do sleep 0.01; done; "
+    daemon += f"echo more; echo $$ > {tmp_path}/wrote; exec sleep 1000"
+    text = f"test -e {tmp_path}/pid || setsid sh -c '{daemon}' &"
+    check = shell_check(text)
+    pid = await cancelled_run(check, tmp_path / "pid")
+    async with asyncio.timeout(LONG_S):
+        while "in the background" not in (result := await run_script(check, 0.1))[1]:
+            assert result[0] == CRITICAL
+    assert await run_script(shell_check(text), LONG_S) == (PASSING, "")
+    (tmp_path / "go").touch()
+    assert await written_pid(tmp_path / "wrote") == pid
+    os.kill(pid, signal.SIGKILL)
+    assert await run_script(check, LONG_S) == (PASSING, "")
+
+
+@pytest.mark.parametrize("start", ["", "setsid"])
+@pytest.mark.parametrize(("code", "status"), [(0, PASSING), (2, CRITICAL)])
+async def test_a_daemon_with_its_output_redirected_is_left_alone(start: str, code: int, status: str) -> None:
+    check = shell_check(f"{start} sleep 1000 >/dev/null 2>&1 & echo $!; exit {code}")
+    for found, pid in [await run_script(check, LONG_S) for _ in range(2)]:
+        assert found == status and _lives(int(pid))
+        os.kill(int(pid), signal.SIGKILL)
+
+
+async def test_a_zombie_that_nobody_reaps_is_no_living_member() -> None:
+    with subprocess.Popen(["sleep", "1000"], start_new_session=True) as process:
+        assert living_members(process.pid) == [process.pid]
+        process.kill()
+        await gone(process.pid)
+        assert living_members(process.pid) == []
 
 
 async def test_the_runner_runs_it_at_its_interval() -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
-    async def report(check_id: str, status: str, output: str) -> None:
+    async def report(check_id: str, status: str, output: str, *_: object) -> None:
         await results.put((check_id, status, output))
 
     definition = CheckDefinition(check_id="s", script_args=["/bin/sh", "-c", "echo warm; exit 1"], interval_ns=SECOND)
@@ -166,7 +260,7 @@ async def test_a_check_goes_on_when_files_run_short(monkeypatch: pytest.MonkeyPa
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
     monkeypatch.setattr(os, "pipe", none_left)
-    assert await run_program(["true"], 5.0, 100) == (CRITICAL, "fork/exec true: too many open files")
+    assert await program(["true"]) == (CRITICAL, "fork/exec true: too many open files")
 
 
 async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> None:
@@ -178,7 +272,7 @@ async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> No
         script.write_bytes(first)
         script.chmod(0o755)
         reason = f"fork/exec {script}: no such file or directory: {hint}"
-        assert await run_program([str(script)], 5.0, 100) == (CRITICAL, reason)
+        assert await program([str(script)]) == (CRITICAL, reason)
 
 
 def test_a_shell_that_cannot_start_a_script_from_windows(tmp_path: Path) -> None:

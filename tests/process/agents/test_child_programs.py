@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pyconsul.net.loop import loop_factory
+from pyconsul.system import processes
 from pyconsul.system.processes import child_process
 
 LIMIT_S = 30.0
@@ -64,10 +65,21 @@ async def test_a_program_that_ends_just_before_it_is_killed_is_waited_for(monkey
         raise ProcessLookupError
 
     monkeypatch.setattr(os, "killpg", too_late)
+    monkeypatch.setattr(processes, "REAP_SECONDS", LIMIT_S)
     with pytest.raises(TimeoutError):
         async with child_process(["sleep", "600"], asyncio.Protocol()) as process:
             raise TimeoutError
     assert process.returncode is not None
+
+
+async def test_a_program_that_cannot_be_killed_does_not_hold_up_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "killpg", lambda group, number: None)
+    monkeypatch.setattr(processes, "REAP_SECONDS", 0.01)
+    with pytest.raises(LookupError):
+        async with asyncio.timeout(LIMIT_S), child_process(["sleep", "600"], asyncio.Protocol()) as process:
+            raise LookupError
+    process.kill()
+    await process.wait()
 
 
 @pytest.mark.parametrize(

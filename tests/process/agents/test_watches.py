@@ -55,3 +55,31 @@ def test_configured_watches_run_on_a_server_and_a_client_agent(tmp_path: Path) -
         server.kv_put("b", bytes(480_000))  # its response reaches the client agent in several chunks
         wait_for("the large value", lambda: values(client, "b") == [None, "A" * 640_000])
     cluster.assert_no_tracebacks()
+
+
+def test_handlers_outlast_reloads_and_the_agent(tmp_path: Path) -> None:
+    """One is at work and has not read its input. The other has left a program in the background."""
+    pause = f"until test -e {tmp_path}/go; do sleep 0.05; done"
+    scripts = {
+        "working": f"echo >> {tmp_path}/began; {pause}; cat >> {tmp_path}/working",
+        "background": f"(echo >> {tmp_path}/began; {pause}; echo null >> {tmp_path}/background) &",
+    }
+    watches = [{"type": "key", "key": key, "args": ["/bin/sh", "-c", script]} for key, script in scripts.items()]
+    config, began = tmp_path / "watches.json", tmp_path / "began"
+    config.write_text(json.dumps({"watches": watches}))
+    try:
+        with Cluster(tmp_path, 1) as cluster:
+            agent = cluster.agents[0]
+            agent.arguments += ["-config-file", str(config)]
+            cluster.start()
+            wait_for("the handlers run", lambda: began.exists() and began.read_text() == "\n\n")
+            assert agent.request("PUT", "/v1/agent/reload").status == 200
+            config.write_text(json.dumps({"watches": watches[1:]}))
+            assert agent.request("PUT", "/v1/agent/reload").status == 200
+            agent.terminate()
+    finally:
+        (tmp_path / "go").touch()
+    for path in (tmp_path / name for name in scripts):
+        wait_for(f"{path.name} ends", lambda path=path: path.exists() and path.read_text() == "null\n")
+    assert began.read_text() == "\n\n"
+    cluster.assert_no_tracebacks()
