@@ -2,6 +2,9 @@
 
 Without one, a service would count as healthy because its check or its maintenance is gone. A stand-in is stored like
 any other check. Its ID has the beginning of the file's name, and so of the hash of the lost ID.
+
+Maintenance mode needs no stand-in, because its file's name tells all but the reason. So an empty file keeps it on a
+full disk.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ UNKNOWN = "unknown"
 """In place of the hash, where the lost checks may be those of any service."""
 NUMBERED_MAX = 8
 """How many of the default IDs ``service:ID:N`` are tried."""
+LOST_REASON = "The reason was lost: the agent's disk was full, or its file was damaged."
 
 
 def stand_ins(damaged: Sequence[tuple[Path, str | None]], service_ids: Collection[str]) -> list[CheckDefinition]:
@@ -28,11 +32,18 @@ def stand_ins(damaged: Sequence[tuple[Path, str | None]], service_ids: Collectio
     found, unknown = [], []
     for path, owner in damaged:
         service_id = by_default_id.get(path.stem) if owner is None else by_hash.get(owner)
-        if service_id is not None:
+        if service_id is not None and path.stem in hashes_of(maintenance_id(service_id)):
+            found.append(_maintenance(service_id))
+        elif service_id is not None:
             found.append(_stand_in(path.stem[:HASH_LENGTH], service_id, path))
         elif owner is None:
             unknown.append(path)
     return found + [_stand_in(UNKNOWN, each, path) for path in unknown[:1] for each in service_ids]
+
+
+def kind_of(definition: CheckDefinition) -> str:
+    """The type of a check that ``stand_ins`` has returned."""
+    return "" if definition.check_id.startswith(STAND_IN_PREFIX) else "maintenance"
 
 
 def are_stand_ins(checks: Iterable[LocalCheck]) -> list[str]:
@@ -53,6 +64,11 @@ def _default_ids(service_ids: Iterable[str]) -> dict[str, str]:
         for check_id in (maintenance_id(each), f"service:{each}", *numbered):
             found.update(dict.fromkeys(hashes_of(check_id), each))
     return found
+
+
+def _maintenance(service_id: str) -> CheckDefinition:
+    name = f"{'Service' if service_id else 'Node'} Maintenance Mode"
+    return CheckDefinition(check_id=maintenance_id(service_id), name=name, service_id=service_id, notes=LOST_REASON)
 
 
 def _stand_in(key: str, service_id: str, path: Path) -> CheckDefinition:

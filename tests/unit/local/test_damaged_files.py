@@ -19,6 +19,8 @@ from pyconsul.gossip.pool.keyring_file import open_keyring, save_keyring
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.local.agent_tokens import FILE, AgentTokenStore
 from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.lost_checks import LOST_REASON, are_stand_ins
+from pyconsul.local.state import maintenance_id
 from pyconsul.model.catalog import CRITICAL, PASSING, Service
 from pyconsul.state.fsm.commands import Command
 from pyconsul.storage.files import Files
@@ -179,6 +181,24 @@ async def test_a_failure_and_a_drain_reach_the_catalog_with_a_full_disk(agent: A
         assert agent.healthy() == {"db"}
         await agent.here.set_maintenance("db", True, "")
         assert agent.healthy() == await agent.start() == set()
+
+
+@pytest.mark.parametrize("service_id", ["", "web", "given"])
+async def test_maintenance_is_still_maintenance_after_a_restart_on_a_full_disk(
+    agent: AgentOnDisk, service_id: str
+) -> None:
+    given: list[tuple[Service, list[CheckDefinition]]] = [(service("given"), [])]
+    await agent.start(given)
+    with full_disk():
+        await agent.here.set_maintenance(service_id, True, "why")
+        before, healthy = agent.here.state.checks[maintenance_id(service_id)].record, agent.healthy()
+        assert await agent.start(given) == await agent.start(given) == healthy
+    assert await agent.register("web") == healthy
+    await agent.here.repair_files()
+    assert await agent.start(given) == healthy
+    after = agent.here.state.checks[before.check_id].record
+    assert (after.name, after.notes) == (before.name, LOST_REASON)
+    assert not are_stand_ins(agent.here.state.checks.values())
 
 
 async def test_maintenance_is_saved_when_there_is_space_again(agent: AgentOnDisk) -> None:
