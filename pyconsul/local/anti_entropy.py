@@ -27,7 +27,7 @@ from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_
 from pyconsul.local.node_owner import has_other_id, may_be_misaddressed, other_owner
 from pyconsul.local.state import LocalState
 from pyconsul.local.sync_plan import SyncPlan, Turns
-from pyconsul.local.sync_status import SyncStatus
+from pyconsul.local.sync_status import Subject, SyncStatus
 from pyconsul.model.catalog import Check, Node
 from pyconsul.peer_errors import is_unanswered
 from pyconsul.server.backend import ConsensusApi, ReadMode
@@ -199,6 +199,31 @@ class AntiEntropy:
     def problem(self) -> str:
         """Why the agent cannot sync; empty if it can, or if that has only just begun."""
         return self.status.problem(self._clock.monotonic())
+
+    def problem_of(self, service_id: str) -> str:
+        """Why the last attempt has not got this service or its checks into the catalog; empty if it has."""
+        state, status = self._state, self.status
+        if not status.is_failing or service_id not in state.services:
+            return ""
+        is_pending = service_id in state.dirty_services or any(
+            check.record.check_id in state.dirty_checks for check in state.checks_of(service_id)
+        )
+        failure = status.last_failure if is_pending or not self._is_owner else ""
+        return status.conflict or self.refusal_of(service_id) or failure
+
+    def refusal_of(self, service_id: str) -> str:
+        """Why the servers refuse this service or one of its checks; empty if they do not."""
+        checks: list[Subject] = [("check", check.record.check_id) for check in self._state.checks_of(service_id)]
+        return self.status.refusal([("service", service_id), *checks])
+
+    async def retry_refused(self, service_id: str) -> None:
+        """Writes a refused service with its checks now, instead of after the next full sync."""
+        async with self.editing:
+            if service_id not in self._state.services or not self.refusal_of(service_id):
+                return
+            self._state.dirty_services.add(service_id)
+            self._state.dirty_checks.update(check.record.check_id for check in self._state.checks_of(service_id))
+        await self.sync_changes()
 
     @property
     def is_left_out(self) -> bool:

@@ -1,8 +1,8 @@
-"""What keeps the catalog from having this agent's services and checks, for the metrics and for ``doctor``. No IO."""
+"""What keeps the catalog from having this agent's services and checks, for metrics, warnings and ``doctor``. No IO."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 LASTING_SECONDS = 60.0
 """A failure that ends sooner, as in an election, is not worth an operator's attention."""
@@ -21,6 +21,8 @@ class SyncStatus:
         self.disk_problem: Callable[[], str] = str
         self.waiting_since: float | None = None
         """When the write to the catalog began that is now waiting for its result."""
+        self.last_failure = ""
+        """Why the last sync has ended early; empty if the servers have accepted something since."""
         self._refusals: dict[Subject, str] = {}
         self._doubted: set[Subject] = set()
         self._failure = ""
@@ -45,7 +47,11 @@ class SyncStatus:
         """A sync has ended early, and is retried."""
         if not self._failure:
             self._failing_since = now
-        self._failure = text
+        self._failure = self.last_failure = text
+
+    def refusal(self, subjects: Iterable[Subject]) -> str:
+        """The first refusal of one of these; empty if there is none."""
+        return next((self._refusals[each] for each in subjects if each in self._refusals), "")
 
     def refused(self, subject: Subject, text: str) -> None:
         is_first = not self._refusals
@@ -55,6 +61,7 @@ class SyncStatus:
             self.on_refused(True)
 
     def accepted(self, subject: Subject) -> None:
+        self.last_failure = ""
         if self._refusals.pop(subject, None) is not None and not self._refusals:
             self.on_refused(False)
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 
+from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
+from pyconsul.codec.quote import quote
+from pyconsul.model.sync import SYNC_REFUSED_TAG
 from pyconsul_cli.command import FORMAT_FLAG, CliCommand, CommandError, Context, TooManyArgumentsError, failing
 from pyconsul_cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from pyconsul_cli.health_summary import read_summary, since, summary_lines
 from pyconsul_cli.hint_tools import command_line, start_of
-from pyconsul_cli.hints import hidden_results
+from pyconsul_cli.hints import NAMES_MAX, hidden_results
 from pyconsul_cli.terminal import INDENT, one_line
 
 TYPE_CHECKING = False
@@ -21,6 +24,7 @@ if TYPE_CHECKING:
     Check = dict[str, Any]
 
 FAILING = 2
+ALIVE = 1
 CRITICAL, WARNING, MAINTENANCE = STATES = ("critical", "warning", "maintenance")
 """The worst first."""
 HEADER = ("Status", "Service", "Node", "Check", "Output")
@@ -42,7 +46,12 @@ def run(context: Context) -> int:
         raise CommandError(f"Unknown status: {status}. Use one of {', '.join(STATES)}")
     client = context.client()
     with failing("Error querying health checks"):
-        checks, hidden = _read(client, flags.string("service"), flags.string("node"))
+        try:
+            checks, hidden = _read(client, flags.string("service"), flags.string("node"))
+        except CommandError:
+            _warn_of_sync(context, client)
+            raise
+    _warn_of_sync(context, client)
     checks = [check for check in checks if check.get("Status") != "passing" and status in ("", _state(check))]
     checks.sort(key=lambda check: (STATES.index(_state(check)), *_names(check)))
     counts = Counter(map(_state, checks))
@@ -90,6 +99,34 @@ def _read(client: Client, service: str, node: str) -> tuple[list[Check], str]:
         checks = response.json_objects()
         _require(bool(checks) or _has_nodes(client, "/v1/catalog/nodes"), "node", client, response)
     return checks, hidden_results(client, response)
+
+
+def _warn_of_sync(context: Context, client: Client) -> None:
+    """The catalog does not show what an agent cannot get into it. This agent tells why, and the others gossip a tag."""
+    service, node, datacenter = map(context.flags.string, ("service", "node", "datacenter"))
+    try:
+        if not node:
+            own = client.get("/v1/agent/services", [("filter", f"Service == {quote(service)}")] if service else [])
+            if own.warnings and any(datacenter in ("", each["Datacenter"]) for each in own.json_object().values()):
+                context.warn(own)
+        members = client.get("/v1/agent/members", [("filter", f'"{SYNC_REFUSED_TAG}" in Tags')]).json_objects()
+    except StatusError:
+        return  # this agent cannot tell, or not to this token
+    except ClientError as error:
+        context.hint(f"Whether agents can sync cannot be read: {error}")
+        return
+    names = sorted(
+        each["Name"]
+        for each in members
+        if SYNC_REFUSED_TAG in (each.get("Tags") or ())  # some versions of Consul ignore the filter
+        and each["Status"] == ALIVE
+        and node.lower() in ("", each["Name"].lower())
+        and datacenter in ("", each["Tags"].get("dc"))
+    )
+    if names:
+        who = ", ".join(names[:NAMES_MAX]) + (f" and {len(names) - NAMES_MAX:,} more" if names[NAMES_MAX:] else "")
+        effect = "so services and checks there may be missing or outdated. See: pyconsul doctor"
+        context.err(one_line(f"Warning: the servers refuse changes from {who}, {effect}"))
 
 
 def _add_times(checks: list[Check], timed: list[Check]) -> None:
@@ -171,7 +208,7 @@ COMMANDS = {
         "with pyconsul before 0.4.0.\n\n"
         "It then lists the datacenter's failing health checks with their service, node and output: critical ones "
         "first, then warnings, then maintenance with its reason. It warns on stderr if ACLs hide some checks from the "
-        "token.\n\n"
+        "token, or if an agent cannot sync.\n\n"
         "It exits with 2 if a listed check is critical or warning, and otherwise with 0: maintenance does not count "
         "as a failure. It exits with 1 if the agent cannot be queried, or the service or node is not found.",
         examples=("health", "health -service=web -detailed", "health -status=critical -format=json"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from itertools import islice
 from typing import Any
 
 from pyconsul.api.acl_filter import AclFilter
@@ -36,6 +38,8 @@ from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import EMPTY, Answer, Response, json_response, text_response
 from pyconsul.net.http.response_info import ResponseInfo
 
+SYNC_WARNINGS_MAX = 5
+
 _serialize = serializer("LocalService", LOCAL_SERVICE)
 
 
@@ -61,8 +65,22 @@ async def register(call: Call) -> Response:
     if call.access is not UNCHECKED:
         await _may_register(call, found)
     for service, checks in found:
+        was_refused = local.sync.refusal_of(service.id)
         await local.register_service(service, checks, replace in ("", "true"), call.token)
-    return warned(EMPTY, [warning for service, _ in found for warning in service_warnings(service)])
+        if was_refused:  # an unchanged service is not written, but its token or the servers' room may have changed
+            await local.sync.retry_refused(service.id)
+    unsynced = _sync_warnings(call.api, (service for service, _ in found))
+    return warned(EMPTY, unsynced + [warning for service, _ in found for warning in service_warnings(service)])
+
+
+def _sync_warnings(api: Api, services: Iterable[Service]) -> list[str]:
+    """Names the first of these services that the agent cannot get into the catalog."""
+    sync = api.local.sync
+    problems = ((each.id, why) for each in services if (why := sync.problem_of(each.id)))
+    return [
+        f'service "{id_}" may be missing or outdated in the catalog, and the agent keeps trying: {why}'
+        for id_, why in islice(problems, SYNC_WARNINGS_MAX if sync.status.is_failing else 0)
+    ]
 
 
 async def _may_register(call: Call, found: list[tuple[Service, list[CheckDefinition]]]) -> None:
@@ -92,8 +110,9 @@ async def deregister(call: Call) -> Response:
 def list_all(call: Call) -> Response:
     acl_filter = AclFilter(call.access)
     found = acl_filter.only(call.api.local.state.services.values(), "service:read", lambda service: service.service)
-    serialized = {service.id: service_fields(call.api, service) for service in call.apply_filter(found)}
-    return json_response(a_map(serialized), info=acl_filter.report())
+    listed = list(call.apply_filter(found))
+    serialized = {service.id: service_fields(call.api, service) for service in listed}
+    return warned(json_response(a_map(serialized), info=acl_filter.report()), _sync_warnings(call.api, listed))
 
 
 def service_fields(api: Api, service: Service) -> dict[str, Any]:

@@ -5,10 +5,20 @@ from __future__ import annotations
 import json
 from functools import partial
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
-from tests.kit.processes import MANAGEMENT, AgentProcess, Cluster, acl_flags, run_command, wait_for, wait_for_log
+from tests.kit.processes import (
+    MANAGEMENT,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    new_token,
+    run_command,
+    wait_for,
+    wait_for_log,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -16,8 +26,12 @@ PROMETHEUS = 'telemetry { prometheus_retention_time = "1m", disable_hostname = t
 WEB = json.dumps({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).encode()
 
 
+def command(agent: AgentProcess, token: str, *words: str) -> CompletedProcess[str]:
+    return run_command(*words, f"-token={token}", address=agent.address)
+
+
 def doctor(agent: AgentProcess) -> str:
-    return run_command("doctor", f"-token={agent.token}", address=agent.address).stdout
+    return command(agent, agent.token, "doctor").stdout
 
 
 def test_a_clone_neither_changes_the_live_node_nor_takes_it_along(tmp_path: Path) -> None:
@@ -51,7 +65,7 @@ def test_with_a_foreign_address_in_the_catalog_the_member_syncs_and_its_clone_do
         misaddress()
         clone.start()
         wait_for_log(clone, "belongs to the agent at")
-        clone.request("PUT", "/v1/agent/service/register", b'{"Name": "cloned"}')
+        assert "belongs to the agent at" in command(clone, "", "services", "register", "-name=cloned").stderr
         assert set(server.request("GET", "/v1/catalog/node/app").json()["Services"]) == {"web"}
     cluster.assert_no_tracebacks()
 
@@ -96,6 +110,27 @@ def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Pat
         assert "refuse the registration of service web: ACL not found" in doctor(client)
         assert b"consul_agent_sync_failing 1" in client.request("GET", "/v1/agent/metrics?format=prometheus").body
         wait_for("the server knows of it", lambda: f"{client.name} cannot sync" in doctor(server))
-        client.request("PUT", "/v1/agent/service/register", WEB.replace(b'"web"', b'"web", "Port": 1'))
+        assert f"refuse changes from {client.name}," in command(server, MANAGEMENT, "health").stderr
+        client.request("PUT", "/v1/agent/service/register", WEB)
         wait_for("it syncs again", lambda: "cannot sync" not in doctor(server))
+    cluster.assert_no_tracebacks()
+
+
+@pytest.mark.access_control
+def test_a_token_for_one_service_learns_why_that_is_not_in_the_catalog(tmp_path: Path) -> None:
+    with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
+        cluster.start()
+        server, client = cluster.agents[0], cluster.start_client(2)
+        web, db = (new_token(server, name, f'service "{name}" {{ policy = "write" }}') for name in ("web", "db"))
+        done = command(client, web, "services", "register", "-name=web")
+        assert (done.returncode, done.stdout, done.stderr) == (0, "Registered service: web\n", "")
+        assert "Warning" not in command(client, web, "health", "-service=web").stderr
+        server.kill9()
+        done = command(client, web, "services", "register", "-name=web", "-port=80")
+        assert (done.returncode, done.stdout) == (0, "Registered service: web\n")
+        assert done.stderr.startswith('Warning: service "web" may be missing or outdated in the catalog')
+        client.token = web
+        assert "x-pyconsul-warnings" in client.request("GET", "/v1/agent/services").headers
+        client.token = db
+        assert "x-pyconsul-warnings" not in client.request("GET", "/v1/agent/services").headers
     cluster.assert_no_tracebacks()

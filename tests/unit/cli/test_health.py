@@ -50,7 +50,7 @@ def test_the_worst_statuses_are_listed_first(run: Run, agent: CannedAgent) -> No
     ]
     listed = json.loads(run("health", "-format=json", "-datacenter=dc2", environ=agent.environ)[1])
     assert listed == [{**each, "Maintenance": each is PLANNED} for each in reversed(CHECKS)]
-    assert agent.requests[-2].startswith(ANY) and all("dc=dc2" in each for each in agent.requests[-2:])
+    assert agent.requests[-3].startswith(ANY) and all("dc=dc2" in each for each in agent.requests[-3:])
 
 
 @pytest.mark.parametrize(
@@ -100,6 +100,32 @@ def test_checks_that_the_token_hides_do_not_count_as_healthy(
     said = "No check that the token may see fails.\n"
     assert run("health", "-token=a", environ=agent.environ) == (0, said, f"{LEFT_OUT}\n")
     assert at_terminal("health", "-token=a", environ=agent.environ) == (0, f"{said}{LEFT_OUT}\n")
+
+
+@pytest.mark.parametrize(
+    ("flags", "code", "is_own", "others"),
+    [
+        ("", 0, True, "n1, n2,"),
+        ("-service=web", 1, True, "n1, n2,"),
+        ("-node=N2", 1, False, "n2,"),
+        ("-datacenter=dc2", 0, False, ""),
+    ],
+)
+def test_agents_that_cannot_sync_are_named_on_stderr(
+    run: Run, agent: CannedAgent, flags: str, code: int, is_own: bool, others: str
+) -> None:
+    agent.otherwise = 200, b"null"
+    agent.says(SUMMARY, {})
+    agent.says("GET /v1/catalog/nodes", [{"Node": "n1"}])
+    agent.says("GET /v1/agent/services", {"web": {"Datacenter": "dc1"}})
+    agent.more_headers = {"X-Pyconsul-Warnings": '["no room for web"]'}
+    refused = {"dc": "dc1", "sync_refused": "1"}
+    members = [("n2", 1, refused), ("n1", 1, refused), ("left", 3, refused), ("fine", 1, {"dc": "dc1"})]
+    agent.says("GET /v1/agent/members", [dict(zip(("Name", "Status", "Tags"), each, strict=True)) for each in members])
+    got, stdout, stderr = run("health", *flags.split(), environ=agent.environ)
+    assert (got, stdout) == (code, "" if code else "No check fails.\n")
+    assert ("Warning: no room for web\n" in stderr) == is_own
+    assert f"refuse changes from {others} so" in stderr if others else stderr == ""
 
 
 def test_in_a_pipe_the_summary_goes_to_stderr(run: Run, at_terminal: AtTerminal, agent: CannedAgent) -> None:

@@ -9,7 +9,7 @@ from unittest import mock
 import msgspec
 import pytest
 
-from pyconsul.errors import ApplyError, CallerError
+from pyconsul.errors import ApplyError, CallerError, NoLeaderError, RateLimitError
 from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_status import LASTING_SECONDS
 from pyconsul.model.catalog import CRITICAL, PASSING, SERF_CHECK_ID, Check, Node
@@ -163,6 +163,24 @@ async def test_services_sync_with_their_tokens_after_the_agents_has_expired(monk
     assert not await here.sync.sync_full()
     await here.register_service(service(), [])
     assert set(replicated.services()) == {"web"} and "its agent token: ACL not found" in here.sync.problem()
+
+
+@pytest.mark.parametrize("error", [EXPIRED, ApplyError("no room"), NoLeaderError(), RateLimitError()], ids=repr)
+async def test_only_the_service_that_is_not_written_has_a_problem(
+    monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service("db"), [])
+    with monkeypatch.context() as during:
+        during.setattr(replicated, "write", mock.AsyncMock(side_effect=error))
+        await here.register_service(service(), [ttl()])
+        assert here.sync.problem_of("web").endswith(str(error)) and not here.sync.problem_of("db")
+    await here.register_service(service(), [ttl()])
+    await here.sync.retry_refused("web")
+    assert not here.sync.problem_of("web") and "web" in replicated.services() and "c" in replicated.statuses()
+    here.state.dirty_services.add("db")
+    assert not here.sync.problem_of("db"), "a change that has not been tried yet is no problem"
 
 
 async def test_a_missing_leader_is_a_problem_once_it_lasts() -> None:
