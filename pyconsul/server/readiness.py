@@ -39,19 +39,21 @@ NO_PRIMARY = "Every token is refused: none is replicated here, and the primary d
 NO_NODE = "The leader has not registered this agent's node as alive yet."
 
 
-async def why_not_ready(server: ConsensusServer, node: str) -> str:
+async def why_not_ready(server: ConsensusServer, node: str, for_client: bool = False) -> str:
     """``node``: must also be in the catalog as alive, as its sessions and locks need; empty for none."""
-    if reason := _known_reason(server):
+    if reason := _known_reason(server, for_client):
         return reason
     try:
         reason = await _ask_leader(server)
     except (TimeoutError, PyconsulError):
         reason = _unconfirmed(server)
-    return _known_reason(server) or reason or _missing_state(server, node)
+    return _known_reason(server, for_client) or reason or _missing_state(server, node)
 
 
-def _known_reason(server: ConsensusServer) -> str:
-    """A leader with a stalled disk is ready while writes are committed. So slow disks leave one server ready."""
+def _known_reason(server: ConsensusServer, for_client: bool) -> str:
+    """While writes are committed, a stalled disk makes only a follower unready, and not its client agents: all disks
+    may be slow.
+    """
     raft, core = server.raft, server.raft.core
     reads, storage = server.health.reads, server.health.storage
     if reads is not None and reads.kind == server_health.OUT_OF_SERVICE:
@@ -66,7 +68,7 @@ def _known_reason(server: ConsensusServer) -> str:
         return NOT_A_PEER
     if raft.uncommitted_seconds >= STALLED_SECONDS:
         return STALLED
-    if storage is not None and not raft.is_leader:
+    if storage is not None and not (raft.is_leader or for_client):
         return f"{storage.reason.capitalize()}."
     return _behind(server) if reads is not None else ""
 

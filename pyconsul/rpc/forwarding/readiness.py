@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pyconsul.errors import PyconsulError
@@ -37,7 +38,8 @@ class ReadinessHandlers:
     def __init__(self, rpc: RpcServer, server: ConsensusServer) -> None:
         replies = ReplyTasks()
         self.stop = replies.stop
-        rpc.register_for_clients(CLIENT_READY, lambda node, reply: replies.start(why_not_ready(server, node), reply))
+        ask = partial(why_not_ready, server, for_client=True)
+        rpc.register_for_clients(CLIENT_READY, lambda node, reply: replies.start(ask(node), reply))
 
 
 async def ask_server(rpc: ClientRpc, node: str) -> str:

@@ -12,6 +12,7 @@ from pyconsul.formats import FORMAT_4
 from pyconsul.model.server_health import DISK_STALLED
 from pyconsul.model.session import Session
 from pyconsul.server.consensus_server import ConsensusServer
+from pyconsul.server.readiness import why_not_ready
 from pyconsul.state.fsm.commands import KVSet, SessionCreate
 from pyconsul.system.clock import SystemClock
 from pyconsul.telemetry import names
@@ -37,6 +38,7 @@ async def test_a_leader_with_a_hung_disk_is_replaced_and_reported(
     await until(lambda: not sick.raft.is_leader, "another leader")
     await until_readiness(sick, "This server's disk is stalled: writes to the log take seconds.")
     await until_readiness(await cluster.leader(), "")
+    assert await why_not_ready(sick, "", for_client=True) == ""
 
     async with asyncio.timeout(60):
         while (state := await sick.operators.autopilot_state()) is None or sick.config.node_id not in state.problems:
