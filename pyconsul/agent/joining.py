@@ -14,7 +14,7 @@ from pyconsul.codec.join_entry import is_lookup, redact_entry
 from pyconsul.config.sections import JoinConfig
 from pyconsul.errors import CallerError, RetryError
 from pyconsul.gossip.join_remedy import join_remedy
-from pyconsul.gossip.member import ALIVE, LEFT
+from pyconsul.gossip.member import LEFT
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
@@ -88,10 +88,6 @@ async def discover_before_bootstrap(config: JoinConfig, logger: logging.Logger) 
     return [address for found in results for address in found]
 
 
-def has_other_members(pool: GossipPool) -> bool:
-    return any(member.status == ALIVE and member.name != pool.config.name for member in pool.members())
-
-
 async def rejoin(pool: GossipPool) -> None:
     """Tries to rejoin through known members until one replies or another agent has found this one.
 
@@ -102,7 +98,7 @@ async def rejoin(pool: GossipPool) -> None:
     while pool.remembers_others and not await pool.rejoin():
         failures += 1
         await asyncio.sleep(REJOIN_RETRY.delay(failures))
-        if has_other_members(pool):
+        if pool.has_other_members():
             return
 
 
@@ -155,7 +151,7 @@ class RetryJoin:
         for attempt in itertools.count(1):
             addresses = await discover() if discover else self._addresses
             joined, errors = await self._pool.join(addresses) if addresses else (0, [])
-            if joined and (not errors or has_other_members(self._pool)):
+            if joined and (not errors or self._pool.has_other_members()):
                 self._has_joined = True
                 logger.info(f"({name}) joined", extra=pairs(number_of_nodes=joined))
                 logger.info(
@@ -195,7 +191,7 @@ class RetryJoin:
 
     def _is_over(self) -> bool:
         """Whether another source has found the cluster, or has used up the last retry."""
-        return not self._unexhausted or (self._has_joined and has_other_members(self._pool))
+        return not self._unexhausted or (self._has_joined and self._pool.has_other_members())
 
 
 class ClientJoin(RetryJoin):

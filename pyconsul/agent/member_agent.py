@@ -41,6 +41,7 @@ from pyconsul.errors import CallerError, ConfigError, PyconsulError, RetryError
 from pyconsul.gossip.context import GossipEvent
 from pyconsul.gossip.pool.pool import GossipPool
 from pyconsul.local.agent_tokens import AgentTokenStore
+from pyconsul.local.last_run import LastRun
 from pyconsul.local.leaf_certificates import LeafCertificateCache
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import LocalServices
@@ -125,6 +126,7 @@ class MemberAgent(AgentOperations):
         self.local = LocalServices(
             state, lambda: self.consensus, lambda: own_node(self.config, node_id), self._clock, self._random, logger,
             None if config.dev else LocalFiles(data_dir), config.enable_script_checks, self._consensus_for_node,
+            None if config.dev else LastRun(data_dir, clock),
         )  # fmt: skip
         self.local.sync.metrics = self.metrics
         persists = config.acl.enable_token_persistence and not config.dev
@@ -256,7 +258,7 @@ class MemberAgent(AgentOperations):
         await self._start_gossip()
         await self.local.tls.configure(config)
         self.local.state.discards_output = config.discard_check_output
-        await self.local.load()
+        await self.local.load(self.lan.had_left)
         await register_configured(self.local, config)
         self._make_http(config)  # DNS uses its cache
         await self._start_dns(config)

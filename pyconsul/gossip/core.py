@@ -64,7 +64,7 @@ class GossipCore:
     """``snapshot_lines``: the content of Serf's snapshot from before a restart; None: no snapshot is written.
 
     ``restored_nodes`` are the members to try first after a restart: name to ``ip:port``, without this member;
-    ``restored_any``: whether the snapshot had any member, this one included.
+    ``restored_any``: whether the snapshot had any member, this one included; ``had_left``: whether it ends in a leave.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class GossipCore:
         lines = list(snapshot_lines or ())
         restored = replay(lines, rejoin_after_leave)
         self.restored_nodes = {name: address for name, address in restored.nodes.items() if name != swim.name}
-        self.restored_any = bool(restored.nodes)
+        self.restored_any, self.had_left = bool(restored.nodes), restored.has_left
         recorder = (
             Recorder(self.context, restored, sum(len(line) + 1 for line in lines))
             if snapshot_lines is not None

@@ -24,7 +24,10 @@ class ReconnectTarget(msgspec.Struct, frozen=True):
 
 
 class Reconnect:
-    """This member is the first to join its own list, so its own name is never tried."""
+    """This member is the first to join its own list, so its own name is never tried.
+
+    ``unseen``: those that have not been members since the restart, also if they are said to have left.
+    """
 
     def __init__(self, restored: Restored) -> None:
         self._missing: dict[str, ReconnectTarget] = {}
@@ -32,6 +35,11 @@ class Reconnect:
             endpoint = parse_endpoint(text)
             if endpoint is not None:
                 self._missing[name] = ReconnectTarget(name, *endpoint)
+        self.unseen = dict(self._missing)
+
+    def joined(self, name: str) -> None:
+        self.unseen.pop(name, None)
+        self.settle(name)
 
     def settle(self, name: str) -> bool:
         """Stops trying a member that has joined or left. Returns whether it was still missing."""
@@ -44,6 +52,7 @@ class Reconnect:
         """Stops trying the members that were never seen again. Returns their names."""
         names = list(self._missing)
         self._missing.clear()
+        self.unseen.clear()
         return names
 
     def target(self, members: Iterable[Member], random: Random) -> ReconnectTarget | None:

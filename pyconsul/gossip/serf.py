@@ -95,6 +95,10 @@ class Serf(SerfBase):
         """Whether it is a member, in any status, or was one before our restart."""
         return name in self.members or self._reconnect.misses(name)
 
+    def unseen(self) -> list[ReconnectTarget]:
+        """Those that were members before our restart, and not since."""
+        return list(self._reconnect.unseen.values())
+
     # --- local operations --------------------------------------------------------------------------------------
 
     def set_tags(self, tags: dict[str, str]) -> None:
@@ -263,7 +267,7 @@ class Serf(SerfBase):
                 status = LEAVING
         member = msgspec.structs.replace(member_of(node, status), status_ltime=ltime)
         self.members[node.name] = member
-        self._reconnect.settle(node.name)
+        self._reconnect.joined(node.name)
         if self.recorder is not None:
             self.recorder.alive(node.name, endpoint_text(node.address, node.port))
         self.context.info(LOGGER, f"serf: EventMemberJoin: {node.name} {member.address_text}")

@@ -18,13 +18,14 @@ SIZE_PER_NODE = 256
 
 class Restored(msgspec.Struct):
     """``nodes``: name to ``ip:port`` of those that were alive; ``failed``: of those that had failed and not left. The
-    clocks are the last ones written, 0 if none."""
+    clocks are the last ones written, 0 if none. ``has_left``: the last run ended with a leave."""
 
     nodes: dict[str, str]
     clock: int = 0
     event_clock: int = 0
     query_clock: int = 0
     failed: dict[str, str] = msgspec.field(default_factory=dict)
+    has_left: bool = False
 
 
 def _number(text: str) -> int:
@@ -57,6 +58,7 @@ def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
                 state.nodes.pop(name, None)
                 state.failed.pop(name, None)
                 (state.nodes if kind == "alive" else state.failed)[name] = address
+                state.has_left = False
         elif kind == "not-alive":
             state.nodes.pop(rest, None)
             state.failed.pop(rest, None)
@@ -66,8 +68,9 @@ def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
             state.event_clock = _number(rest)
         elif kind == "query-clock":
             state.query_clock = _number(rest)
-        elif line == "leave" and not rejoin_after_leave:
-            state = Restored({})
+        elif line == "leave":
+            state = state if rejoin_after_leave else Restored({})
+            state.has_left = True
     return state
 
 

@@ -1,12 +1,15 @@
 """Runs checks at their intervals. ``PROBES`` lists the kinds. docs/reference/http/checks.md.
 
 The first run starts at a random moment within the interval, so that checks that were registered together spread out.
+At the agent's start, most checks get an early run before that (docs/design/agent-services.md).
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import NamedTuple
@@ -27,12 +30,14 @@ from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks, errors_logged
 
 INTERVAL_SECONDS_MIN = 1.0
+EARLY_SPACING_SECONDS, EARLY_SCRIPT_SPACING_SECONDS = 0.002, 0.05
+"""The time between the early runs of two checks of one kind."""
 SCRIPTS_ARE_OFF = (
     "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
 )
 
-Report = Callable[[str, str, str], Awaitable[None]]
-"""Takes the id of a check, its status and its output."""
+Report = Callable[[str, str, str, bool], Awaitable[None]]
+"""Takes the id of a check, its status, its output, and whether they are from an early run."""
 
 
 class ScriptsDisabledError(CallerError):
@@ -92,11 +97,14 @@ def must_be_runnable(definition: CheckDefinition, scripts_enabled: bool) -> None
 
 
 class StatusThreshold:
-    """Accepts a new status after enough equal results in a row. The very first result is always accepted."""
+    """Accepts a new status after enough equal results in a row. The very first result is always accepted, except for a
+    failure of a check that ``was_healthy`` before a restart.
+    """
 
-    def __init__(self, definition: CheckDefinition) -> None:
+    def __init__(self, definition: CheckDefinition, was_healthy: bool = False) -> None:
         self._passing = self._successes = definition.success_before_passing
-        self._critical = self._failures = definition.failures_before_critical
+        self._critical = definition.failures_before_critical
+        self._failures = 0 if was_healthy else self._critical
         self._warning = definition.failures_before_warning or self._critical
 
     def update(self, status: str) -> str | None:
@@ -122,9 +130,18 @@ class CheckRunner:
         self._probes = probes
         self._tasks = Tasks(reported_as("a check"))
         self._running: dict[str, tuple[CheckDefinition, asyncio.Task[None]]] = {}
+        self._next_early: defaultdict[str, float] = defaultdict(float)
+        """By kind of check: the delay of the next early run."""
+        self._without_result: set[str] = set()
+        self._has_results = asyncio.Event()
 
-    def follow(self, check_id: str, definition: CheckDefinition | None) -> None:
-        """Starts a new check, restarts one whose definition has changed, or stops one that is gone (None)."""
+    def follow(
+        self, check_id: str, definition: CheckDefinition | None, *, early: bool = False, was_healthy: bool = False
+    ) -> None:
+        """Starts a new check, restarts one whose definition has changed, or stops one that is gone (None).
+
+        ``early``: with an early run. ``was_healthy``: it has kept such a status from before a restart.
+        """
         runs, task = self._running.get(check_id, (None, None))
         if runs == definition:
             return
@@ -132,26 +149,55 @@ class CheckRunner:
             task.cancel()
             del self._running[check_id]
         if definition is not None and definition.kind in self._probes and not definition.aliases_here:
-            task = self._tasks.supervise(f"check {check_id}", partial(self._run, check_id, definition), self._logger)
-            self._running[check_id] = (definition, task)
+            if early:
+                self._without_result.add(check_id)
+            run = partial(self._run, check_id, definition, early, was_healthy)
+            self._running[check_id] = (definition, self._tasks.supervise(f"check {check_id}", run, self._logger))
+
+    async def until_early_results(self, seconds_max: float) -> None:
+        """Waits until each check with an early run has had a result."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds_max):
+                while self._without_result:
+                    self._has_results.clear()
+                    await self._has_results.wait()
 
     async def close(self) -> None:
         """Stops all checks."""
         self._running.clear()
         await self._tasks.stop()
 
-    async def _run(self, check_id: str, definition: CheckDefinition) -> None:
+    async def _run(self, check_id: str, definition: CheckDefinition, early: bool, was_healthy: bool) -> None:
         interval_seconds = max(definition.interval_ns / SECOND, INTERVAL_SECONDS_MIN)
-        threshold = StatusThreshold(definition)
+        threshold = StatusThreshold(definition, was_healthy)
         pause = self._random.uniform(0, interval_seconds)
+        if early and (delay := self._early_delay(definition.kind)) < pause:
+            await asyncio.sleep(delay)
+            pause -= delay
+            found, output = await self.once(definition)
+            # A service that is still starting must not need more successes for having been asked early.
+            status = threshold.update(found) if was_healthy or found != CRITICAL else found
+            await self._take(check_id, status, output, is_early=True)
         while True:
             await asyncio.sleep(pause)
             pause = interval_seconds
             found, output = await self.once(definition)
-            status = threshold.update(found)
-            if status is not None:
-                with errors_logged(self._logger, "failed to take the result of a check"):
-                    await self._report(check_id, status, output)
+            await self._take(check_id, threshold.update(found), output, is_early=False)
+
+    def _early_delay(self, kind: str) -> float:
+        delay = self._next_early[kind]
+        self._next_early[kind] += (
+            EARLY_SCRIPT_SPACING_SECONDS if self._probes[kind].is_script else EARLY_SPACING_SECONDS
+        )
+        return delay
+
+    async def _take(self, check_id: str, status: str | None, output: str, is_early: bool) -> None:
+        if status is not None:
+            with errors_logged(self._logger, "failed to take the result of a check"):
+                await self._report(check_id, status, output, is_early)
+        self._without_result.discard(check_id)
+        if not self._without_result:
+            self._has_results.set()
 
     async def once(self, definition: CheckDefinition) -> StatusAndOutput:
         """Runs a check once. If that fails, the check is critical: it must not keep a stale status."""

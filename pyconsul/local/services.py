@@ -24,6 +24,7 @@ from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.file_writer import FileWriter, Write, written
+from pyconsul.local.last_run import Downtime, LastRun
 from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
@@ -43,11 +44,13 @@ REAP_SECONDS = 30.0
 REPAIR_SECONDS = 30.0
 FLUSH_SECONDS = 2.0
 """How long a stop waits for results that are not on the disk yet."""
+EARLY_RESULTS_SECONDS = 1.0
+"""How long the first sync waits for early results, so that a healthy service is not critical in the catalog first."""
 LOST_REPORT = "The last update was lost: its file was damaged"
 
 
 class LocalServices:
-    """``node()`` returns the desired node record. ``files`` None: nothing is persisted (``-dev``).
+    """``node()`` returns the desired node record. ``files``, ``last_run`` None: nothing is persisted (``-dev``).
 
     ``consensus_about(node)``: where to read another node's data; default: ``consensus()``.
     """
@@ -63,6 +66,7 @@ class LocalServices:
         files: LocalFiles | None = None,
         scripts_enabled: bool = False,
         consensus_about: Callable[[str], ConsensusApi] | None = None,
+        last_run: LastRun | None = None,
     ) -> None:
         self.state = state
         self.scripts_enabled = scripts_enabled
@@ -70,6 +74,13 @@ class LocalServices:
         self._clock = clock
         self._logger = logger
         self._files = files
+        self._last_run = last_run
+        self._downtime = Downtime.UNKNOWN
+        self._kept_healthy: set[str] = set()
+        """The checks that have kept a stored status other than critical, until the agent runs."""
+        self._outdated: list[LocalCheck] = []
+        """Those whose files have such a status, which they have not kept."""
+        self._awaits_results = False
         self._configured_services: set[str] = set()
         self._configured_checks: set[str] = set()
         """IDs from configuration files. They are not persisted, and are removed when the files no longer have them."""
@@ -94,10 +105,15 @@ class LocalServices:
 
     # Lifecycle
 
-    async def load(self) -> None:
+    async def load(self, had_left: bool = False) -> None:
         """Loads what was registered before a restart. Call ``configure`` next. Raises StorageError."""
         if self._files is None:
             return
+        if had_left:
+            self._downtime = Downtime.LONG
+        elif self._last_run is not None:
+            with errors_logged(self._logger, "failed to read how the last run has ended"):
+                self._downtime = await run_in_file_queue(self._last_run.downtime)
         services, self._pending_checks = await run_in_file_queue(self._files.load)
         self.state.secrets.update(await run_in_file_queue(self._files.load_secrets))
         self._reports = await run_in_file_queue(self._files.load_reports)
@@ -128,9 +144,14 @@ class LocalServices:
             self._logger.warning("Failed to restore check", extra=pairs(check=saved.id, error=error))
             return
         check = self.state.add_check(saved.definition, now, saved.kind)
-        self.state.restore_status(check, saved.status, saved.output)
+        is_outdated = self._downtime is Downtime.LONG and saved.status != CRITICAL
+        self.state.restore_status(check, *((CRITICAL, "") if is_outdated else (saved.status, saved.output)))
         if not self._restore_report(check) and check.record.status != CRITICAL:
             self.state.restore_status(check, CRITICAL, "")
+        if check.record.status != CRITICAL:
+            self._kept_healthy.add(saved.id)
+        elif is_outdated:
+            self._outdated.append(check)
 
     async def configure(
         self,
@@ -234,6 +255,7 @@ class LocalServices:
     def start(self) -> None:
         """Starts the timers and anti-entropy."""
         self.sync.due_at = self._clock.monotonic()
+        self._awaits_results = True
         self._task = self._tasks.supervise("anti-entropy", self._run, self._logger)
         if self._files is not None:
             self._tasks.supervise("repair of files", self._keep_repairing, self._logger)
@@ -244,8 +266,15 @@ class LocalServices:
         try:
             async with asyncio.timeout(FLUSH_SECONDS):
                 await self.writer.flush()
+                if self._task is not None and not self._outdated:
+                    await self._record_run(has_stopped=True)
         except TimeoutError:
             self._logger.warning("Stopping before the last changes of services and checks are on the disk")
+
+    async def _record_run(self, has_stopped: bool) -> None:
+        if self._last_run is not None:
+            with errors_logged(self._logger, "failed to record this run for the next start"):
+                await run_in_file_queue(partial(self._last_run.record, has_stopped))
 
     # Changes: each returns when the catalog has it, or when the sync had to be deferred
 
@@ -392,7 +421,7 @@ class LocalServices:
         self.state.dirty_node = True
         await self.sync.sync_changes()
 
-    async def _report(self, check_id: str, status: str, output: str) -> None:
+    async def _report(self, check_id: str, status: str, output: str, is_early: bool = False) -> None:
         """Handles a result from the CheckRunner."""
         async with self.sync.editing:
             check = self.state.checks.get(check_id)
@@ -400,11 +429,13 @@ class LocalServices:
                 return
             old = check.record
             self.state.set_status(check, status, output, self._clock.monotonic())
+            if is_early:  # a service that is still starting must not be deregistered before its first regular run
+                check.critical_since = None
             if old.status != status:
                 if status == CRITICAL:
                     self._logger.warning("Check is now critical", extra=pairs(check=check_id))
                 self._save_status(check)
-        if check.record is not old:
+        if check.record is not old and not self._awaits_results:
             await self.sync.sync_changes()
 
     async def catalog_about(self, node: str) -> Catalog:
@@ -444,8 +475,24 @@ class LocalServices:
                 check = self.state.checks.get(check_id)
                 self._runner.follow(check_id, None if check is None else self.state.limited(check.definition))
 
+    async def _begin_checks(self) -> None:
+        """Starts the checks that the agent has at its start, and waits briefly for their early results."""
+        try:
+            async for check_id in in_steps(sorted(self.state.checks)):
+                if (check := self.state.checks.get(check_id)) is not None:
+                    early = self._downtime is not Downtime.BRIEF or check.record.status == CRITICAL
+                    definition, was_healthy = self.state.limited(check.definition), check_id in self._kept_healthy
+                    self._runner.follow(check_id, definition, early=early, was_healthy=was_healthy)
+            await self._runner.until_early_results(EARLY_RESULTS_SECONDS)
+        finally:
+            self._awaits_results = False
+        async for check in in_steps(self._outdated):  # or the next quick restart would bring their statuses back
+            if check.record.status == CRITICAL and self.state.checks.get(check.record.check_id) is check:
+                self._save_status(check)
+        self._outdated = []
+
     async def _run(self) -> None:
-        await self._update_runners(list(self.state.checks))
+        await self._begin_checks()
         while True:
             self._wake.clear()
             with errors_logged(self._logger, "failed to update the services of this agent"):
@@ -496,6 +543,7 @@ class LocalServices:
             self.writer.defer({(SavedCheck, check.record.check_id): _saved(check)})
 
     async def _keep_repairing(self) -> None:
+        await self._record_run(has_stopped=False)
         while True:
             await asyncio.sleep(REPAIR_SECONDS)
             await self.repair_files()

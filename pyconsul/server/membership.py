@@ -19,31 +19,31 @@ class Membership:
     """A view of the pool, without state of its own."""
 
     def __init__(self, pool: GossipPool) -> None:
-        self._pool = pool
+        self.pool = pool
 
     def servers(self) -> list[ServerInfo]:
         """All members that are servers, in any status."""
-        found = (server_of(member) for member in self._pool.members(SERVER_ROLE))
+        found = (server_of(member) for member in self.pool.members(SERVER_ROLE))
         return [server for server in found if server is not None]
 
     def views(self) -> Iterator[MemberView]:
         """All members, as needed for the catalog, computed lazily."""
-        return map(view_of, self._pool.members())
+        return map(view_of, self.pool.members())
 
     def view(self, name: str) -> MemberView | None:
-        member = self._pool.member(name)
+        member = self.pool.member(name)
         return None if member is None else view_of(member)
 
     def leader_elected(self, node_name: str) -> None:
         """Announces the new leader by gossip. Does nothing before gossip has started."""
-        if not self._pool.running:
+        if not self.pool.running:
             return
-        self._pool.fire_event(NEW_LEADER, node_name.encode())
+        self.pool.fire_event(NEW_LEADER, node_name.encode())
 
     async def force_leave(self, name: str) -> None:
         """Announces that a failed member will not come back."""
-        if self._pool.running:
-            await self._pool.force_leave(name, False)
+        if self.pool.running:
+            await self.pool.force_leave(name, False)
 
 
 def server_of(member: Member) -> ServerInfo | None:

@@ -49,6 +49,10 @@ class FakeGossip:
     def member(self, name: str) -> Member | None:
         return self.known.get(name)
 
+    def unseen(self) -> list[object]:
+        """It has not restarted."""
+        return []
+
     def announce(self, name: str, tags: dict[str, str]) -> None:
         self.known[name] = Member(name, LOOPBACK, SERF_PORT, tags, ALIVE, VERSIONS)
 

@@ -17,6 +17,7 @@ from pyconsul.gossip.pool.config import GossipConfig
 from pyconsul.gossip.pool.exchanges import Exchanges
 from pyconsul.gossip.pool.pool_log import PoolLog
 from pyconsul.gossip.pool.resolve import ResolvedAddress, resolve
+from pyconsul.gossip.reconnect import ReconnectTarget
 from pyconsul.system.clock import Clock, Random
 
 MISSING_MAX = 8
@@ -112,6 +113,12 @@ class Joining:
         if core.restored_any and not joined:
             self._write_log(logging.WARNING, "Failed to re-join any previously known node")
         return joined
+
+    async def seek(self, target: ReconnectTarget) -> None:
+        """Joins through a former member, if an agent at its address has its name."""
+        if await self._exchanges.look_up((target.address, target.port), target.name) is not None:
+            effect = self._enter().open_join(self._clock.monotonic(), target.address, target.port, False)
+            await self._exchanges.try_request(effect)
 
     async def _join_one(self, target: ResolvedAddress, ignore_old_events: bool) -> str | None:
         core = self._enter()

@@ -31,6 +31,7 @@ from pyconsul.gossip.pool.snapshot_writer import BATCH_SECONDS, RecordWriter
 from pyconsul.gossip.pool.sockets import bind_both
 from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.gossip.queries import TO_ALL, QueryOptions
+from pyconsul.gossip.reconnect import ReconnectTarget
 from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.serf_messages import KeyRequest
 from pyconsul.gossip.swim import SwimConfig
@@ -286,6 +287,24 @@ class GossipPool:
         """Joins through members known from before the restart. Returns whether one responded."""
         self._enter()
         return await self._joining.rejoin()
+
+    @property
+    def had_left(self) -> bool:
+        """Whether the run before this one ended with a leave."""
+        return self._enter().core.had_left
+
+    def has_other_members(self) -> bool:
+        """Whether another member is alive."""
+        return any(member.status == ALIVE and member.name != self.config.name for member in self.members())
+
+    def unseen(self) -> list[ReconnectTarget]:
+        """Those that were members before the restart, and not since."""
+        return [] if self._driver is None else self._driver.core.serf.unseen()
+
+    async def seek(self, target: ReconnectTarget) -> None:
+        """Tries to reach one of ``unseen``, which makes it a member."""
+        if self.running:
+            await self._joining.seek(target)
 
     def set_tags(self, tags: dict[str, str]) -> None:
         """Changes this member's tags. Raises ConfigError if they are too large."""

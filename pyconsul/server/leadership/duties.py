@@ -141,6 +141,8 @@ class LeaderDuties:
         # First, so that a new cluster has its format even if this leader fails: the next would take it for an old one.
         self._start("timeline", partial(lead_timeline, consensus, self._formats, logger))
         self._start("leader loop", self._loop.run)
+        if since is None:  # not after a restore, whose nodes get the long grace
+            self._start("search for lost members", self._loop.fail_lost_members)
         self._start("admission of servers", partial(self._admission.lead, self._loop.reconcile_soon))
         if config.ca_config is not None:
             self._start("certificate authority", self._ca.lead)

@@ -15,11 +15,13 @@ from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddNonVoter, AddVoter, RemoveServer
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.leadership.autopilot_runner import FIRST_UPDATE_SECONDS, NEWCOMER_UPDATE_SECONDS, AutopilotRunner
+from pyconsul.server.leadership.lost_members import PAUSE_SECONDS, find_lost
 from pyconsul.server.leadership.reconcile import (
     Action,
     AddServer,
     DropServer,
     MemberView,
+    failed_actions,
     gone_actions,
     holder_of,
     member_actions,
@@ -82,6 +84,7 @@ class LeaderLoop:
         self._may_join = may_join
         self._wanted = asyncio.Event()
         self._changed: dict[str, None] = {}
+        self._lost: set[str] = set()
         self._full_reconcile_at = 0.0
         self.since = clock.monotonic() if since is None else since
         self._gone_from = self.since + GONE_GRACE_SECONDS
@@ -115,6 +118,16 @@ class LeaderLoop:
                 async with asyncio.timeout(pause):
                     await self._wanted.wait()
 
+    async def fail_lost_members(self) -> None:
+        """Runs beside ``run``, which makes the writes, so that none overtakes that for a member's return."""
+        while True:  # a single server may lead before its gossip starts
+            if (membership := self._membership()) is not None and membership.pool.running:
+                break
+            await asyncio.sleep(PAUSE_SECONDS)
+        if lost := await find_lost(membership.pool, lambda: self._raft.machine.store, self._clock):
+            self._lost = set(lost)
+            self.reconcile_soon(lost)
+
     async def _init_autopilot(self) -> None:
         """Writes autopilot's initial configuration, unless there is one. A failure is retried."""
         if self._raft.machine.store.autopilot.config is None:
@@ -143,6 +156,10 @@ class LeaderLoop:
         membership = self._membership()
         if membership is None:
             return
+        for name in changed:
+            if name in self._lost and membership.view(name) is None:
+                for action in failed_actions(name, self._raft.machine.store):
+                    await self._act(action, name)
         if not is_full:
             await self._reconcile_members(
                 (view for view in map(membership.view, changed) if view is not None), membership.view

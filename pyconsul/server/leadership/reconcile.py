@@ -63,7 +63,7 @@ def member_actions(
     if member.status == ALIVE:
         return _alive(member, store, configuration, own_id)
     if member.status == FAILED:
-        return _failed(member, store)
+        return failed_actions(member.name, store)
     if member.status == LEFT:
         return reaped_actions(member, store, configuration, own_id)
     return []
@@ -116,7 +116,7 @@ def _alive(member: MemberView, store: Store, configuration: Configuration, own_i
     known = store.catalog.node(member.name)
     if known is not None and known.id and known.id.lower() != member.id.lower():
         # Gossip knows one member per name, so the former one is gone. Its passing check would still reserve the name.
-        actions += _failed(member, store)
+        actions += failed_actions(member.name, store)
     register = _registration(member, known)
     if not _is_registered(register, store):
         actions.append(register)
@@ -200,11 +200,12 @@ def _is_registered(register: Register, store: Store) -> bool:
     return True
 
 
-def _failed(member: MemberView, store: Store) -> list[Action]:
-    node = store.catalog.node(member.name)
+def failed_actions(name: str, store: Store) -> list[Action]:
+    """The changes for a member that has failed; empty if its node is critical already, or if it has none."""
+    node = store.catalog.node(name)
     if node is None:
         return []
-    check = store.catalog.check(member.name, SERF_CHECK_ID)
+    check = store.catalog.check(name, SERF_CHECK_ID)
     if check is not None and check.status == CRITICAL:
         return []
     failed = Check(

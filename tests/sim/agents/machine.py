@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import errno
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pyconsul.agent.client_agent import ClientAgent
 from pyconsul.agent.server_agent import ServerAgent
@@ -90,7 +90,8 @@ class AgentMachine(Machine):
         self.storage: RaftStorage | None = None
         self.disk_is_full = False
         self.sync_seconds: Callable[[], float] = lambda: 0.0
-        self.is_recovering = False
+        self.is_recovering = self._is_leaving = False
+        self.boots = 1
         self.files: SimFiles
         self.replace_disk()
 
@@ -110,7 +111,7 @@ class AgentMachine(Machine):
         self.is_recovering = True
 
     def start(self) -> None:
-        self.files.owner_dead = False
+        self.files.owner_dead = self._is_leaving = False
         self.boot().spawn(self._live)
 
     def _configuration(self) -> RuntimeConfig:
@@ -130,19 +131,29 @@ class AgentMachine(Machine):
             return
         self.agent = agent
         await agent.ended.wait()
-        await self._ended(agent)
+        if agent.failure is not None or not self._is_leaving:
+            await self._ended(agent)
 
     async def _ended(self, agent: ServerAgent | ClientAgent) -> None:
         note_exception(agent.failure)
         self.cluster.runtime.failures.append(Violation(f"{self.name} has ended by itself: {agent.failure!r}"))
 
-    async def terminate(self) -> None:
-        """As by SIGTERM."""
-        stopping = self.process.loop.create_task(self.agent.stop())
-        while not stopping.done():
+    async def terminate(self, power: bool = False) -> None:
+        """As a server does at SIGTERM. ``power``: the machine is switched off then."""
+        await self._in_process(self.agent.stop())
+        self.kill(power)
+
+    async def leave(self, power: bool = False) -> None:
+        """As a client agent does at SIGTERM."""
+        self._is_leaving = True
+        await self._in_process(self.agent.leave())
+        await self.terminate(power)
+
+    async def _in_process(self, work: Coroutine[Any, Any, object]) -> None:
+        task = self.process.loop.create_task(work)
+        while not task.done():
             await asyncio.sleep(0.05)
-        stopping.result()
-        self.kill()
+        task.result()
 
     def kill(self, power: bool = False) -> None:
         """``power``: the whole machine goes silent, and loses a part of what was not synced."""
@@ -150,6 +161,7 @@ class AgentMachine(Machine):
             return
         self.files.owner_dead = True
         self.dark = power
+        self.boots += power
         self.sockets.died(power)
         self.process.kill()
         self.agent = self.storage = None

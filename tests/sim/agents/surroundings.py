@@ -12,7 +12,7 @@ from unittest import mock
 
 from pyconsul.dns import server as dns_server
 from pyconsul.gossip.pool import keyring_file, pool, snapshot_file
-from pyconsul.local import persistence
+from pyconsul.local import last_run, persistence
 from pyconsul.net import connection, listener, retransmission
 from pyconsul.net.http import server as http_server
 from pyconsul.server import archives, consensus_server
@@ -90,6 +90,7 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
             (startup, "RaftStorage", SimStorage),
             (consensus_server, "DiskWriter", SimDiskWriter),
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
+            (last_run, "boot_id", lambda: str(current_node().boots)),
             (listener, "bind_tcp", _bind),
             (connection, "in_flight", lambda sock: sock.stream.in_flight()),
             (retransmission, "_send_queue_bytes", lambda sock: sock.stream.send_queue_bytes()),

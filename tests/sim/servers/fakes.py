@@ -23,7 +23,7 @@ from pyconsul.net.method import Method
 from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.config import RaftConfig
 from pyconsul.server import connections, consensus_server, rpc_methods
-from pyconsul.server.leadership import autopilot_runner, leader_loop
+from pyconsul.server.leadership import autopilot_runner, leader_loop, lost_members
 from pyconsul.server.replication import raft_loop, snapshotter, startup
 from pyconsul.server.replication.disk_writer import CleanupJob, DiskWriter, Item, PendingSave
 from pyconsul.state.fsm import commands
@@ -274,6 +274,7 @@ def surroundings(cluster: ServerSimulation) -> Iterator[None]:
             (leader_loop, "GONE_GRACE_SECONDS", grace),
             (leader_loop, "FAILED_GRACE_SECONDS", leader_loop.FAILED_GRACE_SECONDS / setting.speed),
             (leader_loop, "RECONCILE_SECONDS", leader_loop.RECONCILE_SECONDS / setting.speed),
+            (lost_members, "LOST_SECONDS", lost_members.LOST_SECONDS / setting.speed),
             (autopilot_runner, "UNKNOWN_GRACE_SECONDS", grace),
             (pool, "bind_both", bind_both),
             (pool, "MemberSnapshotFile", SimMemberSnapshot),

@@ -150,7 +150,7 @@ class Soon:
 async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
-    async def report(check_id: str, status: str, output: str) -> None:
+    async def report(check_id: str, status: str, output: str, is_early: bool) -> None:
         results.put_nowait((check_id, status, output))
         raise ZeroDivisionError
 
@@ -168,7 +168,7 @@ async def test_an_unforeseen_error_is_critical_and_the_check_goes_on(caplog: pyt
 async def test_the_runner_follows_changes_of_the_checks() -> None:
     results: asyncio.Queue[tuple[str, str, str]] = asyncio.Queue()
 
-    async def report(check_id: str, status: str, output: str) -> None:
+    async def report(check_id: str, status: str, output: str, is_early: bool) -> None:
         results.put_nowait((check_id, status, output))
 
     runner = CheckRunner(report, Soon(), logging.getLogger("agent"))  # type: ignore[arg-type]

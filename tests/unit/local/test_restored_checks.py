@@ -1,0 +1,203 @@
+"""Which stored statuses an agent keeps at its start, and when its checks run first."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import defaultdict
+from itertools import pairwise
+
+import pytest
+
+from pyconsul.codec.duration import SECOND
+from pyconsul.local import check_runner, last_run
+from pyconsul.local.check_runner import Probe
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.local.last_run import BRIEF_SECONDS, LastRun
+from pyconsul.local.persistence import LocalFiles
+from pyconsul.local.services import EARLY_RESULTS_SECONDS, LocalServices
+from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
+from pyconsul.state.fsm.commands import Register
+from pyconsul.system.clock import SystemClock, seeded_random
+from tests.kit.virtual_time import elapsed
+from tests.unit.local.harness import NODE, Replicated, full_disk, service, state, ttl
+
+pytestmark = pytest.mark.virtual_time
+
+INTERVAL = 600
+WAYS_DOWN = ("leave", "reboot", "power cut", "long stop")
+QUICK_WAYS = ("quick stop", "crash")
+
+
+class LateRandom:
+    """Regular runs begin at the end of their interval."""
+
+    random = seeded_random(1).random
+
+    def uniform(self, low, high):
+        return high
+
+
+def probed(check_id="c", **more):
+    return CheckDefinition(check_id=check_id, service_id="web", tcp="a:1", interval_ns=INTERVAL * SECOND, **more)
+
+
+class Host:
+    """``result``: what each check finds, after ``probe_seconds``. ``runs``: when each has begun."""
+
+    def __init__(self, folder):
+        self.folder, self.catalog, self.boots = folder, Replicated(), 1
+        self.result, self.probe_seconds, self.runs = PASSING, 0.01, defaultdict(list)
+
+    async def probe(self, definition, timeout_seconds):
+        self.runs[definition.check_id].append(elapsed())
+        await asyncio.sleep(self.probe_seconds)
+        return self.result, "found"
+
+    async def start(self, had_left=False, configured=()):
+        self.runs.clear()
+        self.catalog.written.clear()
+        clock = SystemClock()
+        self.agent = LocalServices(
+            state(), lambda: self.catalog, lambda: NODE, clock, LateRandom(), logging.getLogger("agent"),
+            LocalFiles(self.folder), True, last_run=LastRun(self.folder, clock),
+        )  # fmt: skip
+        await self.agent.load(had_left)
+        await self.agent.configure(configured, ())
+        self.agent.start()
+
+    async def with_healthy(self, *checks):
+        await self.start()
+        await self.agent.register_service(service(), checks)
+        await asyncio.sleep(INTERVAL + 1)
+
+    async def restart(self, way):
+        if way in ("crash", "power cut"):
+            self.agent._last_run = None
+        await self.agent.stop()
+        self.boots += way in ("reboot", "power cut")
+        await asyncio.sleep(BRIEF_SECONDS + 1 if way == "long stop" else 1)
+        await self.start(had_left=way == "leave")
+
+    def status(self, check_id="c"):
+        return self.agent.state.checks[check_id].record.status
+
+    def announced(self):
+        return [check.status for each in self.catalog.written if isinstance(each, Register) for check in each.checks]
+
+
+@pytest.fixture
+async def host(tmp_path, monkeypatch):
+    made = Host(tmp_path)
+    monkeypatch.setitem(check_runner.PROBES, "tcp", Probe(made.probe))
+    monkeypatch.setitem(check_runner.PROBES, "script", Probe(made.probe, is_script=True))
+    monkeypatch.setattr(last_run, "boot_id", lambda: f"boot {made.boots}")
+    yield made
+    await made.agent.stop()
+
+
+@pytest.mark.parametrize("stored", [PASSING, WARNING])
+@pytest.mark.parametrize("way", WAYS_DOWN)
+async def test_no_stored_status_counts_after_a_leave_or_a_reboot(host, way, stored):
+    host.result = stored
+    await host.with_healthy(probed(failures_before_critical=3))
+    host.result, host.probe_seconds = CRITICAL, 10.0
+    await host.restart(way)
+    assert host.status() == CRITICAL
+    await asyncio.sleep(EARLY_RESULTS_SECONDS + 0.1)
+    assert host.catalog.statuses() == {"c": CRITICAL}
+    await host.restart("quick stop")
+    assert host.status() == CRITICAL
+
+
+@pytest.mark.parametrize("way", WAYS_DOWN)
+async def test_a_service_that_has_come_back_is_never_critical_in_the_catalog(host, way):
+    await host.with_healthy(probed(success_before_passing=3), probed("d"))
+    await host.restart(way)
+    await asyncio.sleep(0.1)
+    assert host.status() == PASSING
+    await asyncio.sleep(2 * EARLY_RESULTS_SECONDS)
+    assert CRITICAL not in host.announced()
+
+
+async def test_after_a_reboot_a_ttl_check_keeps_only_an_unexpired_update(host):
+    checks = [ttl(name, seconds, status=PASSING) for name, seconds in (("fresh", 1e4), ("old", 1), ("never", 1e4))]
+    await host.with_healthy(*checks)
+    for name in ("fresh", "old"):
+        await host.agent.update_ttl(name, PASSING, "")
+    await asyncio.sleep(0.9)
+    await host.restart("reboot")
+    await asyncio.sleep(0.1)
+    assert host.catalog.statuses() == {"fresh": PASSING, "old": CRITICAL, "never": CRITICAL}
+
+
+async def test_a_service_that_restarts_together_with_its_agent_keeps_its_status(host):
+    await host.with_healthy(probed())
+    host.result = CRITICAL
+    await host.restart("quick stop")
+    await asyncio.sleep(INTERVAL / 2)
+    assert (host.status(), host.announced()) == (PASSING, [])
+
+
+async def test_after_a_crash_a_check_keeps_its_status_until_an_early_result(host):
+    await host.with_healthy(probed())
+    host.result, host.probe_seconds = CRITICAL, 5.0
+    await host.restart("crash")
+    await asyncio.sleep(4.9)
+    assert (host.status(), host.announced()) == (PASSING, [])
+    await asyncio.sleep(0.2)
+    assert host.announced() == [CRITICAL]
+
+
+@pytest.mark.parametrize("way", QUICK_WAYS)
+async def test_a_kept_status_ends_only_after_as_many_failures_as_the_check_needs(host, way):
+    await host.with_healthy(probed(failures_before_critical=3))
+    host.result = CRITICAL
+    await host.restart(way)
+    while host.status() == PASSING:
+        await asyncio.sleep(1)
+    assert len(host.runs["c"]) == 3
+
+
+async def test_an_early_failure_costs_a_service_that_is_still_starting_nothing(host):
+    await host.with_healthy(probed(success_before_passing=3, deregister_after_ns=60 * SECOND))
+    host.result = CRITICAL
+    await host.restart("reboot")
+    await asyncio.sleep(5)
+    assert host.agent.state.checks["c"].record.output == "found"
+    host.result = PASSING
+    await asyncio.sleep(INTERVAL)
+    assert host.catalog.statuses() == {"c": PASSING}
+
+
+async def test_early_runs_are_spread_and_scripts_delay_no_other_check(host):
+    scripts = [
+        CheckDefinition(check_id=f"a{n}", service_id="web", script_args=["true"], interval_ns=INTERVAL * SECOND)
+        for n in range(100)
+    ]
+    await host.start(configured=[(service(), [*scripts, *(probed(f"c{n}") for n in range(1000))])])
+    await asyncio.sleep(10)
+    for prefix, gap_min, last_max in (("a", 0.04, 6), ("c", 0.001, 3)):
+        times = sorted(runs[0] for name, runs in host.runs.items() if name.startswith(prefix))
+        assert min(b - a for a, b in pairwise(times)) > gap_min and times[-1] < last_max
+    assert list(host.catalog.statuses().values()) == [PASSING] * 1100
+
+
+@pytest.mark.parametrize("content", [None, "", '{"boot_id": 1}'])
+async def test_without_a_record_of_the_last_run_the_status_is_kept(host, content, caplog):
+    await host.with_healthy(probed())
+    await host.agent.stop()
+    path = host.folder / last_run.NAME
+    path.unlink() if content is None else path.write_text(content)
+    await host.start()
+    assert host.status() == PASSING
+    assert ("failed to read how the last run has ended" in caplog.messages) == (content is not None)
+
+
+async def test_a_full_disk_neither_stops_a_quick_restart_nor_hides_a_reboot(host):
+    await host.with_healthy(probed())
+    with full_disk():
+        await host.restart("quick stop")
+        assert host.status() == PASSING
+        await host.restart("reboot")
+        assert host.status() == CRITICAL

@@ -1,0 +1,86 @@
+"""Which former members a restarted leader takes for lost, and when."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from pyconsul.gossip.member import ALIVE, Member
+from pyconsul.gossip.reconnect import Reconnect
+from pyconsul.gossip.snapshot import Restored
+from pyconsul.raft.messages import Configuration
+from pyconsul.server.leadership.lost_members import LOST_SECONDS, find_lost
+from pyconsul.server.leadership.reconcile import MemberView, member_actions
+from pyconsul.state.fsm.apply import StateMachine
+from pyconsul.state.store import Store
+from pyconsul.system.clock import SystemClock
+from tests.kit.virtual_time import elapsed
+
+pytestmark = pytest.mark.virtual_time
+
+TIMEOUT_SECONDS = 3.0
+
+
+class RestartedPool:
+    """``answering``: the hosts that run. None of them joins by itself."""
+
+    def __init__(self, *former):
+        self.reconnect = Reconnect(Restored(dict.fromkeys(former, "10.0.0.9:8301")))
+        self.known, self.answering = {}, set()
+        self.member, self.members = self.known.get, lambda: list(self.known.values())
+
+    def join(self, name):
+        self.known[name] = Member(name, bytes(4), 8301, {}, ALIVE, bytes(6))
+        self.reconnect.joined(name)
+
+    def has_other_members(self):
+        return bool(self.known)
+
+    def unseen(self):
+        return list(self.reconnect.unseen.values())
+
+    async def seek(self, target):
+        if target.name in self.answering:
+            self.join(target.name)
+        else:
+            await asyncio.sleep(TIMEOUT_SECONDS)
+
+
+def lost(pool, *nodes):
+    machine = StateMachine(Store())
+    for name in nodes:
+        member = MemberView(name, "", "10.0.0.9", "node", "dc1", ALIVE, None, (2, 1, 5))
+        for action in member_actions(member, machine.store, Configuration(()), "s1", "dc1"):
+            machine.apply(machine.applied_index + 1, action)
+    return asyncio.ensure_future(find_lost(pool, lambda: machine.store, SystemClock()))
+
+
+async def test_only_a_former_member_that_does_not_answer_in_time_is_lost():
+    pool = RestartedPool("back", "late", "dead", "left", "Renamed", "deregistered")
+    pool.join("back")
+    pool.join("renamed")
+    pool.reconnect.settle("left")  # others say so, but the catalog has missed it
+    search = lost(pool, "back", "late", "dead", "left", "renamed", "restored")
+    await asyncio.sleep(LOST_SECONDS - 0.1)
+    pool.answering.add("late")
+    assert await search == ["dead", "left"]
+    assert LOST_SECONDS <= elapsed() <= LOST_SECONDS + 2 * TIMEOUT_SECONDS
+
+
+async def test_the_time_begins_when_the_leader_has_rejoined():
+    pool = RestartedPool("back", "dead")
+    search = lost(pool, "back", "dead")
+    await asyncio.sleep(100)
+    assert not search.done()
+    pool.answering.add("back")
+    assert await search == ["dead"]
+    assert elapsed() >= 100 + LOST_SECONDS
+
+
+async def test_hundreds_of_silent_hosts_are_asked_side_by_side():
+    names = [f"n{number}" for number in range(300)]
+    pool = RestartedPool(*names)
+    pool.join("back")
+    assert await lost(pool, *names) == names
+    assert elapsed() < 2 * LOST_SECONDS
