@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -10,10 +11,15 @@ import pytest
 
 from pyconsul.api.cache.agent_cache import AgentCache
 from pyconsul.dns import search
+from pyconsul.gossip.pool.pool import GossipPool
+from pyconsul.gossip.serf import Serf
 from pyconsul.local import anti_entropy
+from pyconsul.local.check_runner import CheckRunner
+from pyconsul.local.last_run import Downtime, LastRun
 from pyconsul.local.services import LocalServices
 from pyconsul.local.sync_plan import SyncPlan
 from pyconsul.rpc.forwarding import client_side, consensus
+from pyconsul.server.leadership import lost_members
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm.commands import Deregister
 from tests.sim.discovery_cluster import run_seed
@@ -94,6 +100,32 @@ def the_cache_keeps_its_first_result(patch: Patch) -> None:
 @bug("a DNS read of .* shows a state that the catalog did not have")
 def dns_serves_critical_instances(patch: Patch) -> None:
     patch.setattr(search, "is_healthy", lambda checks, only_passing: True)
+
+
+@bug("passes, and its host has not returned", "blackout-and-loss:client")
+def a_host_that_does_not_return_keeps_the_long_grace(patch: Patch) -> None:
+    patch.setattr(Serf, "unseen", lambda self: [])
+
+
+@bug("has returned in time, and has lost its lock", "blackout:client")
+def a_new_leader_fails_hosts_that_are_still_booting(patch: Patch) -> None:
+    patch.setattr(lost_members, "LOST_SECONDS", 0.0)
+
+
+@bug("has ended with its host, and its agent passes it", "reboot:client")
+def a_stored_status_outlives_a_leave(patch: Patch) -> None:
+    patch.setattr(GossipPool, "had_left", False)
+    patch.setattr(LastRun, "downtime", lambda self: Downtime.BRIEF)
+
+
+@bug("has ended with its host, and its agent passes it", "power-cut:client")
+def a_stored_status_outlives_a_power_cut(patch: Patch) -> None:
+    patch.setattr(LastRun, "downtime", lambda self: Downtime.UNKNOWN)
+
+
+@bug("does not pass, and is healthy", "reboot:client")
+def checks_have_no_early_run(patch: Patch) -> None:
+    patch.setattr(CheckRunner, "_early_delay", lambda self, kind: math.inf)
 
 
 @pytest.mark.parametrize("name", BUGS)

@@ -23,8 +23,6 @@ from tests.sim.servers.network import Network
 
 CLIENT_AGENTS = 2
 FAULTS_PER_RUN = 2
-RUN_SECONDS_MAX = 100.0
-"""For each fault. A nemesis that waits for longer waits in vain."""
 
 
 class Setting:
@@ -48,6 +46,9 @@ class Setting:
 
 class AgentSimulation:
     """``faults``: instead of those of the seed. ``story``: lines of text are kept, with the agents' log."""
+
+    seconds_per_fault = 100.0
+    """A nemesis that waits for longer waits in vain."""
 
     def __init__(
         self, seed: int, faults: Sequence[str] | None = None, bound_seconds: float = BOUND_SECONDS, story: bool = False
@@ -105,7 +106,7 @@ class AgentSimulation:
             self.users.boot()
             play = self.begin(self._play())
             while not play.done():
-                if runtime.now > RUN_SECONDS_MAX * (1 + len(self.setting.faults)):
+                if runtime.now > self.seconds_per_fault * (1 + len(self.setting.faults)):
                     raise Violation(f"no leader for the nemesis to go on with ({self.nemesis.fault})")
                 runtime.run(runtime.now + 0.1)
             play.result()

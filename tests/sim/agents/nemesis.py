@@ -173,11 +173,15 @@ class Nemesis:
         self._silence(victim)
         victim.kill(power=True)
         await self._while_sick()
-        for stream in list(self._cluster.users.sockets.streams):  # users give up at last
-            if stream.remote[0] == victim.host:
-                stream.abort()
+        self._give_up_streams(victim)
         victim.start()
         await asyncio.sleep(RETRY_MAX)
+
+    def _give_up_streams(self, silent: AgentMachine) -> None:
+        """Users do so at last."""
+        for stream in list(self._cluster.users.sockets.streams):
+            if stream.remote[0] == silent.host:
+                stream.abort()
 
     async def _peers_json(self, survivor: AgentMachine) -> None:
         """The other two are lost with their disks, and with the writes that the survivor has missed just before."""

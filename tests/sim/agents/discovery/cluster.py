@@ -29,13 +29,18 @@ PAUSES_SECONDS = (0.7, 2.0, 30.0)
 
 
 class DiscoverySimulation(AgentSimulation):
-    """``faults``: instead of the two of the seed. ``programs``: by port. ``hosts``: the machines that have some."""
+    """``faults``: instead of the two of the seed. ``programs``: by port. ``hosts``: the machines that have some.
+    ``lost``: former ``clients``, which never return.
+    """
+
+    seconds_per_fault = 200.0
 
     def __init__(self, seed: int, faults: Sequence[str] | None = None, story: bool = False) -> None:
         chance = random.Random(f"discovery of {seed}")
         drawn = [FAULTS[seed % len(FAULTS)], chance.choice(FAULTS)]
         super().__init__(seed, drawn if faults is None else faults, story=story)
         self.programs: dict[int, Program] = {}
+        self.lost: list[AgentMachine] = []
         self.history = DiscoveryChecker(self)
         self.nemesis = DiscoveryNemesis(self)
         pauses = zip((*self.clients, self.servers[0]), chance.sample(PAUSES_SECONDS, 3), strict=True)
@@ -43,7 +48,7 @@ class DiscoverySimulation(AgentSimulation):
         self.runtime.after_step = self.history.after_step
 
     def more_settings(self, machine: AgentMachine) -> str:
-        cache = "dns_config { use_cache = true }" if machine is self.clients[0] else ""
+        cache = "dns_config { use_cache = true }" if machine.name == "c1" else ""
         services = self.hosts[machine].hcl() if machine in self.hosts else ""
         return f"ports {{ dns = {DNS_PORT} }}\n{cache}\n{services}"
 
@@ -83,7 +88,7 @@ class DiscoverySimulation(AgentSimulation):
         await asyncio.sleep(2.0)
         await self.nemesis.run(self.setting.faults)
         await asyncio.sleep(SYNC_SECONDS + TTL_SECONDS + 2 * CHECK_SECONDS)  # what is still wrong is found out
-        for at in self.hosts:
+        for at in (each for each in self.hosts if each not in self.lost):
             response = await request(at, "PUT", "/v1/agent/service/register", b'{"Name": "last"}')
             if response.status != 200:
                 raise Violation(f"{at.name} refuses registrations after the faults: {response}")

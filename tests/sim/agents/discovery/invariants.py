@@ -2,6 +2,8 @@
 
 - An instance passes only if its program was healthy within a bound, and it does pass after being healthy for as long.
   The bound begins anew when its agent reaches a quorum again. A program that was never healthy never passes.
+- After a reboot, that bound does not depend on the check's interval, and the agent passes no dead program.
+- A host that never returns leaves discovery.
 - No write takes the last passing instance of a service from a node whose agent has held one all along.
 - A response shows a state that the catalog has had, at its index if it has one, and is not older than it may be.
 - A server on a new disk shows no state from before that.
@@ -58,6 +60,8 @@ class DiscoveryChecker:
 
     def seconds_since(self, moment: float, at: AgentMachine) -> float:
         """Counts only from when this agent has last been down or without a quorum."""
+        if at in self._cluster.lost:
+            return 0.0
         return self._runtime.now - max(moment, self._cluster.liveness.unusable.until(at))
 
     def _seconds_to_sync(self, moment: float, at: AgentMachine) -> float:
@@ -126,12 +130,20 @@ class DiscoveryChecker:
                 wrong = "passes, and is unhealthy" if passes else "does not pass, and is healthy"
                 raise Violation(f"{program} {wrong} since {program.since:.1f} ({self._cluster.nemesis.fault})")
 
+    def check_gone(self, lost: AgentMachine) -> None:
+        for program in self._cluster.programs.values():
+            if program.at is lost and program.port in self._versions[program.service][-1].passing:
+                raise Violation(f"{program} passes, and its host has not returned ({self._cluster.nemesis.fault})")
+
     def after_step(self, process: Process) -> None:
         """Follows what the agents hold."""
         if process.owner not in self._cluster.hosts or process.owner.agent is None:
             return
         state, since = process.owner.agent.local.state, self._held_since[process]
         failing = {check.record.service_id for check in state.checks.values() if check.record.status != PASSING}
+        for program in self._cluster.hosts[process.owner].steady:
+            if not program.is_alive and program.id in state.services and program.id not in failing:
+                self._runtime.failures.append(Violation(f"{program} has ended with its host, and its agent passes it"))
         self._held_since[process] = {
             each.service: since.get(each.service, self._runtime.now)
             for each in state.services.values()

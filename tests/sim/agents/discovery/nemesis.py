@@ -4,6 +4,8 @@ broken-disk    every write fails with an I/O error
 other-address  a script keeps writing another address for the node, and its agent restarts
 new-disk       a server comes back without data, and gets the state over a late link
 no-quorum      two servers are down
+
+reboots.py has those that reboot hosts.
 """
 
 from __future__ import annotations
@@ -11,26 +13,28 @@ from __future__ import annotations
 import asyncio
 import json
 
+from tests.sim.agents.discovery import reboots
 from tests.sim.agents.http import request
 from tests.sim.agents.machine import AgentMachine
 from tests.sim.agents.nemesis import FAULTS as SERVER_FAULTS
-from tests.sim.agents.nemesis import POLL_SECONDS, Nemesis
+from tests.sim.agents.nemesis import POLL_SECONDS
 from tests.sim.runtime import io_error
 
 _AT_CLIENTS = ("hung-disk", "full-disk", "broken-disk", "other-address", "killed", "power-loss", "cut-off")
-OWN_FAULTS = (*(f"{kind}:client" for kind in _AT_CLIENTS), "new-disk:follower", "no-quorum:follower")
+OWN_FAULTS = (*(f"{kind}:client" for kind in _AT_CLIENTS), "new-disk:follower", "no-quorum:follower", *reboots.FAULTS)
 FAULTS = (*OWN_FAULTS, *(each for each in SERVER_FAULTS if not each.startswith("peers-json")))
 SICK_SECONDS = 10.0, 15.0
 """Longer than the bounds of the invariants."""
 
 
-class DiscoveryNemesis(Nemesis):
+class DiscoveryNemesis(reboots.Reboots):
     async def _choose(self, role: str) -> AgentMachine:
-        """Programs die and recover just then, so that the fault meets writes in flight."""
+        """Programs die and recover just then, so that the fault meets writes in flight. The ``server`` has some."""
         cluster = self._cluster
-        victim = self._runtime.random.choice(cluster.clients) if role == "client" else await super()._choose(role)
+        hosts = {"client": cluster.clients, "server": cluster.servers[:1]}.get(role)
+        victim = self._runtime.random.choice(hosts) if hosts else await super()._choose(role)
         for program in cluster.programs.values():
-            if program.service == "api":
+            if program.service == "api" and not program.is_steady and cluster.hosts[program.at].is_on.is_set():
                 program.die_or_recover()
         return victim
 

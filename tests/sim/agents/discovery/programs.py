@@ -1,6 +1,7 @@
 """The programs that offer services on a machine, and their deployments. They are the truth that discovery must tell.
 
-api  is registered once over HTTP, with a TCP or a TTL check, and then only dies and recovers
+api  is registered once over HTTP, with a TCP or a TTL check, and then only dies and recovers. Its steady programs have
+     a lenient check that runs rarely, and die only with their host
 web  also gets other checks and IDs over HTTP, goes into maintenance, and is replaced by new programs
 db   is in the agent's configuration, and reloads change its IDs, its checks and its programs
 """
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
 SERVICES = ("api", "web", "db")
 INTERVAL_SECONDS, TTL_SECONDS = 1, 3
+STEADY_CHECK = {"interval": "60s", "FailuresBeforeCritical": 3}
 FIRST_PORT = 20_000
 
 
@@ -34,7 +36,7 @@ class Program:
     def __init__(self, cluster: DiscoverySimulation, at: AgentMachine, service: str, is_alive: bool) -> None:
         self.at, self.service, self.port = at, service, FIRST_PORT + len(cluster.programs)
         self.id, self.check_id = f"{service}-{self.port}", f"check-{self.port}"
-        self.has_ttl = False
+        self.has_ttl = self.is_steady = False
         self.is_alive = is_alive
         self.is_offered: bool | None = False
         self.since = -math.inf
@@ -65,9 +67,10 @@ class Program:
         with self.changing():
             self.is_alive = not self.is_alive
 
-    def check(self) -> dict[str, str]:
+    def check(self) -> dict[str, Any]:
         """Without its ID. It begins with the true status."""
         probe = {"tcp": f"{self.at.host}:{self.port}", "interval": f"{INTERVAL_SECONDS}s"}
+        probe |= STEADY_CHECK if self.is_steady else {}
         status = "passing" if self.is_alive else "critical"
         return {"status": status, **({"ttl": f"{TTL_SECONDS}s"} if self.has_ttl else probe)}
 
@@ -79,8 +82,32 @@ class Deployments:
         self._cluster, self._at, self._chance = cluster, at, cluster.runtime.random
         self._pause_seconds = pause_seconds
         self._configured: list[Program] = []
+        self.steady: list[Program] = []
+        self.is_on = asyncio.Event()
+        self.is_on.set()
+
+    def switch_off(self) -> None:
+        self.is_on.clear()
+        for program in self._programs():
+            if program.is_alive:
+                program.die_or_recover()
+
+    def boot(self) -> None:
+        """About half of the programs come back."""
+        for program in self._programs():
+            if self._chance.random() < 0.5:
+                program.die_or_recover()
+        self.is_on.set()
+
+    def _programs(self) -> list[Program]:
+        return [each for each in self._cluster.programs.values() if each.at is self._at]
 
     def begin(self) -> None:
+        for _ in range(3):
+            steady = Program(self._cluster, self._at, "api", is_alive=True)
+            steady.is_steady = True
+            self.steady.append(steady)
+            self._cluster.begin(self._register(steady))
         for work in (self._run_api(has_ttl=False), self._run_api(has_ttl=True), self._run_web(), self._run_db()):
             self._cluster.begin(work)
 
@@ -101,6 +128,7 @@ class Deployments:
         while True:
             since = program.since
             await asyncio.sleep(self._chance.uniform(1.0, 12.0))
+            await self.is_on.wait()
             if program.since == since:  # what the nemesis has done lasts for a while, too
                 program.die_or_recover()
 
@@ -156,6 +184,7 @@ class Deployments:
 
     async def _next_change(self, *kinds: str) -> str:
         await asyncio.sleep(self._chance.expovariate(1 / self._pause_seconds))
+        await self.is_on.wait()
         kind = self._chance.choice(kinds)
         self._cluster.count(f"changes: {kind}")
         return kind
@@ -172,6 +201,7 @@ class Deployments:
                 program.offer(None)
         data = b"" if body is None else json.dumps(body).encode()
         while True:
+            await self.is_on.wait()
             response = await request(self._at, "PUT", f"/v1/agent/{path}", data)
             self._cluster.log("--", f"{path} at {self._at.name} {data.decode()}: {response}")
             if response.status == 200 or (response.status == 404 and "deregister" in path):
