@@ -135,14 +135,14 @@ class Quota:
 
     def _refusal_for(self, kind: DataKind) -> str:
         """At the limit, each kind is judged by its own size, so that a leak of another one does not keep it out."""
-        size = kind.size(self._raft.machine.store)
+        store = self._raft.machine.store
         if kind is DataKind.KEYS:
             limit, text = self._limit()
-            return text if size + self._pending_bytes >= int(MINOR_SHARE * limit) else ""
-        size += min(self._admitted[kind], self._pending_bytes)
-        if 0 < self.quota_bytes <= size:
+            return text if kind.size(store) + self._pending_bytes >= int(MINOR_SHARE * limit) else ""
+        pending = min(self._admitted[kind], self._pending_bytes)
+        if 0 < self.quota_bytes <= kind.size(store) + pending:
             return ALONE_OVER_QUOTA.format(kind.value)
-        return DISK_SHORT if size >= self._ceilings.get(kind, math.inf) else ""
+        return DISK_SHORT if kind.disk_size(store) + pending >= self._ceilings.get(kind, math.inf) else ""
 
     def _update_ceilings(self) -> None:
         """They stay while the state is at the limit: no size tells a leak from a large catalog, only growth does."""
@@ -152,7 +152,7 @@ class Quota:
         elif not self._ceilings or self._epoch is not store.epoch:
             headroom = HEADROOM_SHARE * limit + HEADROOM_BYTES
             room = max(limit + headroom - size, LEAST_HEADROOM * headroom)
-            self._ceilings = {kind: kind.size(store) + room for kind in (DataKind.INSTANCES, DataKind.TOKENS)}
+            self._ceilings = {kind: kind.disk_size(store) + room for kind in (DataKind.INSTANCES, DataKind.TOKENS)}
             self._epoch = store.epoch
 
     def _restore_fits(self) -> bool:

@@ -146,11 +146,16 @@ class Store:
         """The bytes of all keys and tables. Tombstones and histories, which a delete adds to, do not count."""
         return self.kv.size + sum(table.size for table in self._tables)
 
+    @property
+    def small_rows_size(self) -> int:
+        """About what the index table and the status history take in a snapshot. They grow with the catalog."""
+        statuses = self.status_history
+        return SMALL_ROW_BYTES * (len(self.index_table) + len(statuses.checks.rows) + len(statuses.losses.rows))
+
     def snapshot_size(self) -> int:
         """About how large a snapshot would be. Its cost grows with the pages of the key history."""
-        tombstones, statuses, history = self.kv.tombstones, self.status_history, self.history
-        small_rows = len(self.index_table) + len(statuses.checks.rows) + len(statuses.losses.rows)
-        left = tombstones.name_bytes + TOMBSTONE_BYTES * len(tombstones) + SMALL_ROW_BYTES * small_rows
+        tombstones, history = self.kv.tombstones, self.history
+        left = tombstones.name_bytes + TOMBSTONE_BYTES * len(tombstones) + self.small_rows_size
         return self.size + left + history.unpaged_size + sum(page.snapshot_size() for page in history.pages)
 
     @property

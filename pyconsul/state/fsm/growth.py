@@ -35,6 +35,10 @@ class DataKind(Enum):
             return store.catalog.service_table.size + store.catalog.node_table.size + store.catalog.check_table.size
         return store.kv.size if self is DataKind.KEYS else store.acl.tokens.size
 
+    def disk_size(self, store: Store) -> int:
+        """Small instances take several times their size in a snapshot."""
+        return self.size(store) + (store.small_rows_size if self is DataKind.INSTANCES else 0)
+
 
 def growing_kinds(command: c.Command[Any], store: Store, replicates_tokens: bool) -> list[DataKind]:
     """To which it adds: bytes of keys, an instance or a token. ``replicates_tokens``: global ones are the primary's."""

@@ -96,6 +96,14 @@ def test_a_transaction_can_add_both_an_instance_and_keys(machine: StateMachine) 
     assert growing_kinds(command, machine.store, replicates_tokens=False) == [DataKind.INSTANCES, DataKind.KEYS]
 
 
+def test_the_disk_size_of_instances_is_all_that_they_add_to_a_snapshot(machine: StateMachine) -> None:
+    store = machine.store
+    rest = store.snapshot_size() - DataKind.INSTANCES.disk_size(store)
+    apply(machine, c.Register(Node("", "m", "10.0.0.2", "dc1"), None))
+    apply(machine, c.Register(NODE, service("db"), [Check(node="n", check_id="new", name="new")]))
+    assert store.snapshot_size() - DataKind.INSTANCES.disk_size(store) == rest
+
+
 def test_the_sizes_depend_only_on_the_state(machine: StateMachine) -> None:
     failing = [c.KVOp("delete-tree", b"a/"), c.KVOp("set", b"a/1", b"x"), c.KVOp("delete", b"a/1")]
     apply(machine, c.Txn([*failing, c.ServiceOp("set", service("db")), c.KVOp("get", b"missing")]))
