@@ -25,7 +25,7 @@ from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOut
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.file_writer import FileWriter, Write, written
 from pyconsul.local.last_run import Downtime, LastRun
-from pyconsul.local.lost_checks import are_stand_ins, stand_ins, stand_ins_for
+from pyconsul.local.lost_checks import are_stand_ins, kind_of, stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
 from pyconsul.local.state import LocalState, maintenance_id
@@ -227,7 +227,8 @@ class LocalServices:
         if self._task is None and (damaged := self._files.damaged_checks()):
             made = await run_in_file_queue(partial(stand_ins, damaged, list(self.state.services)))
             async for definition in in_steps(made):
-                self.state.restore_status(self.state.add_check(definition, now), CRITICAL, definition.notes)
+                check = self.state.add_check(definition, now, kind_of(definition))
+                self.state.restore_status(check, CRITICAL, definition.notes)
                 changed.append(definition.check_id)
         if are_stand_ins(self.state.checks.values()):
             async for check_id, check in in_steps(list(self.state.checks.items())):

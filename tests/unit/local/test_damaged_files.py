@@ -197,7 +197,7 @@ async def test_maintenance_is_still_maintenance_after_a_restart_on_a_full_disk(
     await agent.here.repair_files()
     assert await agent.start(given) == healthy
     after = agent.here.state.checks[before.check_id].record
-    assert (after.name, after.notes) == (before.name, LOST_REASON)
+    assert (after.name, after.type, after.notes) == (before.name, before.type, LOST_REASON)
     assert not are_stand_ins(agent.here.state.checks.values())
 
 
