@@ -129,6 +129,7 @@ class Archives:
             if config is not None and self._needs_root(config, summary):
                 await spool.add([(CA, await new_ca(normalize_names(config.connect.ca_config), self._clock.wall()))])
             restore = _Restore(self._consensus, self._clock)
+            await self._consensus.announce_restore(restore.id, summary.size, spool.size)
             try:
                 async for kind, piece in spool.pieces():
                     await restore.add(kind, piece)
@@ -158,6 +159,7 @@ class Archives:
                         rows += inner.feed(state[begin : begin + STEP_BYTES])
                         await self._time_slices.next()
                     size += len(state)
+                    summary.size += len(state)
                     if size >= PIECE_BYTES:
                         yield rows
                         rows, size = [], 0
@@ -187,8 +189,12 @@ async def _closing(file: IO[bytes]) -> AsyncIterator[IO[bytes]]:
 
 @dataclass(slots=True)
 class _Summary:
-    """A summary of a snapshot: its highest index, the index of the last KV change, and warnings for the operator."""
+    """A summary of a snapshot: its highest index, the index of the last KV change, and warnings for the operator.
 
+    ``size``: its uncompressed bytes. With the names of all fields, they are more than those of the state.
+    """
+
+    size: int = 0
     index: int = 0
     key_index: int = 0
     warnings: list[str] = field(default_factory=list)
@@ -209,14 +215,14 @@ class _Restore:
     def __init__(self, consensus: ConsensusApi, clock: Clock) -> None:
         self._consensus = consensus
         self._clock = clock
-        self._id = consensus.store.timeline.after_restore(random_uuid())
+        self.id = consensus.store.timeline.after_restore(random_uuid())
         self._pieces = 0
         self._round: list[tuple[RestorePiece, asyncio.Future[bool | PyconsulError]]] = []
         self._round_bytes = self._allowed_bytes = 0
         self._fastest_seconds = math.inf
 
     async def add(self, kind: int, rows: bytes) -> None:
-        piece = RestorePiece(self._id, self._pieces, kind, rows)
+        piece = RestorePiece(self.id, self._pieces, kind, rows)
         self._pieces += 1
         outcome: asyncio.Future[bool | PyconsulError] = asyncio.get_running_loop().create_future()
         self._consensus.submit(piece, outcome.set_result)
@@ -244,11 +250,11 @@ class _Restore:
         if not self._pieces:
             raise DecodeError("the snapshot holds nothing, not even its own server")
         await self._end_round()
-        if not await self._consensus.write(RestoreEnd(self._id, self._pieces, summary.index, summary.key_index)):
+        if not await self._consensus.write(RestoreEnd(self.id, self._pieces, summary.index, summary.key_index)):
             raise CallerError(RESTORE_ABORTED, 500)
 
     async def abort(self) -> None:
         """Its own failure must not replace the restore's error. The leader gives up an abandoned restore, too."""
         if self._pieces:
             with suppress(PyconsulError):
-                await self._consensus.write(RestoreEnd(self._id))
+                await self._consensus.write(RestoreEnd(self.id))

@@ -195,6 +195,9 @@ class ConsensusApi(Protocol):
     async def write(self, command: Command[R], by: bytes = b"") -> R:
         """Like ``submit``, but returns the result or raises the error."""
 
+    async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
+        """Tells the leader how large a restore will be, before its first piece. Raises RetryError."""
+
     def renew_now(self, session_id: str) -> Session | None:
         """Like ``renew_session``, but returns at once. None: call ``renew_session``, which may go to the leader."""
 

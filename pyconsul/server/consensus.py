@@ -75,6 +75,7 @@ class Consensus:
         self.pool = pool
         self.format_gate = FormatGate(raft, pool)
         self.check_quota: Callable[[Command[Any]], PyconsulError | None] = lambda command: None
+        self.expect_restore: Callable[[tuple[str, int, int]], None] = lambda sizes: None
         self._expiry = expiry
         self.held_requests = HeldRequests(clock, random, hold_seconds, lambda: bool(raft.core.leader_id))
         self._clock = clock
@@ -221,6 +222,14 @@ class Consensus:
         Leadership is confirmed first: a deposed leader must not promise that the session lives on.
         """
         self.raft.confirm_leadership(lambda leads: done(self._expiry.renew(session_id) if leads else NotLeaderError()))
+
+    async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
+        async def here() -> None:
+            self.expect_restore((id_, state_bytes, log_bytes))
+
+        method, leader = rpc_methods.RESTORE_SIZE, self.raft.core.leader_id
+        if leader and self.format_gate.format_of(leader) >= method.since:
+            await self.at_leader(method, (id_, state_bytes, log_bytes), here)
 
     async def session_times(self) -> dict[str, float]:
         if self.is_leader:

@@ -156,7 +156,7 @@ class ConsensusServer:
         self._quota = Quota(
             config, raft, self.snapshots.space, pool, consensus.format_gate.format_of, self._tasks, logger
         )
-        consensus.check_quota = self._quota.check
+        consensus.check_quota, consensus.expect_restore = self._quota.check, self._quota.expect_restore
         ca_arguments = consensus, clock, logger.getChild("connect"), config.datacenter, config.ca_config or {}
         self._local_ca = (
             CertificateAuthority(*ca_arguments)

@@ -14,13 +14,13 @@ from typing import Any
 
 from pyconsul.errors import ApplyError, PyconsulError
 from pyconsul.model.capacity import DiskLimit
-from pyconsul.net.rpc import RpcServer
+from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.raft.quorum import majority
 from pyconsul.server.config import ServerConfig
 from pyconsul.server.replication.disk_space import DiskSpace, Level
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import DISK_LIMIT, RpcPool
+from pyconsul.server.rpc_methods import DISK_LIMIT, RESTORE_SIZE, RpcPool
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm.commands import Command, RestorePiece, encode
 from pyconsul.state.fsm.growth import DataKind, growing_kinds, writes_keys_or_sessions
@@ -72,10 +72,20 @@ class Quota:
         self._ceilings: dict[DataKind, float] = {}  # while the state is at the disks' limit
         self._epoch: object = None  # of the store that they are for
         self._admitted = dict.fromkeys(DataKind, 0)  # at the limit: about the bytes that are not applied yet
-        self._had_room = True  # for a snapshot, before the restore that is in progress
+        self._fitting_restore = ""  # the ID of one that is known to fit
 
     def register(self, server: RpcServer) -> None:
         server.register(DISK_LIMIT, lambda _, reply: send_reply(reply, self._own_limit()))
+        server.register(RESTORE_SIZE, self._on_restore_size)
+
+    def _on_restore_size(self, sizes: tuple[str, int, int], reply: Reply) -> None:
+        self.expect_restore(sizes)
+        send_reply(reply, None)
+
+    def expect_restore(self, sizes: tuple[str, int, int]) -> None:
+        id_, state_bytes, log_bytes = sizes
+        if state_bytes < SMALL_BYTES or not self._space.is_below(Level.RESERVE, state_bytes, taken=log_bytes):
+            self._fitting_restore = id_
 
     def tick(self) -> None:
         self._unchecked_to = 0.0
@@ -86,8 +96,6 @@ class Quota:
         store, core = self._raft.machine.store, self._raft.core
         if store.restoring is None:
             self._unchecked_to = core.log.bytes_added + self._limit()[0] - store.size - core.uncommitted.size
-            if self._space.is_settled:
-                self._had_room = not self._space.is_below(Level.RESERVE, store.size)
         self._admitted = {kind: min(size, self._pending_bytes) for kind, size in self._admitted.items()}
         self._update_ceilings()
         if store.size >= SMALL_BYTES and (self._polling is None or self._polling.done()):
@@ -118,7 +126,7 @@ class Quota:
     def _why_refused(self, command: Command[Any]) -> str:
         config, store = self._config, self._raft.machine.store
         if isinstance(command, RestorePiece):
-            return "" if self._restore_fits() else RESTORE_TOO_LARGE
+            return "" if self._restore_fits(command.id) else RESTORE_TOO_LARGE
         if not self.refusal():
             return ""
         disks = self._disk_limits()
@@ -155,10 +163,12 @@ class Quota:
             self._ceilings = {kind: kind.disk_size(store) + room for kind in (DataKind.INSTANCES, DataKind.TOKENS)}
             self._epoch = store.epoch
 
-    def _restore_fits(self) -> bool:
-        """A snapshot must compact its log: of the new state, or after an abort, of the old one if that had room."""
+    def _restore_fits(self, id_: str) -> bool:
+        """A snapshot must compact its log: of the new state, or of the old one if it may yet be aborted."""
         store = self._raft.machine.store
-        size = max(store.size if self._had_room else 0, store.restoring.store.size if store.restoring else 0)
+        size = store.restoring.store.size if store.restoring else 0
+        if id_ != self._fitting_restore:
+            size = max(size, store.size)
         return size < SMALL_BYTES or not self._space.is_below(Level.RESERVE, size, taken=self._pending_bytes)
 
     def _own_limit(self) -> DiskLimit | None:

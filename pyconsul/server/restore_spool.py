@@ -22,11 +22,12 @@ _HEAD = struct.Struct(">BI")  # the kind of the rows, and the length of the piec
 
 
 class RestoreSpool:
-    """``add`` rows, then read the ``pieces``. Await ``written`` before the file is closed."""
+    """``add`` rows, then read the ``pieces``. Await ``written`` before the file is closed. ``size``: their bytes."""
 
     def __init__(
         self, file: IO[bytes], parts: Mapping[int, Part], threads: WorkThread, time_slices: TimeSlices
     ) -> None:
+        self.size = 0
         self._file = file
         self._parts = parts
         self._threads = threads
@@ -46,6 +47,7 @@ class RestoreSpool:
                     decode_rows(piece, self._parts[kind])
                     self._unwritten += _HEAD.pack(kind, len(piece))
                     self._unwritten += piece
+                    self.size += len(piece)
                     await self._time_slices.next()
         if len(self._unwritten) >= SYNC_BYTES:
             await self._flush()

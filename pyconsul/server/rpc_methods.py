@@ -86,6 +86,9 @@ HAS_DISK_SPACE = Method[None, bool]("status.has-room", FORMAT_1)
 DISK_LIMIT = Method[None, DiskLimit | None]("status.disk-limit", FORMAT_6)
 """Result: None if the server's file system does not tell its space."""
 
+RESTORE_SIZE = Method[tuple[str, int, int], None]("operator.restore-size", FORMAT_7, repeatable=True)
+"""Argument: the ID of a restore that is about to begin, and the bytes of its state and of its pieces."""
+
 SERVER_HEALTH = Method[None, HealthReport]("status.health", FORMAT_5)
 """Client agents call it."""
 

@@ -153,6 +153,9 @@ class LocalConsensus:
             self._arm()
         return session
 
+    async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
+        """Only a server has a disk for it."""
+
     async def session_times(self) -> dict[str, float]:
         return self.timers.remaining(self._clock.monotonic())
 

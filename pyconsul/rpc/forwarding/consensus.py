@@ -82,6 +82,9 @@ class ClientConsensus:
     async def renew_session(self, session_id: str) -> Session | None:
         raise CallerError("sessions are renewed by servers", 500)
 
+    async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
+        """Only a server has a disk for it."""
+
     async def session_times(self) -> dict[str, float]:
         return {}
 

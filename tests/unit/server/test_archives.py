@@ -69,6 +69,9 @@ class BatchingLog:
         self.batches.append([command for command, _ in batch])
         asyncio.get_running_loop().call_later(len(batch) * self._seconds_per_entry, self._commit, batch)
 
+    async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:
+        pass
+
     def _commit(self, batch: list[tuple[Command[Any], Callable[[Any], None]]]) -> None:
         for command, done in batch:
             self.before_commit(command)

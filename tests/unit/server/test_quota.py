@@ -368,13 +368,14 @@ async def test_a_restore_passes_the_quota_but_may_not_fill_the_disk(cluster: Clu
         await leader.consensus.write(RestorePiece("id", 1, KEYS, rows))
 
 
-async def test_a_restore_that_shrinks_the_state_needs_no_room_for_the_old_one(
-    cluster: Cluster, set_disks: SetDisks
+@pytest.mark.parametrize("at_leader", [False, True])
+async def test_a_restore_that_is_known_to_fit_needs_no_room_for_the_old_state(
+    cluster: Cluster, set_disks: SetDisks, at_leader: bool
 ) -> None:
     leader = await filled_and_locked(cluster)
-    kv = leader.consensus.store.kv
-    [small], [large] = (encode_rows([kv.get(key)]) for key in (b"lock", b"large"))
+    server = next(each for each in cluster.running if (each is leader) == at_leader)
+    [rows] = encode_rows([leader.consensus.store.kv.get(b"lock")])
     await set_disks(cluster.running, EXHAUSTED)
-    for number, rows in enumerate((small, large)):
-        assert await leader.consensus.write(RestorePiece("id", number, KEYS, rows))
-    assert await refusal_of(leader, RestorePiece("id", 2, KEYS, small)) == quota.RESTORE_TOO_LARGE
+    for id_, size, refusal in (("large", STATE_BYTES, quota.RESTORE_TOO_LARGE), ("small", 1000, "")):
+        await server.consensus.announce_restore(id_, size, size)
+        assert await refusal_of(server, RestorePiece(id_, 0, KEYS, rows)) == refusal
