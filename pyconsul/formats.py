@@ -45,7 +45,9 @@ option.
 """
 
 FORMAT_7 = 7
-"""0.6.0. Servers tell each other their lineage (server/lineage.py)."""
+"""0.6.0. Servers tell each other their lineage (server/lineage.py), and their leader the size of a restore. Older
+versions ignore the file last-run.json.
+"""
 
 FORMAT = 7
 """What this version writes, and the newest that it reads."""

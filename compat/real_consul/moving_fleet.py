@@ -101,6 +101,8 @@ class Fleet:
         servers: int = 3,
     ) -> None:
         self.consul = (consul,)
+        self.program: tuple[str, ...] = PYCONSUL
+        """What ``migrate`` runs."""
         self.start = Hosts(stack, folder, site)
         self.servers = self.start.servers("old", self.consul, count=servers)
         self.hosts = [
@@ -128,7 +130,7 @@ class Fleet:
 
     def migrate(self, servers: list[AgentProcess], *flags: str, read: Callable[[str], object] = len) -> tuple[int, str]:
         """Calls ``read`` with each line that the command prints. Returns its exit code and output."""
-        command = [*PYCONSUL, "migrate", f"-http-addr={servers[0].http_url}", f"-from={self.servers[0].http_url}"]
+        command = [*self.program, "migrate", f"-http-addr={servers[0].http_url}", f"-from={self.servers[0].http_url}"]
         command += ["-agents", "-overwrite", f"-token={MANAGEMENT}", f"-remote-token={MANAGEMENT}", *flags]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
             assert process.stdout is not None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import sys
 import threading
 from contextlib import ExitStack
 from functools import partial
@@ -14,6 +15,7 @@ import pytest
 
 from compat.real_consul.consul_release import Old
 from compat.real_consul.moving_fleet import HOSTS, MANY_HOSTS, Fleet, put
+from pyconsul.server.leadership.lost_members import LOST_SECONDS
 from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, create_certificates, run_command, wait_for
 from tests.support import history
 from tests.support.load import last_reads, under_load
@@ -95,6 +97,34 @@ def test_a_move_that_fails_is_undone_by_starting_the_old_servers(consul: str, tm
         for now, then in zip(fleet.locks(), before, strict=True):
             released = {name: value for name, value in then.items() if name != "Session"}
             assert now in (then, released | {"ModifyIndex": now["ModifyIndex"]})
+
+
+SLOW_COPIES = """
+import sys, time
+from pyconsul_cli.main import main
+from pyconsul_cli.migration import cutover
+
+def upload(*arguments, fast=cutover.upload):
+    response = fast(*arguments)
+    time.sleep({seconds})
+    return response
+
+cutover.upload = upload
+sys.exit(main())
+"""
+
+
+@pytest.mark.slow
+def test_agents_keep_their_locks_during_a_copy_that_outlasts_the_search_for_lost_members(consul, tmp_path):
+    """The target has their nodes from its first moment, and its servers have restarted before."""
+    with ExitStack() as stack:
+        fleet = Fleet(stack, tmp_path, consul)
+        new = fleet.start.servers("new", PYCONSUL)
+        for server in new:
+            server.restart()
+        wait_for("they are healthy", lambda: new[0].request("GET", "/v1/operator/autopilot/health").status == 200)
+        fleet.program = (sys.executable, "-c", SLOW_COPIES.format(seconds=LOST_SECONDS + 5))
+        fleet.move(new)
 
 
 def can_write(host: AgentProcess) -> bool:

@@ -53,7 +53,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has no room for more data, and refuses new keys, instances and tokens."
+          summary: "{{ $labels.job }} has no room for more data, and refuses growth."
           runbook: docs/reference/repair.md#a-server-runs-out-of-room
 
       - alert: PyconsulCapacityLow
@@ -61,7 +61,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs out of room ({{ $labels.kind }}). pyconsul doctor names the largest data."
+          summary: "{{ $labels.instance }} has a capacity warning ({{ $labels.kind }}). Run pyconsul doctor before any restart."
           runbook: docs/reference/repair.md#a-server-runs-out-of-room
 
       - alert: PyconsulStateRepaired

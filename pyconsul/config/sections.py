@@ -356,10 +356,10 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     quota_bytes: int = setting(
         "limits.quota_bytes",
         0,
-        "Size of the replicated state, in bytes, from which the leader refuses new keys, larger values, new service "
-        "instances and new ACL tokens; all other writes pass. Lower values stop a leak sooner, before it exhausts the "
-        "servers' memory. 0 or a negative value means no quota. The leader's setting applies, so set it on all "
-        "servers.",
+        "Size of the replicated state, in bytes, from which the leader refuses new keys and larger values. New service "
+        "instances, or new ACL tokens, are refused once they alone have this size; all other writes pass. Lower values "
+        "stop a leak sooner, before it exhausts the servers' memory. 0 or a negative value means no quota. The "
+        "leader's setting applies, so set it on all servers.",
         live=True,
     )
     request_mode: str = setting(

@@ -249,7 +249,8 @@ HEALTH_STALENESS = _gauge(
 CAPACITY_WARNING = _gauge(
     "server.capacity.warning",
     "1 while this server has a capacity warning of this kind, otherwise 0: `disk`, `memory` or `quota` is nearly used "
-    "up, its last Raft `snapshot` has failed, or the cluster answers growth with a `refusal`. Servers only.",
+    "up, its last Raft `snapshot` has failed, its `data-dir` cannot be measured, or the cluster answers growth with a "
+    "`refusal`. Servers only.",
     "kind",
 )
 DISK_FREE = _gauge("server.capacity.disk_free_bytes", "Free space on this server's data disk, in bytes. Servers only.")

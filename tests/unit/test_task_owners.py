@@ -20,6 +20,7 @@ BARE = {
     "docker_network/daemon.py": (7, "ends the plugin"),
     "docker_network/host_resolver.py": (1, "awaited"),
     "gossip/pool/snapshot_writer.py": (1, "catches and logs"),
+    "local/check_script.py": (1, "the event loop logs it; the check then runs again"),
     "local/file_writer.py": (1, "fails the request, or is logged by the event loop"),
     "local/leaf_certificates.py": (2, "awaited"),
     "logs/agent_log.py": (1, "catches and logs"),

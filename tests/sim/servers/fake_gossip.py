@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from pyconsul.gossip.member import ALIVE, FAILED, LEFT
@@ -19,6 +20,9 @@ if TYPE_CHECKING:
 
 class Hearsay(Gossip):
     """Also the Membership (server/membership.py) that all servers share."""
+
+    pool = SimpleNamespace(running=True, unseen=list)
+    """Nobody forgets a member."""
 
     def __init__(self, cluster: ServerSimulation) -> None:
         super().__init__(cluster)
