@@ -19,7 +19,7 @@ from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import LOGGER, WAIT_S, Requests, is_outage, objects
-from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, end_session, hidden_behind
+from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, adopt_session, end_session, hidden_behind
 from pyconsul.client.threads import Stopped, ThreadTransport, run
 from pyconsul.client.transport import Helper, Query, Transport
 from pyconsul.system.forks import Owner
@@ -98,6 +98,11 @@ class AsyncLock:
         if self._owner.is_inherited:
             self._reset()
 
+    def _adopt(self) -> None:
+        """For a forked child that gives up the lock: the last process to use it releases it."""
+        if adopt_session(self._session):
+            self._changing, self._owner = threading.Lock(), Owner()
+
     @property
     def held(self) -> bool:
         """Whether this object holds the lock. It becomes False as soon as the lock is lost, or may be lost."""
@@ -114,6 +119,7 @@ class AsyncLock:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._adopt()
         self._forget_inherited()
         with hidden_behind(kind):
             await self.release()
@@ -220,6 +226,7 @@ class AsyncLock:
 
     async def release(self) -> None:
         """Releases the lock and destroys its session. If the lock was lost, its next holder is not affected."""
+        self._adopt()
         if not self._session.alive:  # which warns in a forked child
             self._forget_inherited()
         self._releasing = True  # the next ``acquire`` must not reuse this session

@@ -10,6 +10,7 @@ from functools import partial
 from pyconsul.client.cancellation import shielded
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.client.inheritance import Inheritance
 from pyconsul.client.kv import Value, encoded
 from pyconsul.client.requests import LOGGER, RemoteSessionError, Requests, encode, is_outage, is_retryable
 from pyconsul.client.transport import Helper, Transport
@@ -49,6 +50,7 @@ class AsyncSession:
         self._helper: Helper | None = None
         self._alive_until = -math.inf
         self._owner = Owner()
+        self._inheritance: Inheritance | None = None
         self._agent = ""
         """The address at which the session was created."""
         self.protected_threads: Collection[object] = ()
@@ -69,8 +71,11 @@ class AsyncSession:
         return max(self._alive_until - self._requests.transport.now(), 0.0) if self.id else 0.0
 
     def _warn_if_inherited(self) -> None:
-        subject = f'The session "{self._name or self.id}"'
-        self._requests.warn(self._owner.warnings(subject, "here it holds nothing, and cannot be ended"))
+        self._requests.warn(self._owner.warnings(self._subject, "here it holds nothing, and cannot be ended"))
+
+    @property
+    def _subject(self) -> str:
+        return f'The session "{self._name or self.id}"'
 
     async def begin(self) -> None:
         """Creates the session on the servers, and starts to renew it three times per TTL.
@@ -113,6 +118,7 @@ class AsyncSession:
         self.id = response.json_object()["ID"]
         self._alive_until = began + self._lease_s
         self._owner, self._agent = Owner(), address
+        self._inheritance = Inheritance(self._requests, self._subject)
 
     async def put(self, key: str, value: Value = b"") -> bool:
         """Writes a key and acquires its lock, so that the key is released or deleted when the session ends.
@@ -130,7 +136,7 @@ class AsyncSession:
 
         If this call fails or is interrupted, the session is no longer renewed, and expires after twice its TTL.
         """
-        if self.id:
+        if not adopt_session(self) and self.id:
             self._warn_if_inherited()
         await end_session(self, self._requests)
 
@@ -147,6 +153,7 @@ class AsyncSession:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        adopt_session(self)
         with hidden_behind(kind):
             await end_session(self, self._requests)
 
@@ -181,9 +188,18 @@ class AsyncSession:
         self._on_lost()
 
 
+def adopt_session(session: AsyncSession) -> bool:
+    """Makes a forked child the owner of a session that it is about to end, if it is the last to use it."""
+    if is_adopted := bool(session._owner.is_inherited and session._inheritance and session._inheritance.claim()):
+        session._owner = Owner()
+    return is_adopted
+
+
 async def end_session(session: AsyncSession, requests: Requests) -> None:
     """Like ``session.end``, with the timeout and the retries of ``requests``."""
     ended, session.id = session.id, ""  # nothing renews it from here on
+    if session._inheritance is not None:
+        session._inheritance.renounce()
     await shielded(requests, partial(session._destroy, ended, requests))
 
 

@@ -183,12 +183,15 @@ class Streams:
     """The streams of one client.
 
     ``on_current``: gets each time up to which all changes are known to have been yielded. ``has_fallback``: status 404
-    is raised at once, without a search or a wait for an agent that has streams.
+    is raised at once, without a search or a wait for an agent that has streams. ``on_outage``: is called when all
+    agents have failed in a row.
     """
 
     def __init__(
-        self, requests: Requests, on_current: Callable[[float], None] | None = None, has_fallback: bool = False
-    ) -> None:
+        self, requests: Requests, on_current: Callable[[float], None] | None = None, has_fallback: bool = False,
+        on_outage: Callable[[], None] = lambda: None,
+    ) -> None:  # fmt: skip
+        self._on_outage = on_outage
         self._requests = requests
         self._on_current = on_current
         self._has_fallback = has_fallback
@@ -211,7 +214,8 @@ class Streams:
     async def _events(
         self, query: Query, position: _Position, decode: Decode[T], addresses: Sequence[str], closed: Callable[[], bool]
     ) -> AsyncGenerator[T, None]:
-        retry = _Retry(self._requests, [*self._requests.failover.in_order(), *addresses], self._has_fallback)
+        addresses = [*self._requests.failover.in_order(), *addresses]
+        retry = _Retry(self._requests, addresses, self._has_fallback, self._on_outage)
         while not closed():
             try:
                 call = self._requests.call("GET", "/v1/stream", [*query, ("timeline", position.timeline)])
@@ -258,7 +262,10 @@ def _require_events(head: Answer) -> None:
 class _Retry:
     """Where and when to connect again: to each address in turn, at once in the first round, then with backoff."""
 
-    def __init__(self, requests: Requests, addresses: Sequence[str], has_fallback: bool) -> None:
+    def __init__(
+        self, requests: Requests, addresses: Sequence[str], has_fallback: bool, on_outage: Callable[[], None]
+    ) -> None:
+        self._on_outage = on_outage
         self._has_fallback = has_fallback
         self._requests = requests
         self._addresses = list(dict.fromkeys(addresses))
@@ -299,6 +306,8 @@ class _Retry:
             mendable = is_retryable(True, error)
         if not mendable or (self._failures >= count and self._now() >= self._deadline):
             raise error
+        if self._failures >= count:
+            self._on_outage()
         if (address, kind) not in self._logged:
             self._logged.add((address, kind))
             self._requests.warn([f"{with_notes(error)}. Trying again"])

@@ -33,7 +33,7 @@ BROKEN = "net/http: HTTP/1.x transport connection broken"
 HEAD_TOO_LARGE = f"net/http: server response headers exceeded {HEAD_SIZE_MAX} bytes; aborted"
 
 
-def _is_readable(connection: socket.socket) -> bool:
+def is_readable(connection: socket.socket | int) -> bool:
     """Whether there is data or EOF to read."""
     import select
 
@@ -101,7 +101,7 @@ def _is_tls_eof(error: OSError) -> bool:
 
 def _lacks_data(error: OSError) -> bool:
     """Whether a read that may not block found nothing, or only TLS's own records, such as session tickets."""
-    if isinstance(error, BlockingIOError):
+    if isinstance(error, BlockingIOError) or (isinstance(error, TimeoutError) and error.errno is None):  # eventlet's
         return True
     import ssl
 
@@ -144,7 +144,7 @@ class Connection:
         """
         if not self.reusable or self._rest or self._process != getpid():
             return False
-        return not _is_readable(self._socket)
+        return not is_readable(self._socket)
 
     def send(self, head: bytes, body: Body) -> None:
         """Raises Failure."""

@@ -67,6 +67,10 @@ class AsyncRecipe(ABC):
     async def _clean_up(self) -> None:
         """Shields its requests from cancellation."""
 
+    @abstractmethod
+    async def _leave_inherited(self) -> None:
+        """In a forked child: cleans up only if the owner has ended, and no other process is in the block."""
+
     async def __aenter__(self) -> Self:
         if self._helper is not None:
             raise RuntimeError(f"{self._subject} was entered before: make another one")
@@ -82,7 +86,10 @@ class AsyncRecipe(ABC):
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._end()
-        if not self._owner.is_inherited:
+        if self._owner.is_inherited:
+            with best_effort(self._requests, self._subject):
+                await self._leave_inherited()
+        else:
             LOGGER.info("%s ends with its block%s", self._subject, f", by {kind.__name__}" if kind else "")
             await self._stop()
         if kind is None:

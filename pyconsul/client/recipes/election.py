@@ -7,6 +7,7 @@ can be invalidated, as when its agent leaves, but only after that renewal, and t
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import copy_context
 from functools import partial
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 from pyconsul.client.cancellation import anyio_shield, outlast
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError
+from pyconsul.client.inheritance import uwsgi_warnings
 from pyconsul.client.kv import entry_of
 from pyconsul.client.locks import RecipeLock
 from pyconsul.client.recipes.background import Latch, best_effort
@@ -26,6 +28,7 @@ from pyconsul.system.retry import RetryPolicy
 
 if TYPE_CHECKING:
     import asyncio
+    from concurrent.futures import Future
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -57,8 +60,8 @@ class _Candidacy(RecipeLock):
         self.token = 0
         self.ended = Latch(requests.transport)
         self._on_lost = self.ended.set
-        self.threads: set[asyncio.Future[Any]] = set()
-        """The blocking work that has not stopped yet."""
+        self.threads: dict[asyncio.Future[Any], Future[None]] = {}
+        """The blocking work that has not stopped yet, each with a future that can be cancelled until it begins."""
 
     @property
     def remaining_s(self) -> float:
@@ -82,11 +85,12 @@ class _Candidacy(RecipeLock):
         if self._is_holder(await self._requests.read(*self._watched)):
             await self._release_key(self._requests)
 
-    def protect(self, thread: asyncio.Future[Any]) -> None:
+    def protect(self, thread: asyncio.Future[Any], start: Future[None]) -> None:
         """Keeps the session until this blocking work has stopped."""
         self._session.protected_threads = self.threads
-        self.threads.add(thread)
-        thread.add_done_callback(self.threads.discard)
+        self.threads[thread] = start
+        thread.add_done_callback(self.threads.pop)
+        start.add_done_callback(lambda _: thread.cancel())
 
     def warn_if_failed(self, work: asyncio.Future[Any]) -> None:
         """For work whose result nobody awaits."""
@@ -119,6 +123,8 @@ class AsyncLeadership:
     def end(self) -> None:
         """Ends this term as leader, so that ``held`` becomes False. The campaign continues."""
         self._candidacy.ended.set()
+        for start in self._candidacy.threads.values():
+            start.cancel()
 
     async def sleep(self, seconds: float = math.inf) -> None:
         """Sleeps for ``seconds``, but returns as soon as the term ends. By default, it sleeps until then."""
@@ -129,19 +135,32 @@ class AsyncLeadership:
     async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Runs a blocking function in a thread, like ``asyncio.to_thread``, and returns its result.
 
-        A cancellation cannot stop the thread. So the campaign renews its session and does not resign until the function
-        has returned. A long function should check ``held`` between its steps.
+        A call that has not begun when it is cancelled, or when the term ends, never begins, and raises CancelledError.
+        One that runs cannot be stopped, so the campaign renews its session and does not resign until it has returned. A
+        long function should check ``held`` between its steps.
         """
         import asyncio
+        from concurrent.futures import Future
 
-        call = partial(copy_context().run, function, *args, **kwargs)
-        thread = asyncio.get_running_loop().run_in_executor(None, call)
-        self._candidacy.protect(thread)
+        context, start = copy_context(), Future[None]()
+
+        def call() -> Any:
+            may_begin = self.held and start.set_running_or_notify_cancel()
+            return context.run(function, *args, **kwargs) if may_begin else None
+
+        thread: asyncio.Future[T] = asyncio.get_running_loop().run_in_executor(None, call)
+        self._candidacy.protect(thread, start)
+        if not self.held:
+            self.end()
         try:
             await asyncio.wait([thread])
         except asyncio.CancelledError:
+            start.cancel()
             thread.add_done_callback(self._candidacy.warn_if_failed)
             raise
+        if not (start.running() or self.held):
+            self.end()  # so that the work is cancelled before a ``TaskGroup`` takes this call for done
+            raise asyncio.CancelledError
         return thread.result()
 
 
@@ -217,6 +236,7 @@ class AsyncElection:
         if self._campaigner is not None and not self._campaigner.is_inherited:
             raise RuntimeError(f"this object campaigns for {self._key} already: make another one")
         campaigner = self._campaigner = Owner()
+        self._requests.warn(uwsgi_warnings(f"The campaign for {self._key}", os.getpid()))
         try:
             while not campaigner.is_inherited:  # a child that returns from the work does not campaign
                 candidacy = self._new_candidacy()

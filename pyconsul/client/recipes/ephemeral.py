@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
+
 from pyconsul.client.http.client import Answer
+from pyconsul.client.inheritance import uwsgi_warnings
 from pyconsul.client.kv import Value, entry_of
 from pyconsul.client.locks import NotAcquired, RecipeLock
 from pyconsul.client.recipes.background import AsyncRecipe
@@ -60,6 +63,7 @@ class AsyncEphemeralKey(AsyncRecipe):
         return self._lock.held
 
     async def _maintain(self, transport: Transport) -> None:
+        self._requests.warn(uwsgi_warnings(self._subject, os.getpid()))
         if not await self._lock.contend(transport, self._timeout_s):
             raise NotAcquired(f"{self._lock.key} was not free within {self._timeout_s:g} s")
         self._ready.set()
@@ -70,3 +74,6 @@ class AsyncEphemeralKey(AsyncRecipe):
 
     async def _clean_up(self) -> None:
         await self._lock.release()
+
+    async def _leave_inherited(self) -> None:
+        await self._lock.__aexit__(None)

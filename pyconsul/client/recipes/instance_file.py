@@ -1,7 +1,12 @@
-"""The file by which the processes of one host share a service instance, such as the workers of a web server.
+"""The files by which the processes of one host share a service instance, such as the workers of a web server.
 
-Each holds a shared lock on it. The one that can lock it exclusively at its end is the last, and deregisters. The file
-names the registration whose definition the agent has, until that one leaves the instance to the others.
+Each holds a shared lock on the first. The one that can lock it exclusively at its end is the last, and deregisters. It
+has the mark of the registration whose definition the agent has, until that one leaves the instance to the others.
+
+The second tells whether the process of that mark lives: it locks a byte whose offset is part of the mark. Such locks
+are not inherited, so they end with their process. They need their own file: on macOS, they conflict with ``flock``.
+
+Processes of 0.5.0 know only the first file, and write random marks.
 """
 
 from __future__ import annotations
@@ -10,86 +15,153 @@ import os
 import socket
 import tempfile
 import weakref
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from hashlib import sha256
-from io import FileIO
 from pathlib import Path
+from typing import Any
 
+from pyconsul.client.inheritance import Descriptor
 from pyconsul.client.requests import LOGGER
+from pyconsul.system.forks import PerProcess
 
 VACANT = b"-" * 16
 """As long as a mark, which it overwrites."""
+PREFIX, OFFSET, DEFINITION = b"lock", slice(4, 10), slice(10, 16)
+"""The parts of a mark."""
+HEIRS_OFFSET = 0
+"""Forked children share a lock on this byte until they leave the block."""
 
-_files: weakref.WeakSet[FileIO] = weakref.WeakSet()
+_offset = PerProcess(lambda: os.urandom(OFFSET.stop - OFFSET.start))
+_instances: weakref.WeakValueDictionary[int, InstanceFile] = weakref.WeakValueDictionary()
 
 
-def _close_inherited() -> None:
-    """A child would keep the lock of a parent that was killed."""
-    for file in list(_files):
-        file.close()
+def _after_fork() -> None:
+    for reference in _instances.valuerefs():
+        if instance := reference():
+            instance.become_heir()
 
 
 if hasattr(os, "register_at_fork"):  # not on Windows
-    os.register_at_fork(after_in_child=_close_inherited)
+    os.register_at_fork(after_in_child=_after_fork)
 
 
 class InstanceFile:
     """Without an ``agent``, or where the file cannot be locked, a process acts as the instance's only one."""
 
-    def __init__(self, agent: str, instance_id: str) -> None:
-        self._digest = sha256(repr((socket.gethostname(), agent, instance_id)).encode()).hexdigest()[:32]
-        self._mark = os.urandom(len(VACANT))
-        self._is_usable = bool(agent)
+    def __init__(self, agent: str, definition: dict[str, Any]) -> None:
+        self._digest = sha256(repr((socket.gethostname(), agent, definition["ID"])).encode()).hexdigest()[:32]
+        self._definition = sha256(repr(definition).encode()).digest()[DEFINITION]
+        self.is_usable = bool(agent)
         self._path = Path()
-        self._file: FileIO | None = None
+        self._file: Descriptor | None = None
+        self._locks: Descriptor | None = None
+        _instances[id(self)] = self
+
+    @property
+    def _mark(self) -> bytes:
+        return PREFIX + _offset.get() + self._definition
+
+    @property
+    def _locks_path(self) -> Path:
+        return Path(f"{self._path}.locks")
 
     def join(self) -> bool:
         """Holds a shared lock on the file at the path, creating it if need be. False while the last one deregisters."""
         try:
-            while self._is_usable and not self._is_current():
+            while self.is_usable and not _is_at(self._file, self._path):
                 self._lock_anew()
+            if self.is_usable and not _is_at(self._locks, self._locks_path):
+                self._close_locks()
+                self._locks = _open(self._locks_path)
         except BlockingIOError:
-            self._close()
+            self.drop()
             return False
         except (OSError, ImportError) as error:
             LOGGER.info("Other processes cannot share this one's service instance: %s", error)
-            self._close()
-            self._is_usable = False
+            self.drop()
+            self.is_usable = False
         return True
-
-    def _is_current(self) -> bool:
-        with suppress(FileNotFoundError):
-            return self._file is not None and os.path.samestat(os.fstat(self._file.fileno()), self._path.stat())
-        return False
 
     def _lock_anew(self) -> None:
         import fcntl
 
-        self._close()
+        self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
-        self._file = FileIO(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+")
-        _files.add(self._file)
-        if os.fstat(self._file.fileno()).st_uid != os.geteuid():
-            raise PermissionError(f"{self._path} belongs to another user")
-        fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        self._file = _open(self._path)
+        fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
-    def mark(self) -> None:
-        """Notes that the agent has this registration's definition."""
+    @contextmanager
+    def registering(self) -> Iterator[None]:
+        """Marks the file before the request, during which this process may die. If it is open afterwards whose
+        definition the agent has, the instance is vacant.
+        """
+        self._share_byte(int.from_bytes(_offset.get()))
         self._write(self._mark)
+        try:
+            yield
+        except BaseException:
+            self._write(VACANT)
+            raise
+        if self._read()[DEFINITION] != self._definition:
+            self._write(VACANT)
 
     def _write(self, content: bytes) -> None:
         if self._file is not None:
             try:
-                os.pwrite(self._file.fileno(), content, 0)
+                os.pwrite(self._file.number, content, 0)
             except OSError as error:  # the lock works on a full disk, too
                 LOGGER.info("%s cannot be written: %s", self._path, error)
 
     def is_vacant(self) -> bool:
         """Whether the process whose definition the agent has is gone."""
-        return self._read() == VACANT
+        mark = self._read()
+        if mark.startswith(PREFIX) and mark[OFFSET] != _offset.get():
+            return self._is_free(int.from_bytes(mark[OFFSET]))
+        return mark == VACANT
 
     def _read(self) -> bytes:
-        return b"" if self._file is None else os.pread(self._file.fileno(), len(VACANT), 0)
+        return b"" if self._file is None else os.pread(self._file.number, len(VACANT), 0)
+
+    def _share_byte(self, offset: int) -> None:
+        if self._locks is not None and self._locks.is_open:
+            import fcntl
+
+            try:
+                fcntl.lockf(self._locks.number, fcntl.LOCK_SH | fcntl.LOCK_NB, 1, offset)
+            except OSError as error:  # another process takes this one for dead, which costs a registration
+                LOGGER.info("%s cannot be locked: %s", self._locks_path, error)
+
+    def _is_free(self, offset: int) -> bool:
+        """Whether no other process has locked this byte."""
+        if self._locks is None:
+            return False
+        import fcntl
+
+        try:
+            fcntl.lockf(self._locks.number, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, offset)
+        except OSError:
+            return False
+        fcntl.lockf(self._locks.number, fcntl.LOCK_UN, 1, offset)
+        return True
+
+    def become_heir(self) -> None:
+        """In a forked child, which would keep the lock of a parent that was killed."""
+        self._close_file()
+        self._share_byte(HEIRS_OFFSET)
+
+    def adopt(self) -> bool:
+        """Joins in place of an owner that has ended. False if the heirs of another one remain, or that is unknown."""
+        path = self._path
+        is_joined = self.join()
+        if self._path != path:  # as after it has changed its user
+            self.leave(vacates=False)
+            self.close()
+            self.is_usable = False
+        elif is_joined and self._is_free(HEIRS_OFFSET):
+            return True
+        self.drop()
+        return False
 
     def leave(self, vacates: bool) -> bool:
         """Returns whether this process is the last. Then none can join until ``close``.
@@ -100,23 +172,48 @@ class InstanceFile:
             return True
         import fcntl
 
-        fcntl.flock(self._file, fcntl.LOCK_UN)
+        fcntl.flock(self._file.number, fcntl.LOCK_UN)
         try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(self._file.number, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             if vacates or self._read() == self._mark:
                 self._write(VACANT)
-            self._close()
+            self.drop()
         return self._file is not None
 
     def close(self) -> None:
-        """After ``leave``. The last process removes the file."""
+        """After ``leave``. The last process removes the files."""
         with suppress(OSError):  # as after it has changed its user
-            if self._is_current():
+            if _is_at(self._file, self._path):
+                self._locks_path.unlink(missing_ok=True)
                 self._path.unlink()
-        self._close()
+        self.drop()
 
-    def _close(self) -> None:
+    def drop(self) -> None:
+        """Closes the files, which releases the locks of this process."""
+        self._close_locks()
+        self._close_file()
+
+    def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
             file.close()
+
+    def _close_locks(self) -> None:
+        locks, self._locks = self._locks, None
+        if locks is not None:
+            locks.close()
+
+
+def _open(path: Path) -> Descriptor:
+    file = Descriptor(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600))
+    if file.status.st_uid != os.geteuid():
+        file.close()
+        raise PermissionError(f"{path} belongs to another user")
+    return file
+
+
+def _is_at(file: Descriptor | None, path: Path) -> bool:
+    with suppress(FileNotFoundError):
+        return file is not None and os.path.samestat(file.status, path.stat())
+    return False

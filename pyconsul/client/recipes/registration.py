@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 from contextlib import suppress
 from functools import partial
 from typing import Any, Literal, get_args
@@ -10,6 +11,7 @@ from typing import Any, Literal, get_args
 from pyconsul.client.cancellation import shielded
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.client.inheritance import Inheritance, uwsgi_warnings
 from pyconsul.client.recipes.background import AsyncRecipe
 from pyconsul.client.recipes.instance_file import InstanceFile
 from pyconsul.client.requests import CLEANUP_S, MISSING, PermissionDenied, Requests, is_outage
@@ -34,7 +36,8 @@ class AsyncRegistration(AsyncRecipe):
         self._interval_s = ttl_s / 3
         self._health = {"Status": "passing", "Output": ""}
         self._is_registered = False
-        self._file = InstanceFile(getattr(requests.transport, "agent_address", ""), definition["ID"])
+        self._file = InstanceFile(getattr(requests.transport, "agent_address", ""), definition)
+        self._inheritance: Inheritance | None = None
 
     async def report(self, status: Status, output: str = "") -> None:
         """Sets the status and output of the instance's TTL check, now and in all later heartbeats.
@@ -51,6 +54,8 @@ class AsyncRegistration(AsyncRecipe):
             await self._update_check(self._requests.local())
 
     async def _maintain(self, transport: Transport) -> None:
+        self._requests.warn(uwsgi_warnings(self._subject, os.getpid()))
+        self._inheritance = Inheritance(self._requests, self._subject)
         requests = self._requests.on(transport)
         heartbeat = partial(self._heartbeat, requests.local())
         deadline = transport.now() + CLEANUP_S + 1
@@ -80,11 +85,11 @@ class AsyncRegistration(AsyncRecipe):
             check = {**self._definition["Check"], "Status": self._health["Status"]}
             was_registered, self._is_registered = self._is_registered, True  # an interrupted request may be executed
             try:
-                await agent.put_json("/v1/agent/service/register", {**self._definition, "Check": check})
+                with self._file.registering():
+                    await agent.put_json("/v1/agent/service/register", {**self._definition, "Check": check})
             except ClientError:
                 self._is_registered = was_registered
                 raise
-            self._file.mark()
             await self._update_check(agent)  # a check that was there before has kept its status
 
     async def _update_check(self, agent: Requests) -> bool:
@@ -97,7 +102,17 @@ class AsyncRegistration(AsyncRecipe):
             raise
         return True
 
+    async def _leave_inherited(self) -> None:
+        self._file.drop()
+        if self._inheritance is not None and self._inheritance.claim():
+            if self._file.adopt():
+                await self._clean_up()
+            elif not self._file.is_usable:
+                self._inheritance.warn()
+
     async def _clean_up(self) -> None:
+        if self._inheritance is not None:
+            self._inheritance.renounce()
         try:
             if self._file.leave(vacates=self._health["Status"] != "passing") and self._is_registered:
                 path = f"/v1/agent/service/deregister/{self._definition['ID']}"

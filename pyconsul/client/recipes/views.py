@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import threading
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import aclosing
@@ -11,7 +12,8 @@ from types import MappingProxyType
 from typing import Any, Generic, Protocol, TypeVar
 
 from pyconsul.client.http.client import Answer
-from pyconsul.client.http.errors import StatusError
+from pyconsul.client.http.errors import ClientError, StatusError
+from pyconsul.client.inheritance import seconds_since_fork
 from pyconsul.client.kv import Entry, entry_of
 from pyconsul.client.recipes.background import AsyncRecipe, Latch
 from pyconsul.client.requests import MISSING, Requests, is_outage, objects
@@ -31,8 +33,12 @@ WAIT_S = 9.0
 """Of a blocking query. A healthy view that uses them is at most two queries stale."""
 QUERY_PAUSE_S = 0.05
 """Limits the rate of blocking queries, each of which transfers everything."""
+FRESH_S = 1.0
+"""For how long after a fork a child reads the inherited state, without a request."""
 RELOAD_S = 2.0
-"""How long the first read in a forked child waits for the current state, before it returns the inherited one."""
+"""How long a later read waits for the current state, unless the attempt to load it fails."""
+RELOAD_IN_OUTAGE_S = 0.2
+"""The same just after the fork, if the parent had lost its agent."""
 WITHOUT_STREAM = (MISSING, 400)
 """The status of Consul or an older pyconsul, and that for another datacenter."""
 
@@ -109,6 +115,10 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._reloaded = ForkSafeEvent()
         """Reads wait for it. It is unset only while a forked child loads the current state."""
         self._reloaded.set()
+        self._reload_s = RELOAD_S
+        self._follower = 0
+        """The process that has last kept the rows current."""
+        self._is_in_outage = False
         self._changed = Latch(requests.transport)
         self._current_at = -math.inf
         self.rollbacks = 0
@@ -134,20 +144,25 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._follow_after_fork()
         return self._requests.transport.now() - self._current_at
 
-    def _follow_after_fork(self) -> None:
-        """On first use, so that children that never read the view do not connect."""
+    def _follow_after_fork(self, fresh_suffices: bool = True) -> None:
+        """On demand, so that children that read the view only at once, or never, do not connect."""
         if self._owner.is_inherited and self._helper is not None and not self._ended.is_set():
             if not isinstance(self._requests.transport, ThreadTransport):
                 raise RuntimeError(f"{self._subject} belongs to the parent process: enter a view after the fork")
             with self._changing.get():
                 if self._owner.is_inherited:
-                    _apply(self._applying, self._rows)
+                    if _apply(self._applying, self._rows):
+                        self._frozen = None
                     self._applying = ()
+                    is_recent = seconds_since_fork(self._follower) < FRESH_S
+                    if fresh_suffices and is_recent and not self._is_in_outage:
+                        return
                     self._notify()
+                    self._reload_s = RELOAD_IN_OUTAGE_S if is_recent and self._is_in_outage else RELOAD_S
                     self._reloaded = ForkSafeEvent()
                     self._helper = self._requests.transport.beside(self._run)
                     self._owner = Owner()
-        if not self._reloaded.wait(RELOAD_S):
+        if not self._reloaded.wait(self._reload_s):
             self._reloaded.set()
 
     async def watch(self) -> AsyncIterator[T_co]:
@@ -161,7 +176,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                 self._raise_if_failed()
                 return
             yield self.value
-            self._follow_after_fork()
+            self._follow_after_fork(fresh_suffices=False)
             await changed.wait()
 
     async def _maintain(self, transport: Transport) -> None:
@@ -179,7 +194,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         await self._poll(requests)
 
     async def _follow(self, requests: Requests) -> None:
-        streams = Streams(requests, self._confirm, has_fallback=True)
+        streams = Streams(requests, self._confirm, has_fallback=True, on_outage=self._note_outage)
         snapshot: Rows = {}  # readers keep the former state until this is complete
         index, timeline = 0, NO_TIMELINE
         async with aclosing(streams.follow([self._source.topic], 0, event_of)) as events:
@@ -210,7 +225,12 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
             nonlocal index, waits_for
             known, waits_for = waits_for, 0  # after an error, a read does not wait
             sent_at = requests.transport.now()
-            response = await read(known, WAIT_S)
+            try:
+                response = await read(known, WAIT_S)
+            except ClientError as error:
+                if is_outage(error):
+                    self._note_outage()
+                raise
             rows: Rows = {}
             _apply(self._source.of_response(response), rows)
             self._replace(rows, response.index < index)
@@ -233,7 +253,12 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
     def _confirm(self, current_at: float) -> None:
         self._current_at = max(self._current_at, current_at)
+        self._follower, self._is_in_outage = os.getpid(), False
         self._ready.set()
+        self._reloaded.set()
+
+    def _note_outage(self) -> None:
+        self._is_in_outage = True
         self._reloaded.set()
 
     def _notify(self) -> None:
@@ -248,6 +273,8 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
     async def _clean_up(self) -> None:
         """A view leaves nothing at the agent."""
+
+    _leave_inherited = _clean_up
 
 
 def _apply(changes: Changes, rows: Rows) -> bool:

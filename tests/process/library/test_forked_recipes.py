@@ -11,7 +11,7 @@ from pyconsul import testing
 from tests.kit.processes import AddressBlock
 
 PRELUDE = """
-import asyncio, os, signal, sys, threading, time, pyconsul
+import asyncio, ctypes, os, signal, sys, threading, time, pyconsul
 from pyconsul import testing
 from pyconsul.testing.processes import wait_for
 client, parent = pyconsul.Client(sys.argv[1]), os.getpid()
@@ -23,12 +23,30 @@ def in_child(work=lambda: None, end=sys.exit):
         work()
         end(0)
     assert os.waitpid(child, 0)[1] == 0
+
+def fork_in_c():
+    '''Like uWSGI, it runs none of Python's hooks.'''
+    return ctypes.PyDLL(None).fork()
+
+def outlive(process):
+    wait_for("the parent has ended", lambda: os.getppid() != process)
+
+def detach():
+    if os.fork():
+        os._exit(0)
+    os.setsid()
+    if os.fork():
+        os._exit(0)
+
+def left_over():
+    holders = [each.key for each in client.kv.list("") if each.session]
+    return [*holders, *client.request("GET", "/v1/session/list").json(), *client.services.find("shop")]
 """
 
 
 @pytest.fixture
 def program(tmp_path):
-    """Runs code beside a server, and returns the lines that it has logged."""
+    """Runs code beside a server, and returns the lines that it and its descendants have logged."""
     with testing.server() as server:
 
         def run(code, *arguments):
@@ -92,7 +110,7 @@ election.campaign(lead)
 def test_a_view_is_current_at_the_first_read_in_a_child_and_in_its_child(program):
     logged = program("""
 from pyconsul.client.recipes import views
-views.RELOAD_S = 60
+views.RELOAD_S, views.FRESH_S = 60, 0
 
 def use(generations):
     client.kv["a"] = f"before {generations}"
@@ -110,10 +128,12 @@ with client.kv_view("") as view:
     assert logged == []
 
 
-def test_a_view_in_a_child_keeps_a_whole_state_through_an_outage_longer_than_retry_s(program):
-    program("""
+@pytest.mark.parametrize("fresh_s", ["0", "600"])
+def test_a_view_in_a_child_keeps_a_whole_state_and_does_not_wait_in_an_outage(program, fresh_s):
+    code = """
 from pyconsul.client.recipes import views
-views.RELOAD_S = 0.1
+views.RELOAD_S = views.RELOAD_IN_OUTAGE_S = 600
+views.FRESH_S = float(sys.argv[2])
 
 def use():
     assert set(view.value) == {"a", "b"}
@@ -124,7 +144,58 @@ with testing.server() as server:
     view = pyconsul.Client(server.address, retry_s=0).kv_view("").__enter__()
 view._twin._applying = [("a", view.value["a"]), ("b", view.value["a"])]  # the thread is in the middle of these
 in_child(use)
+"""
+    program(code, fresh_s)
+
+
+def test_a_child_reads_a_fresh_view_without_a_request_and_follows_it_later(program):
+    logged = program("""
+from pyconsul.client.recipes import views
+views.FRESH_S = 600
+
+def read():
+    assert view.value["a"].text == "1" and view.staleness_s < 60 and threading.active_count() == 1
+    views.FRESH_S, client.kv["a"] = 0, "2"
+    wait_for("it follows", lambda: view.value["a"].text == "2")
+
+def watch():
+    client.kv["a"] = "3"
+    next(value for value in view.watch() if value["a"].text == "3")
+
+client.kv["a"] = "1"
+with client.kv_view("") as view:
+    in_child(read, os._exit)
+    in_child(watch, os._exit)
 """)
+    assert logged == []
+
+
+@pytest.mark.parametrize("agent", ["is back", "hangs"])
+def test_a_child_tries_briefly_to_reload_a_view_whose_parent_has_lost_its_agent(program, agent):
+    code = """
+from pyconsul.client.recipes import views
+from pyconsul.client.threads import ThreadTransport
+views.FRESH_S = views.RELOAD_S = 600
+if is_back := sys.argv[2] == "is back":
+    views.RELOAD_IN_OUTAGE_S = 600
+connect, attempts = ThreadTransport.open, []
+
+async def only_for_the_child(*arguments):
+    if os.getpid() == parent:
+        attempts.append(1)
+        raise pyconsul.RequestError("no answer")
+    time.sleep(0 if is_back else 600)
+    return await connect(*arguments)
+
+with client.kv_view("") as view:
+    ThreadTransport.open = only_for_the_child
+    for connection in list(view._twin._helper._transport._busy):
+        connection.abort()
+    wait_for("it has lost the agent", lambda: attempts)
+    client.kv["a"] = "1"
+    in_child(lambda: os._exit(("a" in view.value) != is_back))
+"""
+    program(code, agent)
 
 
 def test_an_inherited_stream_resumes_without_taking_the_events_of_the_parent(program):
@@ -175,6 +246,122 @@ with client.services.registered("shop"):
     os.read(ready, 1)
 assert not client.services.find("shop")
 """)
+
+
+@pytest.mark.parametrize("fork", ["os.fork", "fork_in_c"])
+def test_a_survivor_takes_over_the_instance_of_a_killed_process_whose_child_lives(program, fork):
+    program(f"""
+reader, writer = os.pipe()
+
+def die():
+    client.services.registered("shop", port=81).__enter__()
+    if not {fork}():
+        os.close(writer), os.read(reader, 1), os._exit(0)
+    assert client.services.find("shop")[0].port == 81
+
+with client.services.registered("shop", port=80, ttl_s=3600):
+    in_child(die, os._exit)
+    wait_for("it takes over", lambda: client.services.find("shop")[0].port == 80)
+""")
+
+
+def test_a_daemon_cleans_up_all_that_it_has_detached_in(program):
+    logged = program("""
+from pyconsul.client import inheritance
+inheritance.DETACH_S = 60
+with (
+    client.lock("lock", ttl_s=3600), client.semaphore("semaphore", 2), client.session(), client.ephemeral_key("key"),
+    client.services.registered("shop"), client.kv_view(""),
+):
+    client.election("leader").campaign(lambda _: detach())
+print(left_over(), client.lock("lock").acquire(0), file=sys.stderr)
+""")
+    assert logged == ["[] True"]
+
+
+@pytest.mark.parametrize(("begin", "end"), [("lock('a')", "release"), ("session()", "end")])
+def test_a_daemon_that_is_done_before_its_parent_has_exited_waits_for_that(program, begin, end):
+    logged = program(f"""
+from pyconsul.client import inheritance
+inheritance.DETACH_S = 60
+reader, writer = os.pipe()
+held = client.{begin}.__enter__()
+if os.fork():
+    os.read(reader, 1), os._exit(0)
+os.setsid()
+time.sleep = lambda _: os.write(writer, b"!")
+held.{end}()
+print(left_over(), file=sys.stderr)
+""")
+    assert logged == ["[]"]
+
+
+def test_of_the_workers_of_a_killed_master_only_the_last_cleans_up(program):
+    logged = program("""
+reader, writer = os.pipe()
+with client.lock("lock"), client.services.registered("shop"):
+    if not (is_first := not os.fork()) and os.fork():
+        os._exit(0)
+    outlive(parent)
+    if not is_first:
+        os.read(reader, 1)
+print(len(left_over()), file=sys.stderr, flush=True)
+os.write(writer, b"!")
+""")
+    assert logged == ["3", "0"]
+
+
+@pytest.mark.parametrize("other", ["None", "detach()"], ids=["an owner", "a daemon"])
+def test_a_daemon_leaves_an_instance_to_another_process_that_uses_it(program, other):
+    logged = program(f"""
+from pyconsul.client import inheritance
+inheritance.DETACH_S = 60
+(entered, enters), (left, leaves) = os.pipe(), os.pipe()
+is_first = os.fork()
+with client.services.registered("shop"):
+    if is_first:
+        os.read(entered, 1), detach()
+    else:
+        {other}, os.write(enters, b"!"), os.read(left, 1)
+print(len(left_over()), file=sys.stderr, flush=True)
+os.write(leaves, b"!")
+""")
+    assert logged == ["1", "0"]
+
+
+def test_an_orphan_does_not_repeat_the_cleanup_of_its_parent(program):
+    logged = program("""
+with client.services.registered("shop"):
+    if not os.fork():
+        outlive(parent)
+        client.services.register("shop")
+if os.getpid() != parent:
+    print(len(left_over()), file=sys.stderr)
+""")
+    assert logged == ["1"]
+
+
+UNCERTAIN = {
+    "its parent lives": "os.fork() and os._exit(os.wait()[1]); os.setsid()",
+    "it was forked in C": "fork_in_c() and os._exit(0); outlive(parent)",
+    "it has closed its files": "detach(); os.closerange(3, 99); files = [open(os.devnull) for _ in range(20)]",
+}
+
+
+@pytest.mark.parametrize("how", UNCERTAIN)
+def test_a_daemon_that_cannot_tell_whether_it_is_the_last_frees_nothing_and_warns(program, how):
+    *warnings, count = program(f"""
+from pyconsul.client import inheritance
+inheritance.DETACH_S, files = 0, []
+with client.lock("lock"), client.services.registered("shop"):
+    {UNCERTAIN[how]}
+for file in files:
+    file.read()
+inherited, client = client, pyconsul.Client(sys.argv[1])
+print(len(left_over()), file=sys.stderr, flush=True)
+os._exit(0)
+""")
+    assert count == "3" and len(warnings) == 2 and all("after detaching" in line for line in warnings)
 
 
 @pytest.mark.gate

@@ -179,8 +179,8 @@ async def test_a_cancelled_leader_keeps_its_session_until_its_thread_has_ended(
 ):
     loop, before = asyncio.get_running_loop(), asyncio.all_tasks()
     thread = loop.create_future()  # a real one would stop the virtual time
-    monkeypatch.setattr(loop, "run_in_executor", lambda *_: thread)
-    campaign = asyncio.create_task(link.client.election("a", "first").campaign(lambda term: term.to_thread(print)))
+    monkeypatch.setattr(loop, "run_in_executor", lambda _, call: (call(), thread)[1])
+    campaign = asyncio.create_task(link.client.election("a", "first").campaign(lambda term: term.to_thread(int)))
     await asyncio.sleep(1)
     for task in asyncio.all_tasks() - before if cancels_all else [campaign]:
         task.cancel()
@@ -193,7 +193,9 @@ async def test_a_cancelled_leader_keeps_its_session_until_its_thread_has_ended(
     await assert_nothing_is_left(other, "campaign")
 
 
-async def test_blocking_work_of_a_leader_gets_its_arguments_in_another_thread(other):
+async def test_blocking_work_of_a_leader_gets_its_arguments_in_another_thread(other, monkeypatch):
+    monkeypatch.setattr(other._requests.transport, "now", asyncio.get_running_loop().time)  # for other threads, too
+
     def step(leadership, *, name):
         return leadership.token > 0, name, threading.current_thread() is threading.main_thread()
 
@@ -203,3 +205,56 @@ async def test_blocking_work_of_a_leader_gets_its_arguments_in_another_thread(ot
     with pytest.raises(LookupError) as raised:
         await other.election("a").campaign(work)
     assert raised.value.args == (True, "a", False)
+
+
+@pytest.fixture
+async def queue(monkeypatch):
+    """The calls that wait for a thread of the executor, each with its future."""
+    loop, calls = asyncio.get_running_loop(), []
+
+    def submit(_, call):
+        calls.append((call, loop.create_future()))
+        return calls[-1][1]
+
+    monkeypatch.setattr(loop, "run_in_executor", submit)
+    return calls
+
+
+@pytest.mark.parametrize("ending", ["call", "campaign", "term"])
+async def test_blocking_work_that_is_queued_at_a_cancellation_or_the_end_of_its_term_never_begins(other, queue, ending):
+    begun, terms, calls = [], [], []
+
+    async def work(leadership):
+        terms.append(leadership)
+        calls.append(asyncio.create_task(leadership.to_thread(begun.append, 1)))  # which outlives the work
+        await asyncio.Event().wait()
+
+    campaign = asyncio.create_task(other.election("a").campaign(work))
+    await until(lambda: queue)
+    {"call": calls[0].cancel, "campaign": campaign.cancel, "term": terms[0].end}[ending]()
+    await until(calls[0].cancelled)
+    queue[0][0]()
+    campaign.cancel()
+    await until(campaign.cancelled)  # although the executor is still busy
+    with pytest.raises(asyncio.CancelledError):
+        await terms[0].to_thread(begun.append, 2)
+    assert begun == []
+
+
+async def test_blocking_work_does_not_begin_in_a_term_whose_end_the_event_loop_has_not_noticed(other, queue):
+    begun = []
+
+    async def work(leadership):
+        if queue:
+            raise LookupError("the next term")
+        async with asyncio.TaskGroup() as group:
+            group.create_task(leadership.to_thread(begun.append, "the call"))
+            await until(lambda: queue)
+            leadership._candidacy._session._alive_until = 0  # as after a pause of the process
+            call, future = queue[0]
+            future.set_result(call())
+        begun.append("what follows it")
+
+    with pytest.raises(LookupError):
+        await other.election("a").campaign(work)
+    assert begun == []

@@ -9,6 +9,7 @@ import pytest
 
 from tests.kit.memory import MemoryAgent
 from tests.unit.client.memory_transport import MemoryTransport
+from tests.unit.client.scripted_responses import REFUSED
 
 pytestmark = pytest.mark.virtual_time
 
@@ -79,9 +80,56 @@ async def test_a_worker_that_starts_during_the_deregistration_registers_after_it
     await new.__aexit__(None)
 
 
-async def test_workers_find_each_other_again_after_their_file_was_removed(link, tmp_path):
+async def test_registrations_of_one_process_do_not_take_turns(link, monkeypatch):
+    workers, request, paths = [await start(link, port) for port in (80, 81)], link.request, []
+    monkeypatch.setattr(link, "request", lambda call: (paths.append(call.path), request(call))[1])
+    await asyncio.sleep(20)
+    assert paths and not [path for path in paths if "register" in path]
+    await asyncio.gather(*[each.__aexit__(None) for each in workers])
+
+
+@pytest.mark.parametrize("is_response_late", [False, True])
+@pytest.mark.parametrize(("leaves", "stays"), [(80, 81), (81, 80)])
+async def test_registrations_that_overtake_each_other_leave_no_port_behind(
+    link, monkeypatch, leaves, stays, is_response_late
+):
+    request, delays = link.request, [0.2]
+
+    async def first_is_slow(call):
+        delay = delays.pop() if delays and "register" in call.path else 0
+        await asyncio.sleep(0 if is_response_late else delay)
+        response = await request(call)
+        await asyncio.sleep(delay if is_response_late else 0)
+        return response
+
+    monkeypatch.setattr(link, "request", first_is_slow)
+    workers = dict(zip((80, 81), await asyncio.gather(start(link, 80), start(link, 81)), strict=True))
+    await workers[leaves].__aexit__(None)
+    await asyncio.sleep(1)
+    assert await ports(link) == [stays]
+    await workers[stays].__aexit__(None)
+
+
+async def test_a_takeover_that_fails_is_repeated(link, monkeypatch):
+    old, new, request, errors = await start(link, 80), await start(link, 81), link.request, [REFUSED]
+
+    async def fails_once(call):
+        if errors and "register" in call.path:
+            raise errors.pop()
+        return await request(call)
+
+    monkeypatch.setattr(link, "request", fails_once)
+    await new.__aexit__(None)
+    await asyncio.sleep(2)
+    assert await ports(link) == [80] and not errors
+    await old.__aexit__(None)
+
+
+@pytest.mark.parametrize("removed", [slice(1), slice(1, 2), slice(2)])
+async def test_workers_find_each_other_again_after_their_files_were_removed(link, tmp_path, removed):
     old = await start(link)
-    next(tmp_path.iterdir()).unlink()
+    for path in sorted(tmp_path.iterdir())[removed]:
+        path.unlink()
     await asyncio.sleep(6)
     await (await start(link)).__aexit__(None)
     assert await ports(link) == [80]
