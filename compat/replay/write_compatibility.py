@@ -114,6 +114,7 @@ These config entries and registrations are stored, but do not work. The server's
 - When disks are full, writes fail with 503, and reads still work.
 - A clone with the name and ID of a live node [cannot change the catalog](reference/repair.md#an-agent-cannot-sync).
 - If a check's file is [damaged](reference/recovery.md#a-local-file-is-damaged), its service becomes critical.
+- Checks [keep their status](design/agent-services.md#what-survives-a-restart) over a quick restart.
 - A script check that times out obeys `failures_before_critical`. In Consul, it is critical at once.
 - The differences in [rate limits](reference/limits.md#differences-from-consul),
   [metrics](reference/metrics.md#differences-from-consul) and [checks](design/agent-services.md) are listed separately.

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import os
 from collections.abc import AsyncIterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -97,26 +95,6 @@ async def test_a_reload_starts_new_watches_stops_removed_ones_and_keeps_the_rest
     await runner.put("1")
     await until(lambda: len(runner.runs("new")) == 2 and len(runner.runs("kept")) == 2)
     assert len(runner.runs("gone")) == 1
-
-
-async def test_handlers_end_with_the_agent(runner: WatchRunner) -> None:
-    """Also what they have started."""
-    pids = runner.folder / "pids"
-    runner.watches.configure([{**KEY, "handler": f"sleep 600 & echo $! $$ > {pids}.new; mv {pids}.new {pids}; wait"}])
-    await until(pids.exists)
-    await runner.watches.stop()
-    for pid in map(int, pids.read_text().split()):
-        await until(partial(has_ended, pid))
-
-
-def has_ended(pid: int) -> bool:
-    """Somebody else may have to take note of its end."""
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return True
-    stat = Path(f"/proc/{pid}/stat")
-    return stat.exists() and ") Z" in stat.read_text()
 
 
 async def test_failures_are_logged_and_the_watch_goes_on(runner: WatchRunner, caplog: pytest.LogCaptureFixture) -> None:

@@ -13,12 +13,14 @@ import pytest
 from pyconsul.agent.auto_join.errors import DiscoveryError
 from pyconsul.agent.joining import RetryJoin
 from pyconsul.gossip.member import ALIVE
+from pyconsul.gossip.pool.pool import GossipPool
 
 
 class Pool:
     """Its member ``a`` reaches only itself until the network is there."""
 
     config = SimpleNamespace(name="a")
+    has_other_members = GossipPool.has_other_members
 
     def __init__(self) -> None:
         self.joins = 0
@@ -46,6 +48,7 @@ class Network:
     """A pool that reaches the addresses in ``up``, and lookups that give the items of ``results`` one by one."""
 
     config = SimpleNamespace(name="self")
+    has_other_members = GossipPool.has_other_members
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, up: set[str], **results: list[Any]) -> None:
         self.up, self.results = up, results
