@@ -78,7 +78,10 @@ def ready(extras: str = TOOLS) -> None:
             venv.create(VENV, clear=True, with_pip=True, symlinks=os.name != "nt")
         except subprocess.CalledProcessError:
             sys.exit("Python cannot make virtual environments here: on Debian and Ubuntu, apt install python3-venv")
-    code = run(str(BIN / "python"), "-m", "pip", "install", "--quiet", "--editable", f"{ROOT}{extras}")
+    # For Intel Macs, only older versions of cryptography have wheels, and building it needs Rust.
+    code = run(
+        str(BIN / "python"), "-m", "pip", "install", "--quiet", "--prefer-binary", "--editable", f"{ROOT}{extras}"
+    )
     if code != 0:
         sys.exit(code)
     (VENV / f"pyconsul-installed{extras}").touch()
@@ -100,6 +103,8 @@ def prepare_pytest(arguments: list[str]) -> list[str]:
     module, which may share a cluster, stay together, in the order of tests/conftest.py.
     """
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # hundreds of agents would compile their sources each time
+    if sys.platform == "darwin":  # in its own temporary folder, the paths of Unix sockets would be too long
+        os.environ["TMPDIR"] = "/tmp"
     together = [] if any(word.startswith("-n") for word in arguments) else ["-n", str((os.cpu_count() or 1) + 1)]
     return ["-m", "pytest", *together, "--dist=loadscope", "--no-loadscope-reorder", *arguments]
 

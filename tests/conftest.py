@@ -16,7 +16,7 @@ from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.system import limits
 from pyconsul.testing.processes import blocked_ms
 from tests.kit.processes_forking import forked_agents
-from tests.support import selection
+from tests.support import platforms, selection
 from tests.support.seeds import DEFAULT_SEED, seed
 
 __all__ = ["forked_agents"]
@@ -54,6 +54,7 @@ def reached_limits(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyP
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(selection)  # as a plugin, it also applies to compat/
+    config.pluginmanager.register(platforms)
     if config.option.hypothesis_seed is None:
         config.option.hypothesis_seed = str(seed())
     # Hypothesis cannot see that an object which pytest_collection has frozen refers to its own generator.

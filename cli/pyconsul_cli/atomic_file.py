@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
+from pyconsul.system.disk_sync import sync_to_disk
+
 TEMPORARY_SUFFIX = ".unverified"
 
 
@@ -25,7 +27,7 @@ def atomic_file(path: str) -> Iterator[BinaryIO]:
         with open(os.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600), "w+b") as file:
             yield file
             file.flush()
-            os.fsync(file.fileno())
+            sync_to_disk(file.fileno())
         os.replace(unfinished, path)
     except BaseException:
         with suppress(OSError):

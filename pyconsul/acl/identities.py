@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from hashlib import blake2b
 
 from pyconsul.acl.rules import parse_rules
+from pyconsul.codec.blake2 import blake2b
 from pyconsul.model.acl import NodeIdentity, Policy, Rule, ServiceIdentity
 
 _SERVICE = """

@@ -75,7 +75,7 @@ class ProcessGauges:
         metrics = self._metrics
         usage = resource.getrusage(resource.RUSAGE_SELF)
         metrics.set(names.VERSION, 1, CONSUL_API_VERSION, "")
-        metrics.set(names.SYS_BYTES, usage.ru_maxrss * KIBIBYTE)
+        metrics.set(names.SYS_BYTES, usage.ru_maxrss * (1 if sys.platform == "darwin" else KIBIBYTE))
         metrics.set(names.PROCESS_START, self._started)
         metrics.set(names.CRASH_TIME, self._started if has_crashed else 0)
         metrics.set(names.PROCESS_CPU, usage.ru_utime + usage.ru_stime)

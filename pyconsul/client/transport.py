@@ -16,9 +16,19 @@ from pyconsul.client.http.client import Answer
 Query = Sequence[tuple[str, str]]
 
 
+def _clock_with_suspension() -> int | None:
+    """None where ``time.monotonic`` is the best there is."""
+    if sys.platform == "linux":
+        return getattr(time, "CLOCK_BOOTTIME", 7)  # a Python that was built for old systems lacks the name
+    return getattr(time, "CLOCK_MONOTONIC_RAW", None) if sys.platform == "darwin" else None
+
+
+_CLOCK = _clock_with_suspension()
+
+
 def now() -> float:
     """Seconds since boot, including suspension: a suspended host's locks may have expired."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME) if sys.platform == "linux" else time.monotonic()
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
 class Call(NamedTuple):

@@ -5,11 +5,11 @@ A record's ``hash`` covers its content: replication and tools compare it to see 
 """
 
 from collections.abc import Iterable, Iterator
-from hashlib import blake2b
 from typing import Any, Union
 
 import msgspec
 
+from pyconsul.codec.blake2 import blake2b
 from pyconsul.codec.field_table import (
     records_of,
     table_of,

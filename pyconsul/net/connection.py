@@ -11,7 +11,7 @@ from typing import cast
 from pyconsul.errors import DecodeError
 from pyconsul.net.admission import address_of, peer_of
 from pyconsul.net.frames import FrameReader
-from pyconsul.net.keepalive import set_user_timeout
+from pyconsul.net.keepalive import set_optional, set_user_timeout
 from pyconsul.net.retransmission import InFlight, in_flight, limit_backoff, undelivered_bytes
 from pyconsul.system.failures import INTERNAL, report
 from pyconsul.system.limits import limit_reached
@@ -38,7 +38,7 @@ def configure_socket(transport: asyncio.BaseTransport) -> asyncio.Transport:
     """Sets a new connection's socket options: TCP_NODELAY, keepalive, the user timeout and those of retransmission."""
     sock = transport.get_extra_info("socket")
     if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        set_optional(sock, socket.IPPROTO_TCP, "TCP_NODELAY", 1)
         set_user_timeout(sock, USER_TIMEOUT_SECONDS)
         limit_backoff(sock)
     # uvloop's transports have the interface of asyncio's, but are not subclasses.

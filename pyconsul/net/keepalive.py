@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from contextlib import suppress
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:  # commands start without typing
@@ -17,19 +18,27 @@ if TYPE_CHECKING:  # commands start without typing
 PROBES = 5
 
 
+def set_optional(connection: Configurable, level: int, name: str, value: int) -> None:
+    """Sets an option that a connection works without, unless Python lacks it or the system refuses it.
+
+    macOS refuses all options once the peer has reset the connection, which the next read or write reports.
+    """
+    if hasattr(socket, name):
+        with suppress(OSError):
+            connection.setsockopt(level, getattr(socket, name), value)
+
+
 def keep_alive(connection: Configurable, seconds: int) -> None:
     """Sends keepalive probes when the connection was idle for ``seconds``.
 
     That also keeps the connection's state alive in firewalls.
     """
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    set_optional(connection, socket.SOL_SOCKET, "SO_KEEPALIVE", 1)
     for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL"):  # macOS calls the first by the second name
-        if hasattr(socket, name):
-            connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), seconds)
+        set_optional(connection, socket.IPPROTO_TCP, name, seconds)
 
 
 def set_user_timeout(connection: Configurable, seconds: int) -> None:
     """Has the kernel drop the connection when the peer acknowledges nothing for ``seconds``, not even a probe."""
     keep_alive(connection, max(1, seconds // PROBES))
-    if hasattr(socket, "TCP_USER_TIMEOUT"):
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, seconds * 1000)
+    set_optional(connection, socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", seconds * 1000)

@@ -45,7 +45,7 @@ def limit_backoff(connection: socket.socket) -> None:
 
 def in_flight(connection: socket.socket) -> InFlight | None:
     """None if all that was transmitted is acknowledged, as by the host of a peer that does not read, or if unknown."""
-    if sys.platform == "linux":
+    if sys.platform == "linux" and hasattr(socket, "TCP_INFO"):
         with suppress(OSError, ValueError, struct.error):  # closed just now, or a kernel that tells less
             info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
             segments, silent_ms, round_trip_us = _TCP_INFO.unpack(info)

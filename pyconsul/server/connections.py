@@ -15,6 +15,7 @@ from pyconsul.net.rpc import RpcServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.config import ServerConfig
 from pyconsul.system.clock import Clock
+from pyconsul.system.loopback import missing_advice
 from pyconsul.system.oserrors import errno_text
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import RPC_REQUEST, RPC_REQUEST_ERROR
@@ -59,6 +60,8 @@ class Connections:
             self.port = await self.listener.start(host, port)
         except OSError as error:
             why = f"listen tcp {join_host_port(host, port)}: bind: {errno_text(error)}"
+            if advice := missing_advice([host]):
+                why += f". {advice}"
             raise ConfigError(f"Failed to start Consul server: Failed to start RPC layer: {why}") from error
 
     def redial(self) -> None:

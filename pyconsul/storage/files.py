@@ -17,6 +17,7 @@ from typing import NamedTuple
 from pyconsul.errors import DiskFullError, StorageError
 from pyconsul.storage.reserved_blocks import withheld_bytes
 from pyconsul.system.descriptors import from_reserve
+from pyconsul.system.disk_sync import sync_to_disk
 
 FULL = (errno.ENOSPC, errno.EDQUOT)
 FORBIDDEN = (errno.EACCES, errno.EPERM)
@@ -118,7 +119,7 @@ class Files:
 
     def sync(self, handle: int) -> None:
         """Returns when the file's data and size are on disk."""
-        os.fdatasync(handle)
+        sync_to_disk(handle, data_only=True)
 
     def close(self, handle: int) -> None:
         os.close(handle)
@@ -136,7 +137,7 @@ class Files:
         """
         handle = _open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(handle)
+            sync_to_disk(handle)
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise

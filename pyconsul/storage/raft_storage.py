@@ -20,7 +20,7 @@ from pyconsul.storage.files import PID_BYTES, Files, Guard, Progress, Space, rea
 from pyconsul.storage.history_files import HistoryFiles
 from pyconsul.storage.recovery import TEMPORARY, Replay, remedy, replay, segment_names
 from pyconsul.storage.segment import FRAME_BYTES, MAX_SEGMENT_BYTES
-from pyconsul.storage.snapshot_file import NAME, SnapshotDamage, SnapshotInfo, UnknownSnapshotVersion, verify
+from pyconsul.storage.snapshot_file import NAME, SnapshotDamage, SnapshotInfo, UnknownSnapshotVersion, new_hash, verify
 from pyconsul.storage.snapshots import SnapshotStore
 from pyconsul.storage.terms import UNKNOWN
 from pyconsul.storage.wal import Wal
@@ -192,6 +192,7 @@ class RaftStorage:
         return self._wal.terms.last_index
 
     def _recover(self, progress: Progress | None, segment_bytes: int) -> None:
+        new_hash()  # fails now, not at the first snapshot
         snapshots_path = self.path / SNAPSHOTS
         self._remove_temporaries(self.path)
         self._remove_temporaries(snapshots_path)

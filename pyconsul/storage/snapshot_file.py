@@ -5,15 +5,17 @@ The file is sent to other servers unchanged, so that they can verify the origina
 
 from __future__ import annotations
 
+import hashlib
 import re
 import struct
 from collections.abc import Callable, Generator, Iterator
-from hashlib import blake2b
 from pathlib import Path
 from zlib import crc32
 
 import msgspec
 
+from pyconsul.codec.blake2 import blake2b
+from pyconsul.errors import StorageError
 from pyconsul.raft.messages import SnapshotMeta
 from pyconsul.storage.files import Files, read_all
 
@@ -60,8 +62,15 @@ def file_name(meta: SnapshotMeta, ident: bytes) -> str:
     return f"{meta.term:020d}-{meta.index:020d}-{ident.hex()}{SUFFIX}"
 
 
-def new_hash() -> blake2b:
-    return blake2b(digest_size=DIGEST_BYTES)
+def new_hash() -> hashlib.blake2b:
+    """Raises StorageError if this Python forbids the hash."""
+    try:
+        return blake2b(digest_size=DIGEST_BYTES)
+    except (TypeError, ValueError) as error:
+        raise StorageError(
+            f"servers need BLAKE2b for checksums, and this Python refuses it, as in FIPS mode ({error}): "
+            "use another Python, or pyconsul as one file"
+        ) from error
 
 
 def encode_header(meta: SnapshotMeta, ident: bytes) -> bytes:

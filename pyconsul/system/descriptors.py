@@ -26,6 +26,8 @@ RESERVE_MAX = 256
 """Reserved for the agent itself, and as many again for other agents."""
 RESERVE_SHARE = 8
 """The reserve is the limit divided by this, if that is less."""
+OPEN_MAX = 10_240
+"""What macOS grants to any process. It has no hard limit, yet may refuse a higher soft one."""
 
 _CLOSE_ON_EXEC = 1
 
@@ -33,10 +35,11 @@ _limit_lock = threading.Lock()
 
 
 def raise_limit() -> None:
-    """Raises the soft limit to the hard limit, less the reserve for files. Call it once, at startup."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard != resource.RLIM_INFINITY and hard > 2 * FILE_RESERVE:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard - FILE_RESERVE, hard))
+    """Raises the soft limit as far as possible, less the reserve for files. Call it once, at startup."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    highest = max(soft, OPEN_MAX) if hard == resource.RLIM_INFINITY else hard
+    if soft != resource.RLIM_INFINITY and highest > 2 * FILE_RESERVE:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (highest - FILE_RESERVE, hard))
 
 
 def is_reserved(descriptor: int, *, from_agent: bool) -> bool:
@@ -59,7 +62,9 @@ def from_reserve(open_file: Callable[[], T]) -> T:
             raise
     with _limit_lock:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+        resource.setrlimit(
+            resource.RLIMIT_NOFILE, (soft + FILE_RESERVE if hard == resource.RLIM_INFINITY else hard, hard)
+        )
         try:
             return open_file()
         finally:

@@ -1,4 +1,4 @@
-"""``cluster()``: three servers as processes, for tests of what a program does when some of them are lost. Linux only.
+"""``cluster()``: three servers as processes, for tests of what a program does when some of them are lost.
 
 with pyconsul.testing.cluster() as consul:
     consul.client.kv["greeting"] = "hello"
@@ -20,7 +20,7 @@ from tempfile import mkdtemp
 
 from pyconsul.client.blocking import Client
 from pyconsul.system.forks import Owner
-from pyconsul.testing.processes import AgentProcess, Cluster, wait_for
+from pyconsul.testing.processes import AddressBlock, AgentProcess, Cluster, wait_for
 
 ANSWER_S = 2.0
 """A server that does not respond within this time counts as frozen."""
@@ -97,19 +97,21 @@ class TestedServer:
 
 
 class TestCluster:
-    """A cluster of server processes for tests, which can be killed, frozen, partitioned and restarted. It needs Linux.
+    """A cluster of server processes for tests, which can be killed, frozen, partitioned and restarted.
 
     Get one from the fixture ``consul_cluster`` or from ``pyconsul.testing.cluster()``. ``servers`` lists its servers.
     ``url`` and ``address`` (``host:port``) name the HTTP API of a server that began as a follower, if there is one, so
     that they still work after ``leader.kill()``.
+
+    On macOS, an OSError tells how to add its loopback addresses.
     """
 
     __test__ = False  # not a class of tests
 
     def __init__(self, folder: Path, size: int = 3) -> None:
-        if sys.platform != "linux":
-            raise RuntimeError("clusters for tests need Linux, where each server gets a loopback address of its own")
-        self._cluster = Cluster(folder, size)
+        if sys.platform == "win32":
+            raise RuntimeError("clusters for tests need Linux or macOS")
+        self._cluster = Cluster(folder, size, block=AddressBlock(size))
         self.servers = [TestedServer(agent, folder / f"{agent.name}.cut") for agent in self._cluster.agents]
         self._pipe = os.pipe()  # the servers exit when it closes, however the tests end
         for agent in self._cluster.agents:

@@ -13,6 +13,7 @@ stdout when the cluster is closed (pytest shows that for failed tests). All wait
 from __future__ import annotations
 
 import contextlib
+import errno
 import http.client
 import json
 import os
@@ -33,6 +34,7 @@ from pyconsul.gossip.member import ALIVE
 from pyconsul.logs.loop_watchdog import MESSAGE as BLOCKED
 from pyconsul.model.catalog import SERF_CHECK_ID
 from pyconsul.system.clock import SystemClock, system_random
+from pyconsul.system.loopback import is_missing, missing_advice
 
 T = TypeVar("T")
 
@@ -45,6 +47,7 @@ _PAUSE_PER_CPU_SECOND = 4
 _COSTLY_POLL_EVERY_S_MAX = 0.5
 """A costly probe, such as a command, is repeated less often: it competes for the CPU with what it waits for."""
 RESERVATION_PORT = 8299
+BLOCK_SIZE = 254
 HTTP_PORT = 8500
 LOG_TAIL_LINES = 40
 BLOCKED_MS_MAX = 100
@@ -89,12 +92,20 @@ def _cpu_seconds() -> float:
 
 
 class AddressBlock:
-    """A block 127.A.B.1–254 that no other test run uses, held by a bound socket until ``release``."""
+    """A block 127.A.B.1–254 that no other test run uses, held by a bound socket until ``release``.
 
-    def __init__(self) -> None:
+    Where loopback addresses have to be added, it is the first free one of 127.0.1, 127.0.2, …, and OSError tells how to
+    add those of its first ``size`` addresses that are missing.
+    """
+
+    def __init__(self, size: int = BLOCK_SIZE) -> None:
         choose = system_random()
-        for _ in range(1000):
+        for attempt in range(1, BLOCK_SIZE + 1):
             self.prefix = f"127.{choose.randint(2, 254)}.{choose.randint(1, 254)}"
+            if is_missing(self.address(1)):
+                self.prefix = f"127.0.{attempt}"
+                if advice := missing_advice(map(self.address, range(1, size + 1))):
+                    raise OSError(errno.EADDRNOTAVAIL, advice)
             self._held = socket.socket()
             try:
                 self._held.bind((self.address(1), RESERVATION_PORT))
@@ -330,10 +341,16 @@ class Cluster:
     ``token``: sent with the requests of tests."""
 
     def __init__(
-        self, folder: Path, size: int = 3, extra: Sequence[str] = (), expect: int | None = None, token: str = ""
+        self,
+        folder: Path,
+        size: int = 3,
+        extra: Sequence[str] = (),
+        expect: int | None = None,
+        token: str = "",
+        block: AddressBlock | None = None,
     ) -> None:
         self.folder = folder
-        self.block = AddressBlock()
+        self.block = block or AddressBlock()
         self.extra = list(extra)
         self.token = token
         self.expect = size if expect is None else expect

@@ -137,6 +137,7 @@ def run(context: Context) -> int:
         raise CommandError(f"Error creating {directory}: {errno_text(error)}") from error
     secure = _is_secure(context, nodes, directory)
     unused = "HTTP" if secure else "HTTPS"
+    _check_addresses(nodes)
     for node in nodes:
         _check_ports(node, {purpose: port for purpose, port in PORTS.items() if purpose != unused})
     if secure:
@@ -199,6 +200,13 @@ def _secure(context: Context, nodes: list[ClusterAgent], directory: str) -> None
         if os.path.isdir(nodes[0].data_dir):
             context.out("==> This cluster keeps its data, and is secured from now on")
         context.out(f"{token_text(folder)}\n")
+
+
+def _check_addresses(nodes: list[ClusterAgent]) -> None:
+    from pyconsul.system.loopback import missing_advice
+
+    if advice := missing_advice(node.address for node in nodes):
+        raise CommandError(f"Error starting the cluster: each agent needs an address of its own. {advice}")
 
 
 def _check_ports(node: ClusterAgent, ports: dict[str, int]) -> None:

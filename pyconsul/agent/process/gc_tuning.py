@@ -11,6 +11,7 @@ event loop is idle.
 
 from __future__ import annotations
 
+import atexit
 import gc
 import time
 from collections.abc import Callable, Mapping
@@ -67,4 +68,5 @@ def tune_gc() -> GcPacer:
     gc.enable()
     pacer = GcPacer()
     gc.callbacks.append(pacer)
+    atexit.register(gc.callbacks.remove, pacer)  # the last collections may come after this module has been cleared
     return pacer

@@ -43,7 +43,8 @@ async def profile(call: Call) -> Response:
     if not 0 < seconds <= SECONDS_MAX:
         raise CallerError(f"Invalid seconds: {text} is not between 1 and {SECONDS_MAX}")
     stop, thread = threading.Event(), threading.get_ident()
-    clock = time.pthread_getcpuclockid(thread)
+    has_thread_clocks = hasattr(time, "pthread_getcpuclockid")  # macOS has none
+    clock = time.pthread_getcpuclockid(thread) if has_thread_clocks else time.CLOCK_PROCESS_CPUTIME_ID
     try:
         return await _in_thread(lambda: _cpu_profile(thread, clock, stop, seconds))
     finally:

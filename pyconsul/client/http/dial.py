@@ -6,7 +6,7 @@ import socket
 
 from pyconsul.client.http.errors import Failure
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.net.keepalive import set_user_timeout
+from pyconsul.net.keepalive import set_optional, set_user_timeout
 from pyconsul.system.oserrors import errno_text
 
 LOST_S = 150
@@ -42,7 +42,7 @@ def connect_tcp(host: str, port: int, timeout_s: float | None = None) -> socket.
                 f"dial tcp {join_host_port(str(address[0]), port)}: connect: {errno_text(error)}", refused=refused
             )
             continue
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        set_optional(connection, socket.IPPROTO_TCP, "TCP_NODELAY", 1)
         set_user_timeout(connection, LOST_S)
         return connection
     raise failure

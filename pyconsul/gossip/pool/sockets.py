@@ -8,6 +8,7 @@ from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import ConfigError
 from pyconsul.net.stream import bind_tcp
 from pyconsul.net.udp import bind_udp
+from pyconsul.system.loopback import missing_advice
 
 PORT_TRIES = 20
 
@@ -32,6 +33,8 @@ def bind_both(address: str, wanted: int) -> tuple[socket.socket, socket.socket]:
             if wanted == 0 and attempt + 1 < PORT_TRIES:
                 continue  # the other protocol's port of this number is taken: try another number
             reason = (error.strerror or str(error)).lower()
+            if advice := missing_advice([address]):
+                reason += f". {advice}"
             raise ConfigError(
                 f'Failed to start {kind} listener on "{address}" port {port}: '
                 f"listen {kind.lower()} {join_host_port(address, port)}: bind: {reason}",

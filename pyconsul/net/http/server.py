@@ -136,8 +136,7 @@ class HttpServer:
             return
         connection.counted = self._clients.enter(peer)
         if raw is not None:
-            with suppress(OSError):
-                keep_alive(raw, KEEP_ALIVE_SECONDS)
+            keep_alive(raw, KEEP_ALIVE_SECONDS)
         if not connection.counted:
             text = TOO_MANY_CONNECTIONS % self._clients.maximum
             connection.reject(

@@ -58,8 +58,7 @@ class SnapshotConnection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         sock = transport.get_extra_info("socket")
         if sock is not None:
-            with suppress(OSError):
-                keep_alive(sock, USER_TIMEOUT_SECONDS)
+            keep_alive(sock, USER_TIMEOUT_SECONDS)
 
     @property
     def unfinished(self) -> tuple[int, int]:

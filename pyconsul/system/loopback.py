@@ -1,0 +1,30 @@
+"""Loopback addresses: Linux has all of 127.0.0.0/8, macOS only 127.0.0.1 and those that were added."""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Iterable
+
+
+def is_missing(host: str) -> bool:
+    """Whether this is a loopback address that the machine does not have."""
+    if not host.startswith("127."):
+        return False
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+    except OSError as error:
+        return error.errno == errno.EADDRNOTAVAIL
+    return False
+
+
+def missing_advice(hosts: Iterable[str]) -> str:
+    """How to add those of the loopback addresses that are missing; empty if none is."""
+    missing = list(filter(is_missing, hosts))
+    if not missing:
+        return ""
+    if len(missing) == 1:
+        return f"This machine lacks a loopback address. On macOS, add it: sudo ifconfig lo0 alias {missing[0]}"
+    command = f"for ip in {' '.join(missing)}; do sudo ifconfig lo0 alias $ip; done"
+    return f"This machine lacks loopback addresses. On macOS, add them: {command}"

@@ -1,0 +1,149 @@
+"""Takes from Python what it lacks on macOS: functions, constants, files and loopback addresses.
+
+The kernel, the C library's structures, the numbers of errors and all other programs remain those of Linux.
+``MACOS_LOOPBACK_ALIASES`` lists the addresses that ``ifconfig lo0 alias`` has added; ``127.`` stands for all.
+"""
+
+import _signal
+import _socket
+import errno
+import fcntl
+import os
+import posix
+import resource
+import select
+import sys
+import time
+from importlib.machinery import PathFinder
+
+MISSING = {
+    (os, posix): """
+        fdatasync posix_fallocate posix_fadvise pipe2 memfd_create eventfd pidfd_open splice copy_file_range getrandom
+        sched_getaffinity sched_setaffinity getxattr setxattr listxattr removexattr getresuid getresgid setresuid
+        setresgid unshare setns timerfd_create O_DIRECT O_NOATIME O_PATH O_TMPFILE""",
+    (time,): "CLOCK_BOOTTIME CLOCK_TAI pthread_getcpuclockid",
+    (_signal,): "SIGRTMIN SIGRTMAX SIGPWR SIGPOLL SIGSTKFLT SIGCLD sigtimedwait sigwaitinfo pidfd_send_signal",
+    (_socket,): """
+        TCP_KEEPIDLE TCP_USER_TIMEOUT TCP_INFO TCP_QUICKACK TCP_CORK TCP_CONGESTION TCP_DEFER_ACCEPT TCP_SYNCNT
+        SO_PEERCRED SO_PASSCRED SO_BINDTODEVICE SO_MARK SO_PRIORITY SO_DOMAIN SO_PROTOCOL SOCK_CLOEXEC SOCK_NONBLOCK
+        AF_NETLINK AF_PACKET MSG_MORE MSG_ERRQUEUE""",
+    (select,): "epoll",
+    (fcntl,): "F_GETPIPE_SZ F_SETPIPE_SZ F_ADD_SEALS F_SETLEASE",
+    (resource,): "prlimit RUSAGE_THREAD",
+}
+MISSING_IN_LIBC = ("prctl", "memfd_create", "setns", "unshare", "capset", "malloc_trim")
+MISSING_FOLDERS = ("/proc/", "/sys/", "/dev/shm/", "/dev/full/", "/etc/machine-id/")
+LOADED_AS_ON_LINUX = ("ctypes.util", "urllib.request", "uuid", "pyconsul.config.getifaddrs")
+"""These would look for the libraries and structures of a real Mac."""
+F_FULLFSYNC = 51
+OPEN_FILES, OPEN_FILES_MAX = 256, 10_240
+SOCKET_PATH_BYTES = 104
+
+
+def error(number, *path):
+    return OSError(number, os.strerror(number), *path)
+
+
+def hide(path):
+    if isinstance(path, str | bytes | os.PathLike) and f"{os.fsdecode(path)}/".startswith(MISSING_FOLDERS):
+        raise error(errno.ENOENT, os.fspath(path))
+
+
+def hiding(function):
+    """For functions that raise no audit event."""
+
+    def call(path, *arguments, **options):
+        hide(path)
+        return function(path, *arguments, **options)
+
+    for functions in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
+        if function in functions:
+            functions.add(call)
+    return call
+
+
+def is_missing(host):
+    added = os.environ.get("MACOS_LOOPBACK_ALIASES", "").split()
+    return str(host).startswith("127.") and host not in ("127.0.0.1", *added) and "127." not in added
+
+
+def audit(event, arguments):
+    if event in ("open", "os.listdir", "os.scandir"):
+        hide(arguments[0])
+    elif event == "ctypes.dlsym" and arguments[1] in MISSING_IN_LIBC:
+        raise AttributeError(f"dlsym(RTLD_DEFAULT, {arguments[1]}): symbol not found")
+    elif event in ("socket.bind", "socket.connect"):
+        connection, address = arguments
+        if connection.family == _socket.AF_UNIX:
+            if len(os.fsencode(address)) >= SOCKET_PATH_BYTES:
+                raise OSError("AF_UNIX path too long")
+            if os.fsencode(address).startswith(b"\0"):
+                raise error(errno.ENOENT)
+        elif is_missing(address[0]) and event == "socket.bind":
+            raise error(errno.EADDRNOTAVAIL)
+        elif is_missing(address[0]) and connection.type == _socket.SOCK_STREAM:
+            raise error(errno.ETIMEDOUT)
+
+
+def add_full_sync():
+    control, sync = fcntl.fcntl, os.fsync
+    fcntl.F_FULLFSYNC = F_FULLFSYNC
+    fcntl.fcntl = lambda file, command, *rest: (
+        (sync(file) or 0) if command == F_FULLFSYNC else control(file, command, *rest)
+    )
+
+
+def limit_open_files():
+    """A terminal's limits: a low soft one, no hard one, and a soft one above the kernel's maximum is refused."""
+    get, put, files = resource.getrlimit, resource.setrlimit, resource.RLIMIT_NOFILE
+    hard = get(files)[1]
+
+    def setrlimit(kind, limits):
+        if kind == files and not 0 <= limits[0] <= OPEN_FILES_MAX:
+            raise ValueError("current limit exceeds maximum limit")
+        put(kind, (min(limits[0], hard), hard) if kind == files else limits)
+
+    resource.getrlimit = lambda kind: (get(kind)[0], resource.RLIM_INFINITY) if kind == files else get(kind)
+    resource.setrlimit = setrlimit
+    put(files, (OPEN_FILES, hard))
+
+
+class AsOnLinux:
+    """A finder for ``LOADED_AS_ON_LINUX``."""
+
+    @staticmethod
+    def find_spec(name, path=None, target=None):
+        if name not in LOADED_AS_ON_LINUX or not (spec := PathFinder.find_spec(name, path)):
+            return None
+        execute = spec.loader.exec_module
+
+        def exec_module(module):
+            before, sys.platform = sys.platform, "linux"
+            try:
+                execute(module)
+            finally:
+                sys.platform = before
+
+        spec.loader.exec_module = exec_module
+        return spec
+
+
+def imitate():
+    multiarch = getattr(sys.implementation, "_multiarch", "")
+    os.environ.setdefault("_PYTHON_SYSCONFIGDATA_NAME", f"_sysconfigdata_{sys.abiflags}_linux_{multiarch}")
+    _socket.TCP_KEEPALIVE = _socket.TCP_KEEPIDLE
+    for modules, names in MISSING.items():
+        for module in modules:
+            for name in names.split():
+                vars(module).pop(name, None)
+    os.__all__[:] = [name for name in os.__all__ if hasattr(os, name)]
+    os.stat, os.lstat, os.readlink = map(hiding, (os.stat, os.lstat, os.readlink))
+    add_full_sync()
+    limit_open_files()
+    sys.addaudithook(audit)
+    sys.meta_path.insert(0, AsOnLinux)
+    sys.platform = "darwin"
+
+
+if __name__ == "sitecustomize" and sys.platform == "linux":
+    imitate()
