@@ -90,7 +90,7 @@ __all__ = [
 
 __getattr__ = lazy_exports(
     __name__,
-    "pyconsul.agent.embedded.Server",
+    "pyconsul.system.windows.Server" if sys.platform == "win32" else "pyconsul.agent.embedded.Server",
     "pyconsul.client.acl.Token",
     "pyconsul.client.blocking.Client",
     "pyconsul.client.blocking.Election",

@@ -15,7 +15,7 @@ from pyconsul.system.oserrors import go_error
 DEFAULT_STEM = "consul"
 FUTURE_NS = SECOND
 """How far a name's timestamp may be in the future: two files of the same moment get different ones."""
-NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND | os.O_CLOEXEC
+NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND
 
 
 class LogFile:

@@ -10,12 +10,21 @@ SHEBANG_BYTES_MAX = 256
 """Linux reads this many bytes of a shebang line."""
 EXIT_NOT_FOUND = 127
 """The exit status of a shell that cannot find a program."""
-_SIGNAL_WORDS = {signal.SIGKILL: "killed", signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
+_SIGNAL_WORDS = {"SIGKILL": "killed", "SIGTERM": "terminated", "SIGINT": "interrupt"}
+_WINSOCK_TEXTS = {
+    ConnectionRefusedError: "connection refused",
+    ConnectionResetError: "connection reset by peer",
+    ConnectionAbortedError: "connection reset by peer",
+}
+"""Hints and scripts match these texts, and Windows has its own in the user's language."""
 
 
 def errno_text(error: OSError) -> str:
     """The reason alone: strerror's text with a lower-case first letter, as in Go."""
-    text = os.strerror(error.errno) if error.errno else str(error)
+    if getattr(error, "winerror", None):  # strerror does not know the numbers of Windows
+        text = _WINSOCK_TEXTS.get(type(error)) or str(error.strerror).rstrip(".")
+    else:
+        text = os.strerror(error.errno) if error.errno else str(error)
     return text[:1].lower() + text[1:]
 
 
@@ -57,4 +66,4 @@ def exit_text(code: int, command: str = "") -> str:
     if code > 0:
         return f"exit status {code}"
     number = signal.Signals(-code)
-    return f"signal: {_SIGNAL_WORDS.get(number, signal.strsignal(number) or number.name).lower()}"
+    return f"signal: {_SIGNAL_WORDS.get(number.name, signal.strsignal(number) or number.name).lower()}"

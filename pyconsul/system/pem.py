@@ -20,6 +20,7 @@ from pyconsul.codec.text import decode_text
 from pyconsul.errors import ConfigError
 from pyconsul.system.oserrors import go_error
 from pyconsul.system.text_files import read_data
+from pyconsul.system.windows import IS_WINDOWS
 
 _BEGIN = re.compile("-(?=----BEGIN ([A-Z0-9 ]+)-----)")
 _END = re.compile("-(?=----END ([A-Z0-9 ]+)-----)")
@@ -122,9 +123,10 @@ def load_system_cas(context: ssl.SSLContext) -> None:
     folders, whatever its name. ``SSL_CERT_FILE`` replaces the bundles, and ``SSL_CERT_DIR`` the folders.
     """
     context.load_default_certs()
-    bundles = [os.environ["SSL_CERT_FILE"]] if os.environ.get("SSL_CERT_FILE") else SYSTEM_CA_BUNDLES
+    bundles, folders = ([], "") if IS_WINDOWS else (SYSTEM_CA_BUNDLES, SYSTEM_CA_FOLDERS)  # any user may make C:\etc
+    bundles = [os.environ["SSL_CERT_FILE"]] if os.environ.get("SSL_CERT_FILE") else bundles
     paths = [path for path in bundles if os.access(path, os.R_OK)][:1]
-    for folder in (os.environ.get("SSL_CERT_DIR") or SYSTEM_CA_FOLDERS).split(":"):
+    for folder in filter(None, (os.environ.get("SSL_CERT_DIR") or folders).split(os.pathsep)):
         with suppress(OSError), os.scandir(folder) as entries:
             paths += [entry.path for entry in entries]
     # Most certificates are there three times, and OpenSSL takes a millisecond for each that it parses.
@@ -228,9 +230,10 @@ def as_file(text: str) -> Iterator[str]:
         finally:
             os.close(descriptor)
     else:
-        from tempfile import NamedTemporaryFile  # slow to import
+        from pathlib import Path
+        from tempfile import TemporaryDirectory  # slow to import
 
-        with NamedTemporaryFile("w") as file:
-            file.write(text)
-            file.flush()
-            yield file.name
+        with TemporaryDirectory() as folder:  # Windows lets nobody else open a NamedTemporaryFile
+            path = Path(folder, "secret.pem")
+            path.write_bytes(text.encode())
+            yield str(path)

@@ -14,6 +14,7 @@ from pyconsul.client.http.dial import connect_tcp
 from pyconsul.client.http.errors import Failure, RequestError
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.oserrors import errno_text
+from pyconsul.system.windows import CTRL_C_POLL_SECONDS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,6 +29,8 @@ HEAD_SIZE_MAX = CHUNK_LINE_SIZE_MAX = 131072
 READ_SIZE = 65536
 WRITE_SIZE = 16384
 STATUS_END = len("HTTP/1.1 200")
+RESET = (ConnectionResetError, ConnectionAbortedError)
+"""Windows raises the second for data that was sent to a closed connection."""
 
 BROKEN = "net/http: HTTP/1.x transport connection broken"
 HEAD_TOO_LARGE = f"net/http: server response headers exceeded {HEAD_SIZE_MAX} bytes; aborted"
@@ -91,6 +94,24 @@ def _pieces(head: bytes, body: Body) -> Iterator[bytes]:
     for data in (head + body,) if isinstance(body, bytes) else body:
         for begin in range(0, len(data), WRITE_SIZE):
             yield data[begin : begin + WRITE_SIZE]
+
+
+def _recv_in_steps(connection: socket.socket, step_s: float) -> bytes:
+    """``recv`` with the socket's timeout, which lets Python run signal handlers after each step."""
+    left_s = timeout_s = connection.gettimeout()
+    try:
+        while left_s is None or left_s > step_s:
+            connection.settimeout(step_s)
+            try:
+                return connection.recv(READ_SIZE)
+            except TimeoutError as error:
+                if error.errno is not None:  # of TCP's keepalive
+                    raise
+            left_s = left_s and left_s - step_s
+        connection.settimeout(left_s)
+        return connection.recv(READ_SIZE)
+    finally:
+        connection.settimeout(timeout_s)
 
 
 def _is_tls_eof(error: OSError) -> bool:
@@ -157,7 +178,7 @@ class Connection:
                     return
                 self._socket.sendall(piece)
             self._is_sent = True
-        except (BrokenPipeError, ConnectionResetError):
+        except (BrokenPipeError, *RESET):
             return
         except OSError as error:
             if _is_tls_eof(error):  # an alert may say why
@@ -250,9 +271,13 @@ class Connection:
 
     def _fill(self) -> bool:
         try:
-            data = self._socket.recv(READ_SIZE)
+            data = (
+                _recv_in_steps(self._socket, CTRL_C_POLL_SECONDS)
+                if CTRL_C_POLL_SECONDS
+                else self._socket.recv(READ_SIZE)
+            )
         except OSError as error:
-            self.hung_up = not self._rest and isinstance(error, ConnectionResetError)
+            self.hung_up = not self._rest and isinstance(error, RESET)
             raise Failure(self._describe("read", error), sent=True) from error
         self._rest += data
         self.hung_up = not self._rest

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.client.http.errors import SettingsError
+from pyconsul.system.windows import IS_WINDOWS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -75,6 +76,8 @@ class Settings:
         elif scheme == "https":
             self.scheme = "https"
         elif scheme == "unix":
+            if IS_WINDOWS:
+                raise SettingsError(f"{address} needs Linux or macOS: Python for Windows has no Unix sockets")
             self.socket_path = rest
             rest = "localhost"
         elif scheme != "http":
