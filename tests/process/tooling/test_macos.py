@@ -1,0 +1,162 @@
+"""What works on macOS, with one loopback address: on a Mac itself, and elsewhere with an imitation of its Python."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.kit.processes import PYCONSUL, Response, request, wait_for
+from tests.support import imitated_macos
+from tests.support.paths import ROOT
+
+HOST = "127.0.0.1"
+SERVE = """
+import dev, pathlib, sys
+dev.BIN, dev.ROOT = pathlib.Path(sys.executable).parent, pathlib.Path(sys.argv[1])
+dev.serve(sys.argv[2:])
+"""
+EMBEDDED = """
+import asyncio, pyconsul, sys
+
+async def read(address):
+    async with pyconsul.AsyncClient(address) as client:
+        return await client.kv.get("greeting")
+
+http, rpc, serf = map(int, sys.argv[1:])
+with pyconsul.Server("data", http_port=http, server_port=rpc, serf_port=serf) as server:
+    with pyconsul.Client(server.address) as client, client.lock("job") as lock:
+        client.kv["greeting"] = "hello"
+        assert lock.held and asyncio.run(read(server.address)) == b"hello"
+"""
+OWN_TESTS = """
+import pytest, socket
+
+def test_fixture(consul_server):
+    consul_server.client.kv["greeting"] = "hello"
+    assert consul_server.client.kv["greeting"] == b"hello"
+
+@pytest.mark.linux
+def test_marked():
+    open("/proc/self/status")
+
+def test_address():
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.77", 0))
+"""
+
+
+def free_ports(count: int) -> list[int]:
+    with ExitStack() as held:
+        return [held.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(count)]
+
+
+def on_macos(folder: Path, *command: str, added: tuple[str, ...] = ()) -> subprocess.CompletedProcess[str]:
+    environment = imitated_macos.environment(*added)
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=120)
+
+
+class Served:
+    """The server of the README's first command."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+
+    def request(self, method: str, path: str, body: bytes = b"") -> Response:
+        return request(HOST, method, path, body, port=self.port)
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
+    folder = tmp_path_factory.mktemp("macos")
+    ports = free_ports(4)
+    flags = [f"-{name}-port={port}" for name, port in zip(("http", "server", "serf-lan", "dns"), ports, strict=True)]
+    flags += ["-serf-wan-port=-1", "-hcl=enable_debug = true limits { http_max_conns_per_client = 0 }"]
+    command, log = [sys.executable, "-c", SERVE, str(folder), *flags], folder / "log"
+    with log.open("wb") as output:
+        process = subprocess.Popen(command, cwd=ROOT, env=imitated_macos.environment(), stdout=output, stderr=output)
+    server = Served(ports[0])
+    try:
+        wait_for("a leader", lambda: process.poll() is not None or server.request("GET", "/v1/status/leader").json())
+        assert process.poll() is None
+        yield server
+        process.terminate()
+        process.wait(60)
+    finally:
+        process.kill()
+        process.wait()
+        print(log.read_text())
+    assert "Traceback" not in log.read_text()
+
+
+def test_commands_write_a_key_and_save_a_snapshot(served: Served, tmp_path: Path) -> None:
+    for group, name, *arguments in (("kv", "put", "greeting", "hello"), ("snapshot", "save", "backup.snap")):
+        done = on_macos(tmp_path, *PYCONSUL, group, name, f"-http-addr={HOST}:{served.port}", *arguments)
+        assert done.returncode == 0, done
+    assert served.request("GET", "/v1/kv/greeting?raw").body == b"hello"
+
+
+@pytest.mark.parametrize(
+    "path", ["/ui/", "/v1/agent/self", "/v1/agent/host", "/v1/agent/metrics", "/debug/pprof/profile?seconds=1"]
+)
+def test_an_agent_describes_itself_without_the_files_and_clocks_of_linux(served: Served, path: str) -> None:
+    assert served.request("GET", path).status == 200
+
+
+def test_an_agent_takes_more_connections_than_a_terminal_allows_files(served: Served) -> None:
+    with ExitStack() as held:
+        for _ in range(300):
+            connection = held.enter_context(socket.create_connection((HOST, served.port), 60))
+            connection.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert connection.recv(1000).startswith(b"HTTP/1.1 200")
+
+
+def test_an_embedded_server_serves_both_clients_and_a_lock(tmp_path: Path) -> None:
+    done = on_macos(tmp_path, sys.executable, "-c", EMBEDDED, *map(str, free_ports(3)))
+    assert done.returncode == 0, done.stderr
+
+
+def test_the_fixture_works_and_tests_that_cannot_are_skipped(tmp_path: Path) -> None:
+    (tmp_path / "test_own.py").write_text(OWN_TESTS)
+    pytest_flags = ["-rs", "-o", f"pythonpath={ROOT}", "-p", "tests.support.platforms"]
+    done = on_macos(tmp_path, sys.executable, "-m", "pytest", *pytest_flags)
+    assert "1 passed, 2 skipped" in done.stdout, done
+    assert "needs Linux" in done.stdout and "needs more loopback addresses" in done.stdout
+
+
+@pytest.mark.linux  # a real Mac may have these addresses
+@pytest.mark.parametrize(
+    ("arguments", "command"),
+    [
+        (
+            ["-m", "pyconsul_cli", "cluster", "up"],
+            " 127.0.0.2 127.0.0.3; do sudo ifconfig lo0 alias $ip; done",
+        ),
+        (["-c", "import pyconsul\nwith pyconsul.Server('data', bind='127.0.0.2'): pass"], "lo0 alias 127.0.0.2"),
+        (["-c", "import pyconsul.testing as t\nwith t.cluster(): pass"], "for ip in 127.0.1.1 127.0.1.2 127.0.1.3; do"),
+    ],
+    ids=["cluster up", "Server", "consul_cluster"],
+)
+def test_what_needs_more_addresses_tells_how_to_add_them(tmp_path: Path, arguments: list[str], command: str) -> None:
+    done = on_macos(tmp_path, sys.executable, *arguments)
+    assert done.returncode == 1 and command in done.stderr.splitlines()[-1], done
+
+
+@pytest.mark.gate
+@pytest.mark.linux
+def test_a_cluster_for_tests_runs_on_added_addresses(tmp_path: Path) -> None:
+    script = """
+import pyconsul.testing
+with pyconsul.testing.cluster() as consul:
+    consul.client.kv["greeting"] = "hello"
+    consul.leader.kill()
+    assert consul.client.kv["greeting"] == b"hello"
+"""
+    added = tuple(f"127.0.{block}.{number}" for block in (1, 2, 3) for number in (1, 2, 3))  # others may use a block
+    done = on_macos(tmp_path, sys.executable, "-c", script, added=added)
+    assert done.returncode == 0, done
