@@ -26,7 +26,7 @@ def host(call: Call) -> Response:
             "Memory": _memory(),
             "CPU": _processors(),
             "Host": _host(now_seconds),
-            "Disk": _disk("/"),
+            "Disk": _disk("/") if hasattr(os, "statvfs") else None,  # the server for tests runs on Windows, too
             "CollectionTime": int(now_seconds * SECOND),
             "Errors": None,
         }
@@ -71,9 +71,9 @@ def _processors() -> list[dict[str, Any]]:
 
 
 def _host(now_seconds: float) -> dict[str, Any]:
-    uname = os.uname()
+    uname = platform.uname()
     facts: dict[str, Any] = {
-        "hostname": uname.nodename,
+        "hostname": uname.node,
         "os": sys.platform,
         "platform": platform.system().lower(),
         "kernelVersion": uname.release,
