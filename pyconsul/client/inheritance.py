@@ -46,11 +46,11 @@ def seconds_since_fork(ancestor: int) -> float:
 
 
 def uwsgi_warnings(subject: str, owner: int) -> list[str]:
-    """The warning for a block of uWSGI's master, which runs no ``atexit`` handlers."""
+    """The warning for a block of uWSGI's master, which runs no ``atexit`` handlers and forks amid running threads."""
     master = getattr(sys.modules.get("uwsgi"), "masterpid", None)
     if master is None or master() != owner:
         return []
-    return [f"{subject} belongs to uWSGI's master, which leaves its cleanup to a TTL: run uWSGI with --lazy-apps"]
+    return [f"{subject} is in uWSGI's master, so nobody cleans up, and workers may hang: run uWSGI with --lazy-apps"]
 
 
 class Descriptor:

@@ -21,10 +21,12 @@ from tests.support.paths import ROOT
 PAGE = ROOT / "docs/tutorial/python-deployment.md"
 FILES = dict(re.findall(r'^```\w+ title="(.+?)"\n(.*?)^```', PAGE.read_text(), re.DOTALL | re.MULTILINE))
 GUNICORN = ["-m", "gunicorn", "shop:app"]
+UWSGI = ["-c", "import pyuwsgi; pyuwsgi.run()", "--ini=uwsgi.ini", f"--binary-path={sys.executable}"]
 SERVERS = {
     "gunicorn": GUNICORN,
     "gunicorn --preload --max-requests": [*GUNICORN, "--preload", "--max-requests=40"],
     "uvicorn": ["serve.py"],
+    "uWSGI": UWSGI,
 }
 MORE_SERVERS = {
     "gunicorn --preload": [*GUNICORN, "--preload"],
@@ -69,15 +71,20 @@ class Observers:
         return {worker for _, worker, _ in last} if len(last) == 10 else None
 
 
-def survive(agent, arguments, rounds, kills_leaders):
-    """Returns for how many seconds an outdated setting was served at most."""
-    folder, written = agent.folder, []
+def install(agent):
+    """Writes the page's files, and returns the command for Python."""
+    folder = agent.folder
     for name, text in FILES.items():
         (folder / name).write_text(text)
     variables = {"SHOP_ADDRESS": agent.address, "CONSUL_HTTP_ADDR": agent.http_url, "HOME": folder, "TMPDIR": folder}
     variables |= {"CONSUL_HTTP_TOKEN": new_token(agent, "shop", FILES["policy.hcl"])}
     variables |= {"PYTHONPATH": downloads.python_servers()}
-    command = ["env", "-C", folder, *(f"{name}={value}" for name, value in variables.items()), sys.executable]
+    return ["env", "-C", folder, *(f"{name}={value}" for name, value in variables.items()), sys.executable]
+
+
+def survive(agent, arguments, rounds, kills_leaders):
+    """Returns for how many seconds an outdated setting was served at most."""
+    folder, command, written = agent.folder, install(agent), []
 
     def terms():
         return [int(token) for token in re.findall(r"reporting in term (\d+)", (folder / "shop.log").read_text())]
@@ -91,7 +98,9 @@ def survive(agent, arguments, rounds, kills_leaders):
         wait_for("one leads", terms)
         workers = wait_for("the workers answer", lambda: observers.workers(0, -1))
         for number in range(rounds):
-            if number % 2 == 0:
+            if number % 2 == 0 and arguments == UWSGI:
+                os.utime(folder / "wsgi.py", (0, (folder / "wsgi.py").stat().st_mtime + 60))  # it compares seconds
+            elif number % 2 == 0:
                 parent.send_signal(signal.SIGHUP)
             else:
                 leader = None if kills_leaders else wait_for("one leads", election.leader).name.split()[-1]
@@ -108,6 +117,8 @@ def survive(agent, arguments, rounds, kills_leaders):
         reports = len(terms())
         wait_for("one leads", lambda: len(terms()) > reports, 60)
         assert set(observers.statuses) == {"passing"}
+        if arguments == UWSGI:
+            wait_for("all workers have loaded", lambda: has_loaded(folder / "shop.log"))
         parent.terminate()
         assert parent.wait(60) == 0
         wait_for("it is deregistered", lambda: observers.statuses[-1] is None)
@@ -115,11 +126,17 @@ def survive(agent, arguments, rounds, kills_leaders):
     assert [task.result() for task in observers.tasks] == [None] * 3
     assert terms() == sorted(terms())
     assert len(set(terms())) == 1 or "--preload" not in arguments
-    assert not re.search("Traceback|for good|was forked", (folder / "shop.log").read_text())
+    assert not re.search("Traceback|for good|was forked|TTL|lazy-apps", (folder / "shop.log").read_text())
     lag = max([0, *(asked - written[seen + 1] for asked, _, seen in observers.pages if seen + 1 < rounds)])
     pages, count = observers.pages, len({worker for _, worker, _ in observers.pages})
     print(f"{len(pages)} pages of {count} workers, {len(set(terms()))} terms, settings outdated for {lag:.3f} s")
     return lag
+
+
+def has_loaded(log):
+    """Whether uWSGI has three live workers with the application. Until then, one may ignore signals."""
+    loaded = re.findall(r"pid: (\d+) \(default app\)", log.read_text())
+    return sum(map(is_running, loaded)) == 3
 
 
 def is_running(process):
@@ -130,6 +147,36 @@ def is_running(process):
 @pytest.mark.parametrize("server", SERVERS)
 def test_the_service_survives_a_reload_and_the_death_of_a_worker(agent, server):
     survive(agent, SERVERS[server], rounds=2, kills_leaders=False)
+
+
+@pytest.mark.slow
+def test_the_service_survives_a_full_reload_of_uwsgi(agent):
+    log = agent.folder / "shop.log"
+
+    def worker():
+        with suppress(OSError, http.client.HTTPException):
+            return request(agent.address, "GET", "/", port=8000).json()["worker"]
+
+    with pyconsul.Client(agent.http_url, MANAGEMENT) as client, running([*install(agent), *UWSGI], log) as master:
+        wait_for("all have loaded", lambda: has_loaded(log))
+        old = wait_for("a worker answers", worker)
+        master.send_signal(signal.SIGHUP)
+        wait_for("all are replaced", lambda: not is_running(old) and has_loaded(log) and worker())
+        wait_for("it is registered and leads", lambda: client.services.find("shop") and client.kv.get("shop/report"))
+        master.terminate()
+        assert master.wait(60) == 0
+        wait_for("it is deregistered", lambda: not client.services.find("shop"))
+        assert client.election("shop/leader").leader() is None
+    assert not re.search("Traceback|too much time|TTL|lazy-apps", log.read_text())
+
+
+@pytest.mark.slow
+def test_the_client_warns_if_uwsgi_lacks_lazy_apps(agent):
+    command, log = install(agent), agent.folder / "shop.log"
+    (agent.folder / "uwsgi.ini").write_text(FILES["uwsgi.ini"].replace("lazy-apps=true", "worker-reload-mercy=1"))
+    with running([*command, *UWSGI], log):
+        wait_for("the workers are forked", lambda: "spawned uWSGI worker 3" in log.read_text())
+        wait_for("both warn", lambda: len(re.findall("(campaign|registration) .* --lazy-apps", log.read_text())) == 2)
 
 
 @pytest.mark.soak

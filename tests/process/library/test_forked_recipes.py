@@ -11,7 +11,7 @@ from pyconsul import testing
 from tests.kit.processes import AddressBlock
 
 PRELUDE = """
-import asyncio, ctypes, os, signal, sys, threading, time, pyconsul
+import asyncio, os, signal, sys, threading, time, pyconsul
 from pyconsul import testing
 from pyconsul.testing.processes import wait_for
 client, parent = pyconsul.Client(sys.argv[1]), os.getpid()
@@ -25,8 +25,10 @@ def in_child(work=lambda: None, end=sys.exit):
     assert os.waitpid(child, 0)[1] == 0
 
 def fork_in_c():
-    '''Like uWSGI, it runs none of Python's hooks.'''
-    return ctypes.PyDLL(None).fork()
+    '''Like uWSGI, without the client's hooks. A real fork in C may leave the child waiting for the GIL.'''
+    from pyconsul.client import inheritance, recipes
+    inheritance._inheritances.clear(), recipes.instance_file._instances.clear()
+    return os.fork()
 
 def outlive(process):
     wait_for("the parent has ended", lambda: os.getppid() != process)
@@ -339,6 +341,33 @@ if os.getpid() != parent:
     print(len(left_over()), file=sys.stderr)
 """)
     assert logged == ["1"]
+
+
+def test_an_asynchronous_daemon_warns_since_it_has_no_event_loop_to_clean_up_on(program):
+    (warning,) = program("""
+async def main():
+    async with pyconsul.AsyncClient(sys.argv[1]) as client, client.lock("lock"):
+        detach()
+    os._exit(0)
+
+asyncio.run(main())
+""")
+    assert "after detaching" in warning
+
+
+def test_the_recipes_need_neither_forks_nor_file_locks(program):
+    logged = program("""
+for name in ("fork", "register_at_fork", "getsid", "geteuid", "pread", "pwrite", "O_NOFOLLOW"):
+    delattr(os, name)
+for name in [name for name in sys.modules if name.startswith("pyconsul.client")]:
+    del sys.modules[name]
+sys.modules["fcntl"] = None
+from pyconsul.client.blocking import Client
+with Client(sys.argv[1]) as other, other.lock("lock"), other.services.registered("shop"), other.kv_view("") as view:
+    assert len(left_over()) == 3 and view.value
+assert not left_over()
+""")
+    assert logged == []
 
 
 UNCERTAIN = {
