@@ -117,8 +117,23 @@ def python_consul2() -> Path:
 
 
 def python_servers() -> Path:
-    """gunicorn, and uvicorn with Starlette."""
+    """gunicorn, uvicorn with Starlette, uWSGI, eventlet and gevent."""
     return fetching.python_packages("python_servers", PLATFORMS / "python_servers/requirements.txt")
+
+
+def windows_python() -> Path:
+    """CPython for Windows, with pytest and pyconsul's dependencies."""
+    python = "3.12"
+    requirements, constraints = PLATFORMS / "windows/requirements.txt", HERE.parent / ".ci/constraints.txt"
+
+    def install(folder: Path) -> None:
+        fetching.conda_install(folder, "--platform=win-64", f"python={python}")
+        pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile", "--only-binary=:all:"]
+        pip += ["--platform=win_amd64", f"--python-version={python}", "--target=files/Lib/site-packages"]
+        fetching.download(folder, *pip, f"--requirement={requirements}", f"--constraint={constraints}")
+        (folder / "files/DLLs/_wmi.pyd").unlink()  # with it, the module platform crashes Wine 8
+
+    return fetching.cached("windows-python", [python, requirements, constraints], install) / "files/python.exe"
 
 
 def npm_consul() -> Path:
@@ -202,6 +217,7 @@ OTHERS: Jobs = {
 }
 PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS}
 """Each change of a source outdates them."""
+ONLY_FOR_THE_FULL_SUITE: Jobs = {**PACKAGES, **_by_name(windows_python)}
 ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)
@@ -236,12 +252,12 @@ def get_all(in_turn: Jobs, at_once: Jobs) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--older-consuls", action="store_true")
-    parser.add_argument("--no-packages", action="store_true", help="do not build pyconsul's image and packages")
+    parser.add_argument("--gate", action="store_true", help="leave out pyconsul's image and packages, and Windows")
     options = parser.parse_args()
-    own = {} if options.no_packages else PACKAGES
+    full = {} if options.gate else ONLY_FOR_THE_FULL_SUITE
     versions = consul_release.OLD if options.older_consuls else consul_release.OLD_IN_CI
     consuls = {f"Consul {version}": consul_release.OLD[version] for version in versions}
-    if failed := get_all(GO_BUILDS, {**own, **OTHERS, **consuls}):
+    if failed := get_all(GO_BUILDS, {**full, **OTHERS, **consuls}):
         sys.exit(f"Could not be downloaded or built: {', '.join(failed)}")
 
 

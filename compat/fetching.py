@@ -92,14 +92,15 @@ def debian_system(suite: str, *packages: str) -> Path:
     return cached(f"debian-{suite}", packages, lambda folder: download(folder, *command)) / "root"
 
 
+def conda_install(folder: Path, *arguments: str) -> None:
+    """Installs packages from conda-forge in ``files`` below the folder."""
+    options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge", f"--root-prefix={folder}/root"]
+    download(folder, tool("micromamba"), "create", *options, f"--prefix={folder}/files", *arguments)
+
+
 def conda_package(package: str) -> Path:
     """A folder with the files of a package from conda-forge, given as NAME=VERSION."""
-
-    def install(folder: Path) -> None:
-        options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge", f"--root-prefix={folder}/root"]
-        download(folder, tool("micromamba"), "create", *options, f"--prefix={folder}/files", package)
-
-    return cached("conda", [package], install) / "files"
+    return cached("conda", [package], lambda folder: conda_install(folder, package)) / "files"
 
 
 def go_source(module: str) -> Path:

@@ -85,3 +85,41 @@ jobs:
       - run: python dev.py test -q tests/unit
         env:
           PIP_CONSTRAINT: ${{ github.workspace }}/.ci/constraints.txt
+
+  macos:
+    name: The README's commands on macOS
+    runs-on: macos-latest
+    timeout-minutes: 40
+    env:
+      PIP_CONSTRAINT: ${{ github.workspace }}/.ci/constraints.txt
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # tests run released versions from the history
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - name: Start a server, and write and read a key
+        run: |
+          python3 dev.py ready
+          python3 dev.py serve &
+          trap 'kill $!; wait' EXIT
+          curl -fsS --retry 60 --retry-delay 1 --retry-all-errors -X PUT -d hello http://127.0.0.1:8500/v1/kv/greeting
+          test "$(.venv/bin/pyconsul kv get greeting)" = hello
+      - run: python3 dev.py test
+
+  windows:
+    name: Clients, commands and the fixture on Windows
+    runs-on: windows-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: python -m pip install --constraint .ci/constraints.txt . pytest
+      - run: python -m pytest -ra # no agent runs here, so the checks that need a real one are skipped
+        working-directory: compat/platforms/windows/checks

@@ -12,10 +12,13 @@ from contextlib import suppress
 from pyconsul.codec.quote import quote
 from pyconsul.system.oserrors import exec_error
 
+if sys.platform == "win32":
+    from pyconsul_cli.windows_job import JobProcess
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
-    from typing import BinaryIO
+    from typing import Any, BinaryIO
 
     from pyconsul_cli.command import Io
 
@@ -37,7 +40,9 @@ def start(
     stdin: BinaryIO | int,
     before: Callable[[], None] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. Raises StartError.
+    """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. On Windows the shell is ``cmd``.
+
+    Raises ChildStartError.
 
     ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do. The child gets the descriptors that
     the caller passed on, and none of ours, which Python closes on exec.
@@ -45,10 +50,11 @@ def start(
     argv = [environ.get("SHELL") or "/bin/sh", "-c", " ".join(words)] if shell else list(words)
     io.stdout.flush()
     io.stderr.flush()
+    options: dict[str, Any] = {"stdin": stdin, "stdout": io.stdout, "stderr": io.stderr, "env": dict(environ)}
     try:
-        return subprocess.Popen(
-            argv, stdin=stdin, stdout=io.stdout, stderr=io.stderr, env=dict(environ), close_fds=False, preexec_fn=before
-        )
+        if sys.platform == "win32":
+            return JobProcess(argv[-1] if shell else argv, shell=shell, **options)
+        return subprocess.Popen(argv, close_fds=False, preexec_fn=before, **options)
     except FileNotFoundError as error:
         if "/" in argv[0]:
             raise ChildStartError(exec_error(argv[0], error)) from error
@@ -93,9 +99,11 @@ def terminate(
     ``number``: the signal that we got, which is forwarded first. ``others``: children that existed before it, and are
     left alone.
     """
+    log(f"Terminating child pid {child.pid}")
+    if sys.platform == "win32" and isinstance(child, JobProcess):
+        return child.end(GRACE_SECONDS if number == signal.SIGINT else 0)  # the console sends Ctrl-C to the child, too
     if number != signal.SIGTERM:  # SIGTERM follows anyway
         send_signal(child, number)
-    log(f"Terminating child pid {child.pid}")
     _adopt_orphans()
     send_signal(child, signal.SIGTERM)
     try:

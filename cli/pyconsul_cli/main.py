@@ -6,14 +6,16 @@ before ``--`` prints help; without a known command the list of commands goes to 
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 
 from pyconsul.codec.go_flags import FlagError, ParsedFlags
 from pyconsul.system.oserrors import errno_text
+from pyconsul.system.windows import IS_WINDOWS, needs_unix
 from pyconsul_cli.command import CliCommand, CommandError, Context, Io, to_bytes
 from pyconsul_cli.own_process import restore_environment, restore_name
-from pyconsul_cli.registry import COMMANDS, GROUPS, load
+from pyconsul_cli.registry import COMMANDS, GROUPS, NEED_LINUX, NEED_UNIX, load
 from pyconsul_cli.signals import harmless_signals
 from pyconsul_cli.terminal import fit, width_of
 
@@ -49,12 +51,21 @@ def main(argv: Sequence[str] | None = None, io: Io | None = None, environ: Mappi
     io = io or Io.of_process()
     try:
         return _dispatch(list(argv), io, os.environ if environ is None else environ)
-    except BrokenPipeError:
+    except OSError as error:
+        if not _is_broken_pipe(error):
+            raise
         # The reader has closed the pipe (``pyconsul kv get -recurse | head``): exit quietly, as on SIGPIPE.
         _discard_output(io)
         return BROKEN_PIPE
     except KeyboardInterrupt:
         return INTERRUPTED
+
+
+def _is_broken_pipe(error: OSError) -> bool:
+    """On Windows, the C library reports it as EINVAL."""
+    if IS_WINDOWS and error.errno == errno.EINVAL:
+        return not (error.filename or getattr(error, "winerror", None))
+    return isinstance(error, BrokenPipeError)
 
 
 def _discard_output(io: Io) -> None:
@@ -88,6 +99,9 @@ def _dispatch(words: list[str], io: Io, environ: Mapping[str, str]) -> int:
     if name in GROUPS and name not in COMMANDS:
         _write(io.stderr, _help(name, width_of(io.stderr, environ)))
         _suggest(rest, name, io, environ)
+        return 1
+    if IS_WINDOWS and (name in NEED_UNIX or name.startswith(NEED_LINUX)):
+        _write(io.stderr, needs_unix(f"pyconsul {name}") if name in NEED_UNIX else f"pyconsul {name} needs Linux.")
         return 1
     return _run(load(name), rest, io, environ)
 
@@ -157,7 +171,7 @@ def _run(command: CliCommand, words: list[str], io: Io, environ: Mapping[str, st
         _report_error(context, error, words)
         return error.code
     except OSError as error:
-        if isinstance(error, BrokenPipeError) or command.raw:  # an agent's log needs the traceback
+        if _is_broken_pipe(error) or command.raw:  # an agent's log needs the traceback
             raise
         where = f"{error.filename}: " if error.filename else ""
         context.err(f"Error: {where}{errno_text(error)}")

@@ -22,7 +22,7 @@ def restore_environment() -> None:
 
         given = _variables(a2b_base64("".join(os.environ[f"PYCONSUL_ENVIRON_{n}"] for n in range(int(parts)))))
         changed = {*given, *os.environb}
-    elif os.environ.get("LC_CTYPE") in COERCED_LOCALES:
+    elif sys.platform == "linux" and os.environ.get("LC_CTYPE") in COERCED_LOCALES:
         try:
             given, changed = _variables(_read("/proc/self/environ")), {b"LC_CTYPE"}
         except OSError:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import time
 
+from pyconsul.system.windows import IS_WINDOWS
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import TracebackType
     from typing import BinaryIO
 
 TERMINAL_EVERY_SECONDS = 0.2
-CLEAR = b"\r\x1b[K"
+CLEAR = b"\r%79s\r" % b"" if IS_WINDOWS else b"\r\x1b[K"
+"""The classic console of Windows would show the escape sequence."""
 _UNITS = ("B", "KB", "MB", "GB", "TB")
 
 

@@ -12,10 +12,13 @@ from pyconsul.state.fsm.state_stream import read_snapshot
 from pyconsul.state.store import Store
 from pyconsul.storage.files import Files
 from pyconsul.storage.snapshot_file import SnapshotDamage, read_state, verify
+from pyconsul.system.windows import IS_WINDOWS, needs_unix
 
 
 def as_archive_state(name: str) -> tuple[Meta, Iterator[bytes]]:
     """Verifies the file, and converts its state to the records of a backup. Raises DecodeError."""
+    if IS_WINDOWS:
+        raise DecodeError(needs_unix("reading a file of a server's data directory"))
     files, path = Files(), Path(name)
     try:
         info = verify(files, path)

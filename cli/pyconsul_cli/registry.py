@@ -117,6 +117,10 @@ COMMANDS: dict[str, tuple[str, str]] = {
 }
 """Module below ``pyconsul_cli.commands``, and the purpose in one line."""
 
+NEED_UNIX = ("agent", "cluster up", "debug wal", "secure", "snapshot drill", "validate")
+NEED_LINUX = ("docker-network", "systemd")
+"""On Windows, these commands only say what they need. The second kind includes its subcommands."""
+
 GROUPS: dict[str, tuple[str, str]] = {
     "acl": (
         "Manage ACL tokens, policies, roles and auth methods",

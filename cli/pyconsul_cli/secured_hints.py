@@ -12,6 +12,7 @@ from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import RequestError
 from pyconsul.client.http.settings import Settings
 from pyconsul.codec.host_port import join_host_port
+from pyconsul.system.windows import IS_WINDOWS
 from pyconsul_cli.secured_files import HTTPS_PORT, SHELL
 from pyconsul_cli.terminal import INDENT
 
@@ -49,6 +50,8 @@ def _serves_https(url: str) -> bool:
 
 def _scripts() -> list[str]:
     """Only those of this user or root: the user is told to run them."""
+    if IS_WINDOWS:  # its shells cannot run them
+        return []
     found = []
     for path in chain(*(sorted(Path().glob(pattern)) for pattern in SCRIPTS), [Path("/", SHELL)]):
         try:

@@ -59,9 +59,11 @@ def outlasting_the_terminal() -> Iterator[None]:
                 os.dup2(nowhere.fileno(), descriptor)
 
     terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
-    before = signal.signal(signal.SIGHUP, on_hangup)
+    hangup = getattr(signal, "SIGHUP", None)  # not on Windows
+    before = signal.signal(hangup, on_hangup) if hangup else None
     try:
         with on_end_signals(signal.default_int_handler):
             yield
     finally:
-        signal.signal(signal.SIGHUP, before)
+        if hangup:
+            signal.signal(hangup, before)

@@ -12,6 +12,8 @@ import threading
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from pyconsul.system.windows import partial_timeouts
+
 T = TypeVar("T")
 
 
@@ -60,4 +62,4 @@ class ForkSafeEvent:
         self._event.get().set()
 
     def wait(self, timeout_s: float | None = None) -> bool:
-        return self._is_set or self._event.get().wait(timeout_s)
+        return self._is_set or any(map(self._event.get().wait, partial_timeouts(timeout_s)))

@@ -3,10 +3,24 @@
 from __future__ import annotations
 
 import sys
+import time
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 IS_WINDOWS = sys.platform == "win32"
-CTRL_C_POLL_SECONDS = 0.2 if IS_WINDOWS else None
-"""The longest that one wait may take. On Windows, Ctrl-C interrupts neither a socket's read nor a lock's acquire."""
+CTRL_C_POLL_SECONDS = 0.2
+
+
+def partial_timeouts(timeout_s: float | None) -> Iterator[float | None]:
+    """Divides a wait on Windows, where Ctrl-C does not interrupt one for a socket, a lock or a process."""
+    if not IS_WINDOWS or (timeout_s is not None and timeout_s <= CTRL_C_POLL_SECONDS):
+        yield timeout_s
+        return
+    deadline = time.monotonic() + (timeout_s or float("inf"))
+    while (left_s := deadline - time.monotonic()) > 0:
+        yield min(left_s, CTRL_C_POLL_SECONDS)
 
 
 def needs_unix(subject: str) -> str:

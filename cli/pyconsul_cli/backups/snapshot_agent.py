@@ -17,6 +17,7 @@ from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
 from pyconsul.system.clock import GracePeriod, SystemClock
 from pyconsul.system.lazy_import import preload
 from pyconsul.system.retry import RetryPolicy
+from pyconsul.system.windows import IS_WINDOWS
 from pyconsul_cli.backups.save import SavedBackup, save_snapshot
 from pyconsul_cli.backups.schedule import (
     OVERDUE_INTERVALS,
@@ -71,9 +72,12 @@ class SnapshotAgent:
         """Takes snapshots until SIGTERM or SIGINT."""
         preload(OF_DAEMONS, logging.getLogger("snapshot-agent"))
         working = asyncio.ensure_future(self._work())
-        stop = asyncio.Event()
+        loop, stop = asyncio.get_running_loop(), asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+            if IS_WINDOWS:  # whose event loop has no signal handlers
+                signal.signal(number, lambda *_: loop.call_soon_threadsafe(stop.set))
+            else:
+                loop.add_signal_handler(number, stop.set)
         stopping = asyncio.ensure_future(stop.wait())
         await asyncio.wait({working, stopping}, return_when=asyncio.FIRST_COMPLETED)
         while not working.done():

@@ -17,6 +17,7 @@ from pyconsul.client.threads import ThreadTransport
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.go_flags import BOOL, DURATION, INT, STRING, Flag
 from pyconsul.system.oserrors import exit_text
+from pyconsul.system.windows import CTRL_C_POLL_SECONDS, IS_WINDOWS
 from pyconsul_cli.child_process import ChildStartError, children, die_with_parent, start, terminate
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 from pyconsul_cli.signals import on_end_signals
@@ -146,7 +147,7 @@ def _run_child(context: Context, events: Events) -> bool:
         context.err(f"Error starting handler: {error}")
         return True
     threading.Thread(target=lambda: events.put(("child", child.wait())), daemon=True).start()
-    event, value = events.get()
+    event, value = _next_event(events)
     if event == "child":
         code = value
     else:
@@ -157,6 +158,12 @@ def _run_child(context: Context, events: Events) -> bool:
     if event == "child":
         _verbose(context, "Child terminated, releasing lock")
     return code != 0
+
+
+def _next_event(events: Events) -> tuple[str, int]:
+    while True:
+        with contextlib.suppress(queue.Empty):
+            return events.get(timeout=CTRL_C_POLL_SECONDS if IS_WINDOWS else None)
 
 
 def _release(context: Context, lock: Lock) -> None:
@@ -209,7 +216,7 @@ COMMANDS = {
                 value_name="name",
             ),
             Flag("pass-stdin", BOOL, "Pass stdin on to COMMAND, which otherwise reads from /dev/null."),
-            Flag("shell", BOOL, "Run COMMAND through $SHELL, or else /bin/sh; false executes it directly.", True),
+            Flag("shell", BOOL, "Run COMMAND through $SHELL, /bin/sh or Windows' cmd; false runs it directly.", True),
             Flag(
                 "timeout",
                 DURATION,

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 import time
+from io import DEFAULT_BUFFER_SIZE
 from select import select
 
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import StatusError
 from pyconsul.client.http.settings import Settings
+from pyconsul.system.windows import IS_WINDOWS
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.migration.cluster import inspect_cluster
 from pyconsul_cli.migration.cluster_client import ClusterClient
@@ -119,8 +122,12 @@ def _stop_on_enter(context: Context, stop: asyncio.Event) -> None:
 
     def wait() -> None:
         # Python cannot exit while a thread is inside ``readline``.
-        select([context.io.stdin], [], [])
-        if context.io.stdin.readline():
+        if IS_WINDOWS:  # whose select takes only sockets
+            entered = os.read(context.io.stdin.fileno(), DEFAULT_BUFFER_SIZE)
+        else:
+            select([context.io.stdin], [], [])
+            entered = context.io.stdin.readline()
+        if entered:
             loop.call_soon_threadsafe(stop.set)
 
     threading.Thread(target=wait, daemon=True).start()

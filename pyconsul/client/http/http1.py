@@ -14,7 +14,7 @@ from pyconsul.client.http.dial import connect_tcp
 from pyconsul.client.http.errors import Failure, RequestError
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.system.oserrors import errno_text
-from pyconsul.system.windows import CTRL_C_POLL_SECONDS
+from pyconsul.system.windows import IS_WINDOWS, partial_timeouts
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -96,20 +96,18 @@ def _pieces(head: bytes, body: Body) -> Iterator[bytes]:
             yield data[begin : begin + WRITE_SIZE]
 
 
-def _recv_in_steps(connection: socket.socket, step_s: float) -> bytes:
-    """``recv`` with the socket's timeout, which lets Python run signal handlers after each step."""
-    left_s = timeout_s = connection.gettimeout()
+def _recv_in_steps(connection: socket.socket) -> bytes:
+    """``recv`` with the socket's timeout, which lets Python run signal handlers meanwhile."""
+    timeout_s = connection.gettimeout()
     try:
-        while left_s is None or left_s > step_s:
+        for step_s in partial_timeouts(timeout_s):
             connection.settimeout(step_s)
             try:
                 return connection.recv(READ_SIZE)
             except TimeoutError as error:
                 if error.errno is not None:  # of TCP's keepalive
                     raise
-            left_s = left_s and left_s - step_s
-        connection.settimeout(left_s)
-        return connection.recv(READ_SIZE)
+        raise TimeoutError
     finally:
         connection.settimeout(timeout_s)
 
@@ -271,11 +269,7 @@ class Connection:
 
     def _fill(self) -> bool:
         try:
-            data = (
-                _recv_in_steps(self._socket, CTRL_C_POLL_SECONDS)
-                if CTRL_C_POLL_SECONDS
-                else self._socket.recv(READ_SIZE)
-            )
+            data = _recv_in_steps(self._socket) if IS_WINDOWS else self._socket.recv(READ_SIZE)
         except OSError as error:
             self.hung_up = not self._rest and isinstance(error, RESET)
             raise Failure(self._describe("read", error), sent=True) from error

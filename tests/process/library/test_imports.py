@@ -13,22 +13,6 @@ def test_the_flag_parser_imports_no_heavy_modules() -> None:
     assert not loaded & {"re", "typing", "dataclasses", "enum", "asyncio", "aiohttp", "msgspec", "json", "inspect"}
 
 
-def test_the_pytest_plugin_needs_no_module_that_windows_lacks() -> None:
-    code = """
-import asyncio, subprocess, sys  # for which Python has other parts there
-for name in ("fcntl", "grp", "pwd", "resource", "syslog", "termios", "uvloop"):
-    sys.modules[name] = None
-asyncio.new_event_loop().close()  # it looks at the platform once
-sys.platform = "win32"
-import pyconsul.testing
-with pyconsul.testing.server() as consul:
-    consul.client.kv["a"] = "1"
-    consul.advance(60)
-    print(consul.client.kv["a"].decode())
-"""
-    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "1\n"
-
-
 def test_the_clients_load_nothing_of_the_server() -> None:
     code = """
 import sys, pyconsul

@@ -1,0 +1,1 @@
+"""Python as pyconsul finds it on Windows, on Linux: with this folder in ``PYTHONPATH``, also in child processes."""
