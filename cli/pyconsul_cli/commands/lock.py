@@ -216,7 +216,12 @@ COMMANDS = {
                 value_name="name",
             ),
             Flag("pass-stdin", BOOL, "Pass stdin on to COMMAND, which otherwise reads from /dev/null."),
-            Flag("shell", BOOL, "Run COMMAND through $SHELL, /bin/sh or Windows' cmd; false runs it directly.", True),
+            Flag(
+                "shell",
+                BOOL,
+                "Run COMMAND through $SHELL, or else /bin/sh (on Windows, cmd); false executes it directly.",
+                True,
+            ),
             Flag(
                 "timeout",
                 DURATION,

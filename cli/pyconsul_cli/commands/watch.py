@@ -179,7 +179,12 @@ COMMANDS = {
                 "expression.",
             ),
             Flag("name", STRING, "With -type=event: include only user events with this name.", value_name="name"),
-            Flag("shell", BOOL, "Run COMMAND through $SHELL, /bin/sh or Windows' cmd; false runs it directly.", True),
+            Flag(
+                "shell",
+                BOOL,
+                "Run COMMAND through $SHELL, or else /bin/sh (on Windows, cmd); false executes it directly.",
+                True,
+            ),
         ),
         about="Watches keys, services, nodes, health checks or user events with blocking queries. It runs COMMAND at "
         "the start and after each change, with the result as JSON on stdin and its index in CONSUL_INDEX, until "
