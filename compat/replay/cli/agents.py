@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import signal
@@ -41,8 +42,10 @@ class ShortBlock(AddressBlock):
             try:
                 self._held.bind((self.address(1), 8299))
                 return
-            except OSError:
+            except OSError as error:
                 self._held.close()
+                if error.errno == errno.EADDRNOTAVAIL:
+                    raise
         raise OSError("no free block of short loopback addresses found")
 
 

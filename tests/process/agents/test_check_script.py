@@ -111,12 +111,14 @@ def _lives(pid: int) -> bool:
     return False
 
 
+@pytest.mark.linux
 async def test_a_timeout_kills_the_script_and_its_children(tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     for pid in await timed_out(f"sleep 1000 & echo $! $$ > {pids}; wait", pids):
         await gone(pid)
 
 
+@pytest.mark.linux
 async def test_a_child_that_goes_on_with_the_output_is_waited_for(tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     [pid] = await timed_out(f"sleep 1000 & echo $! > {pids}", pids)
@@ -127,6 +129,7 @@ def open_files() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
+@pytest.mark.linux
 async def test_no_descriptor_leaks_however_a_script_ends() -> None:
     async def rounds() -> None:
         await shell("true")
@@ -141,6 +144,7 @@ async def test_no_descriptor_leaks_however_a_script_ends() -> None:
     assert open_files() == before
 
 
+@pytest.mark.linux
 async def test_a_check_that_is_ended_kills_its_program(tmp_path: Path) -> None:
     pid = tmp_path / "pid"
     await gone(await cancelled_run(shell_check(f"echo $$ > {pid}; exec sleep 1000"), pid))
@@ -177,6 +181,7 @@ def refuse(group: int, number: int) -> None:
 
 
 @pytest.mark.parametrize("killpg", [refuse, lambda group, number: None], ids=["another user's", "blocked"])
+@pytest.mark.linux
 async def test_a_program_that_cannot_be_killed_is_not_waited_for_nor_started_twice(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, killpg: object
 ) -> None:
@@ -192,6 +197,7 @@ async def test_a_program_that_cannot_be_killed_is_not_waited_for_nor_started_twi
 
 
 @pytest.mark.parametrize("redirection", ["", ">/dev/null 2>&1"])
+@pytest.mark.linux
 async def test_a_blocked_child_of_a_shell_holds_up_only_its_own_check(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, redirection: str
 ) -> None:
@@ -207,6 +213,7 @@ async def test_a_blocked_child_of_a_shell_holds_up_only_its_own_check(
     assert await run_script(shell_check(text, "a"), LONG_S) == (PASSING, "")
 
 
+@pytest.mark.linux
 async def test_a_daemon_with_the_output_open_holds_up_its_check_until_that_is_registered_anew(tmp_path: Path) -> None:
     daemon = f"echo $$ > {tmp_path}/pid; until test -e {tmp_path}/go; do sleep 0.01; done; "
     daemon += f"echo more; echo $$ > {tmp_path}/wrote; exec sleep 1000"
@@ -225,6 +232,7 @@ async def test_a_daemon_with_the_output_open_holds_up_its_check_until_that_is_re
 
 @pytest.mark.parametrize("start", ["", "setsid"])
 @pytest.mark.parametrize(("code", "status"), [(0, PASSING), (2, CRITICAL)])
+@pytest.mark.linux
 async def test_a_daemon_with_its_output_redirected_is_left_alone(start: str, code: int, status: str) -> None:
     check = shell_check(f"{start} sleep 1000 >/dev/null 2>&1 & echo $!; exit {code}")
     for found, pid in [await run_script(check, LONG_S) for _ in range(2)]:
@@ -232,6 +240,7 @@ async def test_a_daemon_with_its_output_redirected_is_left_alone(start: str, cod
         os.kill(int(pid), signal.SIGKILL)
 
 
+@pytest.mark.linux
 async def test_a_zombie_that_nobody_reaps_is_no_living_member() -> None:
     with subprocess.Popen(["sleep", "1000"], start_new_session=True) as process:
         assert living_members(process.pid) == [process.pid]

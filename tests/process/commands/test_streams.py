@@ -22,7 +22,7 @@ from tests.unit.cli.canned_agent import CannedAgent, Run
         ("<&-", (0, b"hello\n", b"")),
         (">&-", (0, b"", b"")),
         ("<&- 2>&-", (0, b"hello\n", b"")),
-        (">/dev/full", (1, b"", b"Error: no space left on device\n")),
+        pytest.param(">/dev/full", (1, b"", b"Error: no space left on device\n"), marks=pytest.mark.linux),
     ],
 )
 def test_a_command_handles_a_closed_or_full_standard_stream(
@@ -58,7 +58,11 @@ def shell(agent: CannedAgent, script: str) -> tuple[int, bytes, bytes]:
     return done.returncode, done.stdout, done.stderr
 
 
-@pytest.mark.parametrize("run_handler", ["exec {}", "{}; exit 3"], ids=["the command itself", "what its shell runs"])
+@pytest.mark.parametrize(
+    "run_handler",
+    ["exec {}", pytest.param("{}; exit 3", marks=pytest.mark.linux)],
+    ids=["the command itself", "what its shell runs"],
+)
 def test_a_watch_that_is_stopped_stops_its_handler(agent: CannedAgent, tmp_path: Path, run_handler: str) -> None:
     handler = tmp_path / "handler"
     handler.write_text("#!/bin/sh\ntrap 'echo told; exit' TERM\necho ready\nwhile :; do sleep 0.02; done\n")

@@ -12,6 +12,8 @@ from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.overlay.controller import EngineUnreachableError
 from pyconsul.docker_network.socket_activation import ActivatedSocket
 
+pytestmark = pytest.mark.linux
+
 
 @contextmanager
 def holder(folder, name, listening):

@@ -70,6 +70,8 @@ def is_missing(host):
 def audit(event, arguments):
     if event in ("open", "os.listdir", "os.scandir"):
         hide(arguments[0])
+    elif event == "import" and arguments[0] in LOADED_AS_ON_LINUX and sys.meta_path[0] is not AsOnLinux:
+        sys.meta_path.insert(0, AsOnLinux)  # again, before pytest's finder
     elif event == "ctypes.dlsym" and arguments[1] in MISSING_IN_LIBC:
         raise AttributeError(f"dlsym(RTLD_DEFAULT, {arguments[1]}): symbol not found")
     elif event in ("socket.bind", "socket.connect"):
@@ -136,6 +138,8 @@ def imitate():
         for module in modules:
             for name in names.split():
                 vars(module).pop(name, None)
+    if hasattr(os, "process_cpu_count"):  # it would call sched_getaffinity
+        os.process_cpu_count = os.cpu_count
     os.__all__[:] = [name for name in os.__all__ if hasattr(os, name)]
     os.stat, os.lstat, os.readlink = map(hiding, (os.stat, os.lstat, os.readlink))
     add_full_sync()

@@ -121,6 +121,7 @@ def test_a_permission_is_not_taken_for_a_broken_disk(number: int, advice: str) -
 
 
 @pytest.mark.parametrize("number", [errno.ENOSYS, errno.EPERM, errno.ENODEV])
+@pytest.mark.linux
 def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     """Shared folders of virtual machines cannot sync a folder, and sandboxes cannot reserve room."""
     sync = os.fsync

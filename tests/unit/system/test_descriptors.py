@@ -61,6 +61,7 @@ class OldLibrary:
 
 
 @pytest.mark.parametrize("library", [ctypes.CDLL, OldLibrary])
+@pytest.mark.linux
 def test_a_file_in_memory_can_be_opened_by_its_path(library: object, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ctypes, "CDLL", library)
     descriptor = descriptors.memory_file("key")
@@ -71,6 +72,7 @@ def test_a_file_in_memory_can_be_opened_by_its_path(library: object, monkeypatch
         os.close(descriptor)
 
 
+@pytest.mark.linux
 def test_there_is_no_file_in_memory_without_a_descriptor(exhausted: None) -> None:
     with pytest.raises(OSError) as caught:
         descriptors.memory_file("key")
