@@ -73,7 +73,7 @@ def consul_server(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
 
 @pytest.fixture
 def consul_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Iterator[TestCluster]:
-    """Provides a new ``TestCluster`` of three server processes for each test. It needs Linux.
+    """Provides a new ``TestCluster`` of three server processes for each test.
 
     The servers can be killed, partitioned and restarted.
     """

@@ -18,6 +18,8 @@ from pyconsul_cli.commands import cluster
 from pyconsul_cli.main import main
 from tests.unit.cli.canned_agent import Run
 
+pytestmark = pytest.mark.loopback_addresses
+
 STAND_IN = """
 import http.server, json, socketserver, sys
 address, port, members = sys.argv[1], int(sys.argv[2]), json.loads(sys.argv[3])

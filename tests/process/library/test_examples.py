@@ -54,7 +54,6 @@ def line_of(process: subprocess.Popen, prefix: str) -> str:
     pytest.fail(f"it ended before it printed {prefix!r}")
 
 
-@pytest.mark.loopback_addresses
 def test_peers_join_exchange_an_event_and_leave(peer: Callable[..., subprocess.Popen]) -> None:
     first = peer("first")
     second = peer("second", line_of(first, "listening:"))

@@ -95,6 +95,7 @@ def test_a_large_save_takes_several_writes(tmp_path: Path, monkeypatch: pytest.M
     storage.close()
 
 
+@pytest.mark.linux
 def test_a_real_full_disk_is_reported_as_full() -> None:
     """/dev/full refuses every write with ENOSPC."""
     files, guard = Files(), Guard()
@@ -121,7 +122,6 @@ def test_a_permission_is_not_taken_for_a_broken_disk(number: int, advice: str) -
 
 
 @pytest.mark.parametrize("number", [errno.ENOSYS, errno.EPERM, errno.ENODEV])
-@pytest.mark.linux
 def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
     """Shared folders of virtual machines cannot sync a folder, and sandboxes cannot reserve room."""
     sync = os.fsync
@@ -135,7 +135,7 @@ def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: p
         raise OSError(number, os.strerror(number))
 
     monkeypatch.setattr(os, "fsync", sync_files_only)
-    monkeypatch.setattr(os, "posix_fallocate", reserve_nothing)
+    monkeypatch.setattr(os, "posix_fallocate", reserve_nothing, raising=False)
     storage = RaftStorage.open(tmp_path / "shared")
     storage.save(HardState(1, "me", 1), [Entry(1, 1, 0, b"kept")])
     storage.close()
