@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 import os
 
+from pyconsul.system.windows import IS_WINDOWS
+
 
 class DirectWriter:
-    """Bypasses the transport of a plaintext socket."""
+    """Bypasses the transport of a plaintext socket. Not on Windows, where a socket's number may be that of a file."""
 
     __slots__ = ("_behind", "_file", "_transport")
 
     def __init__(self, transport: asyncio.Transport) -> None:
         sock = transport.get_extra_info("socket")
         self._transport = transport
-        self._file = sock.fileno() if sock is not None else -1
+        self._file = sock.fileno() if sock is not None and not IS_WINDOWS else -1
         self._behind = self._file < 0
         """The transport has buffered data, which must go out first."""
 

@@ -14,6 +14,7 @@ from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.stream import OutboundStream
 from pyconsul.net.resolver import Target, look_up
 from pyconsul.system.oserrors import errno_text
+from pyconsul.system.windows import IS_WINDOWS
 
 NEXT_ADDRESS_SECONDS = 0.3
 """How long an address of a host may stay silent before the next one is tried as well (RFC 8305)."""
@@ -109,6 +110,9 @@ async def _attempt(family: socket.AddressFamily, target: tuple[Any, ...]) -> soc
 
 async def _connect(connection: socket.socket, target: tuple[Any, ...]) -> None:
     """uvloop's ``sock_connect`` resolves the address again, and loses its IPv6 zone."""
+    if IS_WINDOWS:  # whose event loop has no add_writer; the server for tests runs checks there
+        await asyncio.get_running_loop().sock_connect(connection, target)
+        return
     with suppress(BlockingIOError):
         connection.connect(target)
     loop, is_over = asyncio.get_running_loop(), asyncio.Event()

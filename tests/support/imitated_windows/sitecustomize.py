@@ -1,7 +1,7 @@
 """Gives pyconsul's modules, and the checks for Windows, only the modules, functions and constants that Windows has.
 
 All other code imports the real ones, and so keeps working. ``names.json`` is the output of ``print_names.py`` on
-Windows. The kernel, paths, the shell and the event loop remain those of Linux.
+Windows. The kernel, paths and the shell remain those of Linux.
 """
 
 import builtins
@@ -9,6 +9,7 @@ import json
 import os
 import signal
 import socket
+import stat
 import subprocess
 import sys
 from functools import cache
@@ -54,7 +55,16 @@ def select_sockets(*arguments):
     return sys.modules["select"].select(*arguments)
 
 
+def only_for_files(function):
+    def call(descriptor, *arguments):
+        assert not stat.S_ISSOCK(os.fstat(descriptor).st_mode), "on Windows, this number is no file, or another one"
+        return function(descriptor, *arguments)
+
+    return call
+
+
 REPLACED = {
+    "os": {"read": only_for_files(os.read), "write": only_for_files(os.write)},
     "sys": {"platform": "win32"},
     "subprocess": {"Popen": WindowsPopen},
     "ctypes": {"WinDLL": load_library},
@@ -86,7 +96,8 @@ def import_on_windows(name, globals=None, locals=None, fromlist=(), level=0, rea
         raise ModuleNotFoundError(f"No module named {name!r} on Windows", name=name)
     module = real(name, globals, locals, fromlist, level)
     if name == "asyncio":
-        module.SelectorEventLoop.add_signal_handler = module.AbstractEventLoop.add_signal_handler
+        for method in ("add_signal_handler", "add_reader", "add_writer"):
+            setattr(module.SelectorEventLoop, method, getattr(module.AbstractEventLoop, method))
     return on_windows(module) if module.__name__ in NAMES or module.__name__ in REPLACED else module
 
 

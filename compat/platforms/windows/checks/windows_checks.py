@@ -192,6 +192,22 @@ def test_the_fixture_serves_all_reads_without_an_unexpected_error(consul_server,
     assert [record.exc_info[1] for record in caplog.records if record.exc_info] == []
 
 
+def test_the_fixture_runs_health_checks(consul_server, stopped_agent):
+    client = consul_server.client
+    checks = {"http": f"{consul_server.url}/v1/status/leader", "tcp": consul_server.address}
+    for name, target in checks.items():
+        client.services.register(name, check={name: target, "Interval": "1s"})
+    client.services.register("down", check={"TCP": stopped_agent, "Interval": "1s"})
+
+    def results():
+        found = client.request("GET", "/v1/agent/checks").json()
+        return all(each["Output"] for each in found.values()) and found
+
+    found = wait_for(results)
+    assert [found[f"service:{name}"]["Status"] for name in checks] == ["passing", "passing"], found
+    assert "connection refused" in found["service:down"]["Output"]
+
+
 def test_a_read_times_out():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         client = pyconsul.Client(f"127.0.0.1:{silent.getsockname()[1]}", timeout_s=0.3, retry_s=0)
