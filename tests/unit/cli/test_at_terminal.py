@@ -106,8 +106,10 @@ def test_a_flag_that_stands_behind_its_argument_is_shown_in_front(at_terminal: A
     ("address", "hint"),
     [
         ("{}", "No agent listens at this address. Start one (pyconsul agent -dev)"),
-        ("127.0.35.9", "The port is missing: 127.0.35.9:8500"),
-        ("https://127.0.35.9", "The port is missing: 127.0.35.9:8501"),
+        pytest.param("127.0.35.9", "The port is missing: 127.0.35.9:8500", marks=pytest.mark.loopback_addresses),
+        pytest.param(
+            "https://127.0.35.9", "The port is missing: 127.0.35.9:8501", marks=pytest.mark.loopback_addresses
+        ),
     ],
 )
 def test_a_refused_connection_is_explained(at_terminal: AtTerminal, address: str, hint: str) -> None:

@@ -100,6 +100,7 @@ def test_a_folder_keeps_the_newest_and_the_drill_restores_it(run: Run, tmp_path:
     assert "no such file or directory" in run("snapshot", "agent", "-local-path=/nosuch")[2]
 
 
+@pytest.mark.linux
 def test_a_full_disk_is_told_and_the_check_outlives_a_crash(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -378,6 +378,7 @@ def test_what_the_package_offers_is_listed() -> None:
     assert offered == sorted([*(name for name in pyconsul.__all__ if name != "__version__"), "testing"])
 
 
+@pytest.mark.loopback_addresses
 def test_the_error_for_an_address_without_a_port_suggests_one(monkeypatch: pytest.MonkeyPatch) -> None:
     with pyconsul.Client("127.0.35.9", retry_s=0) as client, pytest.raises(pyconsul.RequestError) as failed:
         client.kv.get("a")

@@ -7,6 +7,7 @@ import ipaddress
 import json
 import re
 import resource
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -168,6 +169,8 @@ def mask(text: str, folder: Path) -> str:
 
 @pytest.mark.parametrize("case", AGENT_ERRORS, ids=case_id)
 def test_startup_errors_are_those_of_consul(case: dict[str, Any], folder: Path) -> None:
+    if case["name"] == "http limit above the file descriptor limit" and sys.platform != "linux":
+        pytest.skip("needs Linux")  # for its hard limit
     if case["name"] == "node-id file is damaged":
         (folder / "data" / "node-id").write_text("damaged")
     if case["name"] == "old mdb directory present":

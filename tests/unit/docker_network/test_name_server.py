@@ -20,6 +20,8 @@ from pyconsul.docker_network.host_resolver import HostResolver
 from pyconsul.docker_network.name_server import ANSWERS_MAX, NameServer
 from pyconsul.system.clock import SystemClock, seeded_random
 
+pytestmark = pytest.mark.loopback_addresses
+
 NAMES = {
     "db": ["10.77.0.3"],
     "six": ["10.77.0.4", "fd00:5::4"],

@@ -9,6 +9,8 @@ import pytest
 
 from pyconsul.storage.reserved_blocks import withheld_bytes
 
+pytestmark = pytest.mark.linux
+
 HOST, NAMESPACE = "         0          0 4294967295\n", "         0     100000      65536\n"
 ALL, DOCKERS = "000001ffffffffff", "00000000a80425fb"
 
