@@ -15,7 +15,7 @@ import pytest
 
 import pyconsul
 from compat import downloads
-from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, new_token, request, running, wait_for
+from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, new_token, request, running, wait_for, wait_for_log
 from tests.support.paths import ROOT
 
 PAGE = ROOT / "docs/tutorial/python-deployment.md"
@@ -175,8 +175,8 @@ def test_the_client_warns_if_uwsgi_lacks_lazy_apps(agent):
     command, log = install(agent), agent.folder / "shop.log"
     (agent.folder / "uwsgi.ini").write_text(FILES["uwsgi.ini"].replace("lazy-apps=true", "worker-reload-mercy=1"))
     with running([*command, *UWSGI], log):
-        wait_for("the workers are forked", lambda: "spawned uWSGI worker 3" in log.read_text())
-        wait_for("both warn", lambda: len(re.findall("(campaign|registration) .* --lazy-apps", log.read_text())) == 2)
+        warnings = [re.compile(f"The {subject} .* --lazy-apps") for subject in ("campaign", "registration")]
+        wait_for_log(log, "spawned uWSGI worker 3", *warnings)
 
 
 @pytest.mark.soak

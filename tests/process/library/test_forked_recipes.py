@@ -130,12 +130,10 @@ with client.kv_view("") as view:
     assert logged == []
 
 
-@pytest.mark.parametrize("fresh_s", ["0", "600"])
-def test_a_view_in_a_child_keeps_a_whole_state_and_does_not_wait_in_an_outage(program, fresh_s):
-    code = """
+def test_a_view_in_a_child_keeps_a_whole_state_and_does_not_wait_in_an_outage(program):
+    program("""
 from pyconsul.client.recipes import views
 views.RELOAD_S = views.RELOAD_IN_OUTAGE_S = 600
-views.FRESH_S = float(sys.argv[2])
 
 def use():
     assert set(view.value) == {"a", "b"}
@@ -145,9 +143,9 @@ with testing.server() as server:
     server.client.kv["a"] = "1"
     view = pyconsul.Client(server.address, retry_s=0).kv_view("").__enter__()
 view._twin._applying = [("a", view.value["a"]), ("b", view.value["a"])]  # the thread is in the middle of these
-in_child(use)
-"""
-    program(code, fresh_s)
+for views.FRESH_S in (0, 600):
+    in_child(use)
+""")
 
 
 def test_a_child_reads_a_fresh_view_without_a_request_and_follows_it_later(program):
