@@ -33,6 +33,16 @@ MORE_SERVERS = {
     "gunicorn --max-requests": [*GUNICORN, "--max-requests=200"],
 }
 SETTING = "shop/settings/round"
+BUSY = """
+import shop, time
+
+def app(environ, start_response):
+    if environ["PATH_INFO"] == "/busy":
+        print("is busy", flush=True)
+        while not os.path.exists("go"):
+            time.sleep(0.01)
+    return shop.app(environ, start_response)
+"""
 
 
 @pytest.fixture
@@ -150,21 +160,27 @@ def test_the_service_survives_a_reload_and_the_death_of_a_worker(agent, server):
 
 
 @pytest.mark.slow
-def test_the_service_survives_a_full_reload_of_uwsgi(agent):
-    log = agent.folder / "shop.log"
+def test_the_service_survives_a_full_reload_of_uwsgi_and_a_stop_while_all_workers_are_busy(agent):
+    command, log = install(agent), agent.folder / "shop.log"
+    (agent.folder / "wsgi.py").write_text(FILES["wsgi.py"] + BUSY)
 
     def worker():
         with suppress(OSError, http.client.HTTPException):
             return request(agent.address, "GET", "/", port=8000).json()["worker"]
 
-    with pyconsul.Client(agent.http_url, MANAGEMENT) as client, running([*install(agent), *UWSGI], log) as master:
+    with pyconsul.Client(agent.http_url, MANAGEMENT) as client, running([*command, *UWSGI], log) as master:
         wait_for("all have loaded", lambda: has_loaded(log))
         old = wait_for("a worker answers", worker)
         master.send_signal(signal.SIGHUP)
         wait_for("all are replaced", lambda: not is_running(old) and has_loaded(log) and worker())
         wait_for("it is registered and leads", lambda: client.services.find("shop") and client.kv.get("shop/report"))
-        master.terminate()
-        assert master.wait(60) == 0
+        with ThreadPoolExecutor(3) as pool:
+            pages = [pool.submit(request, agent.address, "GET", "/busy", port=8000) for _ in range(3)]
+            wait_for_log(log, "is busy", count=3)
+            master.terminate()
+            wait_for_log(log, "graceful shutdown triggered")
+            (agent.folder / "go").touch()
+        assert master.wait(60) == 0 and all(page.result().json() for page in pages)
         wait_for("it is deregistered", lambda: not client.services.find("shop"))
         assert client.election("shop/leader").leader() is None
     assert not re.search("Traceback|too much time|TTL|lazy-apps", log.read_text())
