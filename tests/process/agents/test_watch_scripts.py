@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from pyconsul.agent.watches.runner import AgentWatches
+from pyconsul.system.processes import kill_group
 from pyconsul.testing.config import agent_config
 from tests.kit.memory import MANAGEMENT, MemoryAgent
 from tests.kit.virtual_time import until
@@ -40,6 +41,23 @@ class WatchRunner:
 
     async def put(self, value: str) -> None:
         assert await self.agent.ask("PUT", "/v1/kv/a", value) is True
+
+
+@pytest.fixture(autouse=True)
+async def _reaped_handlers(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
+    """Handlers outlive their watches. One that outlives the event loop would fail a later test with a warning."""
+    started, create = [], asyncio.create_subprocess_exec
+
+    async def start(*arguments: Any, **options: Any) -> asyncio.subprocess.Process:
+        started.append(process := await create(*arguments, **options))
+        return process
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start)
+    yield
+    for process in started:
+        if process.returncode is None:
+            kill_group(process)
+        await process.wait()
 
 
 @pytest.fixture

@@ -112,6 +112,7 @@ def test_a_lost_session_ends_the_child(start: Start, address: str) -> None:
     assert "Lock lost, killing child" in stdout and "got TERM" in stdout
 
 
+@pytest.mark.linux
 def test_nothing_that_a_shell_has_started_outlives_the_lock(start: Start) -> None:
     process = start("shell", "echo held; (sleep 60; echo no); echo no")
     assert process.stdout is not None and process.stdout.readline() == "held\n"
@@ -120,6 +121,7 @@ def test_nothing_that_a_shell_has_started_outlives_the_lock(start: Start) -> Non
     assert process.communicate(timeout=20) == ("", "Error running handler: signal: terminated\n")
 
 
+@pytest.mark.linux
 def test_what_was_started_before_the_lock_goes_on(start: Start) -> None:
     process = start("sidecar", "echo held; sleep 60", before="sleep 60 > /dev/null 2>&1 & echo $!;")
     assert process.stdout is not None

@@ -146,6 +146,7 @@ async def test_an_unknown_log_level_is_refused(site: MonitoredAgent) -> None:
     writer.close()
 
 
+@pytest.mark.linux
 async def test_agent_host_reports_facts_of_the_machine(site: MonitoredAgent) -> None:
     found = await site.json("/v1/agent/host")
     assert found["Memory"]["total"] > found["Memory"]["free"] > 0

@@ -44,6 +44,7 @@ async def test_a_saved_snapshot_restores_the_state() -> None:
     assert (entry["Key"], entry["Flags"], entry["Value"]) == ("a", 7, "ImZpcnN0Ig==")
 
 
+@pytest.mark.linux
 async def test_large_files_are_not_closed_by_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     """Freeing their space on the disk takes long."""
     closed_by: list[int] = []
