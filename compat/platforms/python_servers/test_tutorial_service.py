@@ -174,12 +174,12 @@ def test_the_service_survives_a_full_reload_of_uwsgi_and_a_stop_while_all_worker
         master.send_signal(signal.SIGHUP)
         wait_for("all are replaced", lambda: not is_running(old) and has_loaded(log) and worker())
         wait_for("it is registered and leads", lambda: client.services.find("shop") and client.kv.get("shop/report"))
-        with ThreadPoolExecutor(3) as pool:
+        with ThreadPoolExecutor(3) as pool, ExitStack() as stack:
+            stack.callback((agent.folder / "go").touch)
             pages = [pool.submit(request, agent.address, "GET", "/busy", port=8000) for _ in range(3)]
             wait_for_log(log, "is busy", count=3)
             master.terminate()
             wait_for_log(log, "graceful shutdown triggered")
-            (agent.folder / "go").touch()
         assert master.wait(60) == 0 and all(page.result().json() for page in pages)
         wait_for("it is deregistered", lambda: not client.services.find("shop"))
         assert client.election("shop/leader").leader() is None
@@ -189,10 +189,12 @@ def test_the_service_survives_a_full_reload_of_uwsgi_and_a_stop_while_all_worker
 @pytest.mark.slow
 def test_the_client_warns_if_uwsgi_lacks_lazy_apps(agent):
     command, log = install(agent), agent.folder / "shop.log"
-    (agent.folder / "uwsgi.ini").write_text(FILES["uwsgi.ini"].replace("lazy-apps=true", "worker-reload-mercy=1"))
-    with running([*command, *UWSGI], log):
+    (agent.folder / "uwsgi.ini").write_text(FILES["uwsgi.ini"].replace("lazy-apps=true", ""))
+    (agent.folder / "wsgi.py").write_text(FILES["wsgi.py"] + "import shop; shop.settings.wait()")
+    with running([*command, *UWSGI], log) as master:  # it never forks, since its workers might hang
         warnings = [re.compile(f"The {subject} .* --lazy-apps") for subject in ("campaign", "registration")]
-        wait_for_log(log, "spawned uWSGI worker 3", *warnings)
+        wait_for_log(log, *warnings)
+        master.kill()
 
 
 @pytest.mark.soak
