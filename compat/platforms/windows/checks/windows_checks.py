@@ -327,6 +327,7 @@ def test_ctrl_c_ends_watch_and_a_handler_that_ignores_it(consul_server):
 
 def test_ctrl_c_ends_the_wait_for_a_lock(consul_server):
     with consul_server.client.lock("job/.lock"):
+        wait_for(lambda: any("index=" in each.path for each in consul_server.asked))  # the holder's own query
         others = len(consul_server.asked)
         with ctrl_c_when(lambda: sum("index=" in each.path for each in consul_server.asked[others:]) and is_reading()):
             assert "Shutdown triggered" in run("lock job echo never", code=1)
