@@ -11,7 +11,7 @@ SHEBANG_BYTES_MAX = 256
 EXIT_NOT_FOUND = 127
 """The exit status of a shell that cannot find a program."""
 _SIGNAL_WORDS = {"SIGKILL": "killed", "SIGTERM": "terminated", "SIGINT": "interrupt"}
-_WINSOCK_TEXTS = {
+_WINSOCK_TEXTS: dict[type[OSError], str] = {
     ConnectionRefusedError: "connection refused",
     ConnectionResetError: "connection reset by peer",
     ConnectionAbortedError: "connection reset by peer",

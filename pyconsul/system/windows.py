@@ -19,8 +19,8 @@ def partial_timeouts(timeout_s: float | None) -> Iterator[float | None]:
         yield timeout_s
         return
     deadline = time.monotonic() + (timeout_s or float("inf"))
-    while (left_s := deadline - time.monotonic()) > 0:
-        yield min(left_s, CTRL_C_POLL_SECONDS)
+    while (left_seconds := deadline - time.monotonic()) > 0:
+        yield min(left_seconds, CTRL_C_POLL_SECONDS)
 
 
 def needs_unix(subject: str) -> str:

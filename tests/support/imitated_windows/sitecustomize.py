@@ -7,6 +7,7 @@ Windows. The kernel, paths and the shell remain those of Linux.
 import builtins
 import json
 import os
+import re
 import signal
 import socket
 import stat
@@ -16,7 +17,7 @@ from functools import cache
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
 
-IMPORTERS = {"pyconsul", "pyconsul_cli", "windows_checks"}
+IMPORTERS = re.compile(r"pyconsul(_cli)?(\..*)?|.*windows_checks")
 RECORDED = json.loads(Path(__file__).with_name("names.json").read_text())
 MISSING = {*RECORDED.pop("missing modules").split(), "uvloop"}
 NAMES = {module: set(names.split()) for module, names in RECORDED.items()}
@@ -90,7 +91,7 @@ def on_windows(module):
 
 def import_on_windows(name, globals=None, locals=None, fromlist=(), level=0, real=builtins.__import__):  # noqa: A002
     # An import by C code has the globals of the nearest Python function, and a list.
-    if isinstance(fromlist, list) or (globals or {}).get("__name__", "").partition(".")[0] not in IMPORTERS:
+    if isinstance(fromlist, list) or not IMPORTERS.fullmatch((globals or {}).get("__name__", "")):
         return real(name, globals, locals, fromlist, level)
     if name in MISSING:
         raise ModuleNotFoundError(f"No module named {name!r} on Windows", name=name)
