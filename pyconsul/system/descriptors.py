@@ -63,7 +63,7 @@ def from_reserve(open_file: Callable[[], T]) -> T:
     with _limit_lock:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(
-            resource.RLIMIT_NOFILE, (soft + FILE_RESERVE if hard == resource.RLIM_INFINITY else hard, hard)
+            resource.RLIMIT_NOFILE, (soft + FILE_RESERVE if hard == resource.RLIM_INFINITY != soft else hard, hard)
         )
         try:
             return open_file()
