@@ -37,8 +37,10 @@ MINOR_SHARE = 1 / 32
 """Keys that take less than this share of the limit are not what has reached it."""
 HEADROOM_SHARE, HEADROOM_BYTES = 1 / 32, 1 << 20
 """Instances may exceed the disks' limit by this share of it and these bytes. So may tokens: a snapshot still fits."""
-LEAST_HEADROOM = 0.25
-"""The part of it that they get if the state is beyond that already. Each new leader grants it again."""
+LEAST_HEADROOM = 1 / 64
+"""If the state is beyond that already, a kind that is larger than the headroom gets this part of it, for those that are
+restarting. Each new leader grants it again.
+"""
 POLL_SECONDS = 1.0
 
 NO_ROOM = "the cluster has no room for more data: "
@@ -160,7 +162,8 @@ class Quota:
         elif not self._ceilings or self._epoch is not store.epoch:
             headroom = HEADROOM_SHARE * limit + HEADROOM_BYTES
             room = max(limit + headroom - size, LEAST_HEADROOM * headroom)
-            self._ceilings = {kind: kind.disk_size(store) + room for kind in (DataKind.INSTANCES, DataKind.TOKENS)}
+            kinds = DataKind.INSTANCES, DataKind.TOKENS
+            self._ceilings = {kind: max(kind.disk_size(store) + room, headroom) for kind in kinds}
             self._epoch = store.epoch
 
     def _restore_fits(self, id_: str) -> bool:

@@ -175,8 +175,8 @@ async def test_a_leak_of_keys_keeps_out_no_instance_and_no_token(
     leader = await at_the_limit(cluster, set_disks, space)
     for command in (
         token("login"),
-        instance("new"),
-        Txn([ServiceOp("set", instance("by-txn").service)]),
+        instance("new", 10),
+        Txn([ServiceOp("set", instance("by-txn", 10).service)]),
         Deregister("host", "large"),
         instance("returned", STATE_BYTES * 6 // 10),
     ):
@@ -190,10 +190,24 @@ async def test_a_leak_of_instances_or_tokens_is_stopped_and_lets_the_other_pass(
     cluster: Cluster, set_disks: SetDisks, space: Space | None, leaked: Any, other: Any
 ) -> None:
     leader = await at_the_limit(cluster, set_disks, space)
-    assert 0 < await leak(leader, leaked) < (STATE_BYTES / 10 if space else 1.05 * STATE_BYTES)
+    assert 0 < await leak(leader, leaked) < (STATE_BYTES / 3 if space else 1.05 * STATE_BYTES)
     await asyncio.sleep(10)
     assert await leak(leader, leaked, "later") == 0
     assert await refusal_of(leader, other("other")) == ""
+
+
+async def test_changes_of_the_leader_let_a_leak_of_instances_grow_by_little(cluster, set_disks):
+    leader = await at_the_limit(cluster, set_disks, DEDICATED)
+    await leak(leader, instance)
+    grown = 0
+    for number in range(5):
+        term = leader.raft.core.term
+        leader.raft.core.transfer_leadership(None)
+        await asyncio.sleep(5)
+        leader = await cluster.leader()
+        assert leader.raft.core.term > term
+        grown += await leak(leader, instance, f"term-{number}")
+    assert 0 < grown < STATE_BYTES / 10
 
 
 async def test_a_burst_of_instances_gets_no_more_room_than_a_slow_leak(cluster: Cluster, set_disks: SetDisks) -> None:
