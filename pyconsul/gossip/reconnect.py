@@ -26,7 +26,7 @@ class ReconnectTarget(msgspec.Struct, frozen=True):
 class Reconnect:
     """This member is the first to join its own list, so its own name is never tried.
 
-    ``unseen``: those that have not been members since the restart, also if they are said to have left.
+    ``unseen``: those that were members before the restart, and not since. It includes those that have left.
     """
 
     def __init__(self, restored: Restored) -> None:
@@ -35,18 +35,19 @@ class Reconnect:
             endpoint = parse_endpoint(text)
             if endpoint is not None:
                 self._missing[name] = ReconnectTarget(name, *endpoint)
-        self.unseen = dict(self._missing)
+        self.unseen = {*self._missing, *restored.gone}
 
     def joined(self, name: str) -> None:
-        self.unseen.pop(name, None)
+        self.unseen.discard(name)
         self.settle(name)
 
     def settle(self, name: str) -> bool:
         """Stops trying a member that has joined or left. Returns whether it was still missing."""
         return self._missing.pop(name, None) is not None
 
-    def misses(self, name: str) -> bool:
-        return name in self._missing
+    def misses(self, name: str) -> ReconnectTarget | None:
+        """Where to try it; None if it is not missing."""
+        return self._missing.get(name)
 
     def give_up(self) -> list[str]:
         """Stops trying the members that were never seen again. Returns their names."""

@@ -79,25 +79,21 @@ class Serf(SerfBase):
         self.events: SeenEvents
         self.queries: Queries
         self._restored = restored
-        self._reconnect: Reconnect
+        self.reconnect: Reconnect
 
     def attach(self, swim: Swim) -> None:
         """Completes the initialization: Serf and Swim refer to each other."""
         self.swim = swim
         self.events = SeenEvents(self.context, self.recorder, self.config.timings.event_size_max)
         self.queries = Queries(self)
-        self._reconnect = Reconnect(self._restored)
+        self.reconnect = Reconnect(self._restored)
         self.clock.witness(self._restored.clock)
         self.events.restore(self._restored.event_clock)
         self.queries.restore(self._restored.query_clock)
 
     def remembers(self, name: str) -> bool:
         """Whether it is a member, in any status, or was one before our restart."""
-        return name in self.members or self._reconnect.misses(name)
-
-    def unseen(self) -> list[ReconnectTarget]:
-        """Those that were members before our restart, and not since."""
-        return list(self._reconnect.unseen.values())
+        return name in self.members or self.reconnect.misses(name) is not None
 
     # --- local operations --------------------------------------------------------------------------------------
 
@@ -177,7 +173,7 @@ class Serf(SerfBase):
         member = self.members.get(intent.node)
         if member is None:
             fresh = self._recent_intents.add(intent.node, RecentIntent(True, intent.ltime, self.context.now))
-            if fresh and self._reconnect.settle(intent.node):
+            if fresh and self.reconnect.settle(intent.node):
                 self._record_gone(intent.node)
             return fresh
         if member.name == self.me and not self.leaving and intent.ltime >= member.status_ltime:
@@ -267,7 +263,7 @@ class Serf(SerfBase):
                 status = LEAVING
         member = msgspec.structs.replace(member_of(node, status), status_ltime=ltime)
         self.members[node.name] = member
-        self._reconnect.joined(node.name)
+        self.reconnect.joined(node.name)
         if self.recorder is not None:
             self.recorder.alive(node.name, endpoint_text(node.address, node.port))
         self.context.info(LOGGER, f"serf: EventMemberJoin: {node.name} {member.address_text}")
@@ -419,7 +415,7 @@ class Serf(SerfBase):
 
     def reconnect_target(self) -> ReconnectTarget | None:
         """The member to reconnect to now, if any."""
-        target = self._reconnect.target(self.members.values(), self.context.random)
+        target = self.reconnect.target(self.members.values(), self.context.random)
         if target is not None:
             self.context.info(
                 LOGGER, f"serf: attempting reconnect to {target.name} {endpoint_text(target.address, target.port)}"
@@ -428,7 +424,7 @@ class Serf(SerfBase):
 
     def reap_missing(self) -> None:
         """Reaps the members from the snapshot that were not seen within the reconnect timeout."""
-        self.context.in_steps(self._reconnect.give_up(), self._forget_missing)
+        self.context.in_steps(self.reconnect.give_up(), self._forget_missing)
 
     def _forget_missing(self, name: str) -> None:
         if name not in self.members:

@@ -18,13 +18,15 @@ SIZE_PER_NODE = 256
 
 class Restored(msgspec.Struct):
     """``nodes``: name to ``ip:port`` of those that were alive; ``failed``: of those that had failed and not left. The
-    clocks are the last ones written, 0 if none. ``has_left``: the last run ended with a leave."""
+    clocks are the last ones written, 0 if none. ``gone``: the names of those that had left, or were reaped.
+    ``has_left``: the last run ended with a leave."""
 
     nodes: dict[str, str]
     clock: int = 0
     event_clock: int = 0
     query_clock: int = 0
     failed: dict[str, str] = msgspec.field(default_factory=dict)
+    gone: set[str] = msgspec.field(default_factory=set)
     has_left: bool = False
 
 
@@ -58,10 +60,12 @@ def replay(lines: Iterable[str], rejoin_after_leave: bool) -> Restored:
                 state.nodes.pop(name, None)
                 state.failed.pop(name, None)
                 (state.nodes if kind == "alive" else state.failed)[name] = address
+                state.gone.discard(name)
                 state.has_left = False
         elif kind == "not-alive":
             state.nodes.pop(rest, None)
             state.failed.pop(rest, None)
+            state.gone.add(rest)
         elif kind == "clock":
             state.clock = _number(rest)
         elif kind == "event-clock":

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import NamedTuple
@@ -30,8 +29,8 @@ from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks, errors_logged
 
 INTERVAL_SECONDS_MIN = 1.0
-EARLY_SPACING_SECONDS, EARLY_SCRIPT_SPACING_SECONDS = 0.002, 0.05
-"""The time between the early runs of two checks of one kind."""
+EARLY_RUNS_MAX, EARLY_TURN_SECONDS = 8, 0.25
+"""So many early runs go on at once, lest they overload the agent or a service. One that takes longer does not count."""
 SCRIPTS_ARE_OFF = (
     "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
 )
@@ -130,22 +129,26 @@ class CheckRunner:
         self._probes = probes
         self._tasks = Tasks(reported_as("a check"))
         self._running: dict[str, tuple[CheckDefinition, asyncio.Task[None]]] = {}
-        self._next_early: defaultdict[str, float] = defaultdict(float)
-        """By kind of check: the delay of the next early run."""
+        self._early_turns = asyncio.Semaphore(EARLY_RUNS_MAX)
         self._without_result: set[str] = set()
         self._has_results = asyncio.Event()
 
+    @property
+    def has_checks(self) -> bool:
+        return bool(self._running)
+
     def follow(
-        self, check_id: str, definition: CheckDefinition | None, *, early: bool = False, was_healthy: bool = False
+        self, check_id: str, definition: CheckDefinition | None, early: bool = False, was_healthy: bool = False
     ) -> None:
         """Starts a new check, restarts one whose definition has changed, or stops one that is gone (None).
 
         ``early``: with an early run. ``was_healthy``: it has kept such a status from before a restart.
         """
         runs, task = self._running.get(check_id, (None, None))
-        if runs == definition:
-            return
         if task is not None:
+            if definition is not None and runs == definition:
+                self._running[check_id] = (definition, task)  # by this, a script knows that it was registered anew
+                return
             task.cancel()
             del self._running[check_id]
         if definition is not None and definition.kind in self._probes and not definition.aliases_here:
@@ -164,32 +167,36 @@ class CheckRunner:
 
     async def close(self) -> None:
         """Stops all checks."""
-        self._running.clear()
         await self._tasks.stop()
+        self._running.clear()
 
     async def _run(self, check_id: str, definition: CheckDefinition, early: bool, was_healthy: bool) -> None:
         interval_seconds = max(definition.interval_ns / SECOND, INTERVAL_SECONDS_MIN)
         threshold = StatusThreshold(definition, was_healthy)
-        pause = self._random.uniform(0, interval_seconds)
-        if early and (delay := self._early_delay(definition.kind)) < pause:
-            await asyncio.sleep(delay)
-            pause -= delay
-            found, output = await self.once(definition)
+        loop = asyncio.get_running_loop()
+        first_at = loop.time() + self._random.uniform(0, interval_seconds)
+        if early and (result := await self._run_early(definition, first_at)) is not None:
+            found, output = result
             # A service that is still starting must not need more successes for having been asked early.
-            status = threshold.update(found) if was_healthy or found != CRITICAL else found
-            await self._take(check_id, status, output, is_early=True)
+            await self._take(check_id, found if found == CRITICAL else threshold.update(found), output, is_early=True)
+        pause = first_at - loop.time()
         while True:
             await asyncio.sleep(pause)
             pause = interval_seconds
-            found, output = await self.once(definition)
+            found, output = await self.once(self._running[check_id][0])
             await self._take(check_id, threshold.update(found), output, is_early=False)
 
-    def _early_delay(self, kind: str) -> float:
-        delay = self._next_early[kind]
-        self._next_early[kind] += (
-            EARLY_SCRIPT_SPACING_SECONDS if self._probes[kind].is_script else EARLY_SPACING_SECONDS
-        )
-        return delay
+    async def _run_early(self, definition: CheckDefinition, first_at: float) -> StatusAndOutput | None:
+        """None if the first regular run is due before its turn."""
+        try:
+            async with asyncio.timeout_at(first_at):
+                await self._early_turns.acquire()
+        except TimeoutError:
+            return None
+        with contextlib.ExitStack() as turn:
+            turn.callback(self._early_turns.release)
+            turn.callback(asyncio.get_running_loop().call_later(EARLY_TURN_SECONDS, turn.close).cancel)
+            return await self.once(definition)
 
     async def _take(self, check_id: str, status: str | None, output: str, is_early: bool) -> None:
         if status is not None:

@@ -1,4 +1,4 @@
-"""Tells how the agent's last run ended, and so whether the stored statuses of its checks still mean something."""
+"""Tells how long the agent was down, and so what the stored statuses of its checks are still worth."""
 
 from __future__ import annotations
 
@@ -8,29 +8,28 @@ from pathlib import Path
 import msgspec
 
 from pyconsul.errors import CorruptionError
-from pyconsul.storage.text_file import TextFile
+from pyconsul.storage.files import Files, Guard, amend_file, read_part, replace_file
 from pyconsul.system.clock import Clock
 
 NAME = "last-run.json"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-BRIEF_SECONDS = 30.0
-"""After a longer stop, gossip has found the agent failed, which has ended the sessions that a stored status keeps."""
+RECORD_SECONDS, RECORD_BYTES_MAX = 5.0, 4096
+BRIEF_SECONDS = 15.0
+"""Since the last record. By then, gossip has usually found the agent failed, which has ended its sessions."""
 
 
 class Downtime(enum.Enum):
     BRIEF = enum.auto()
-    """An orderly stop just now, without a leave."""
-    UNKNOWN = enum.auto()
-    """A crash of the agent alone, or a run that has left no record."""
+    """Also if the last run has left no record, as in an upgrade."""
     LONG = enum.auto()
-    """A leave, a reboot or a long stop."""
+    LEAVE_OR_REBOOT = enum.auto()
 
 
 class _Record(msgspec.Struct):
-    """``stopped_at``: seconds since 1970; None until an orderly stop."""
+    """``alive_at``: seconds since 1970."""
 
     boot_id: str
-    stopped_at: float | None = None
+    alive_at: int
 
 
 def boot_id() -> str:
@@ -46,22 +45,25 @@ class LastRun:
 
     def __init__(self, data_dir: Path, clock: Clock) -> None:
         self._path = data_dir / NAME
-        self._file = TextFile(self._path)
+        self._files = Files()
         self._clock = clock
+        self._boot_id = boot_id()
 
     def downtime(self) -> Downtime:
         """Call it before ``record``."""
-        if (text := self._file.read()) is None:
-            return Downtime.UNKNOWN
-        try:
-            last = msgspec.json.decode(text, type=_Record)
-        except msgspec.DecodeError as error:
-            raise CorruptionError(f"cannot read {self._path}: {error}") from error
-        if last.boot_id and boot_id() not in (last.boot_id, ""):
-            return Downtime.LONG
-        if last.stopped_at is None:
-            return Downtime.UNKNOWN
-        return Downtime.BRIEF if abs(self._clock.wall() - last.stopped_at) <= BRIEF_SECONDS else Downtime.LONG
+        with Guard().reading(self._path):
+            try:
+                last = msgspec.json.decode(read_part(self._files, self._path, RECORD_BYTES_MAX), type=_Record)
+            except FileNotFoundError:
+                return Downtime.BRIEF
+            except (msgspec.DecodeError, UnicodeError) as error:
+                raise CorruptionError(f"cannot read {self._path}: {error}") from error
+        if last.boot_id and self._boot_id not in (last.boot_id, ""):
+            return Downtime.LEAVE_OR_REBOOT
+        return Downtime.BRIEF if abs(self._clock.wall() - last.alive_at) <= BRIEF_SECONDS else Downtime.LONG
 
-    def record(self, has_stopped: bool) -> None:
-        self._file.write(msgspec.json.encode(_Record(boot_id(), self._clock.wall() if has_stopped else None)).decode())
+    def record(self) -> None:
+        """Within one boot, it needs neither a sync nor space."""
+        data = msgspec.json.encode(_Record(self._boot_id, round(self._clock.wall())))
+        if not amend_file(self._files, Guard(), self._path, data, data.rindex(b":")):
+            replace_file(self._files, Guard(), self._path, data)

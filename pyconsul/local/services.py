@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import math
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
@@ -24,7 +25,7 @@ from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.file_writer import FileWriter, Write, written
-from pyconsul.local.last_run import Downtime, LastRun
+from pyconsul.local.last_run import RECORD_SECONDS, Downtime, LastRun
 from pyconsul.local.lost_checks import are_stand_ins, kind_of, stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
@@ -44,8 +45,10 @@ REAP_SECONDS = 30.0
 REPAIR_SECONDS = 30.0
 FLUSH_SECONDS = 2.0
 """How long a stop waits for results that are not on the disk yet."""
-EARLY_RESULTS_SECONDS = 1.0
-"""How long the first sync waits for early results, so that a healthy service is not critical in the catalog first."""
+EARLY_RESULTS_SECONDS = 0.25
+"""How long the first sync waits for early results, so that a healthy service is not critical in the catalog first.
+Meanwhile, the catalog may show the statuses from before a power cut.
+"""
 LOST_REPORT = "The last update was lost: its file was damaged"
 
 
@@ -75,9 +78,9 @@ class LocalServices:
         self._logger = logger
         self._files = files
         self._last_run = last_run
-        self._downtime = Downtime.UNKNOWN
+        self._downtime = Downtime.BRIEF
         self._kept_healthy: set[str] = set()
-        """The checks that have kept a stored status other than critical, until the agent runs."""
+        """The checks that have kept a stored status other than critical at the start."""
         self._outdated: list[LocalCheck] = []
         """Those whose files have such a status, which they have not kept."""
         self._awaits_results = False
@@ -110,8 +113,9 @@ class LocalServices:
         if self._files is None:
             return
         if had_left:
-            self._downtime = Downtime.LONG
+            self._downtime = Downtime.LEAVE_OR_REBOOT
         elif self._last_run is not None:
+            self._downtime = Downtime.LONG  # if the record is damaged, probably by a power cut
             with errors_logged(self._logger, "failed to read how the last run has ended"):
                 self._downtime = await run_in_file_queue(self._last_run.downtime)
         services, self._pending_checks = await run_in_file_queue(self._files.load)
@@ -144,7 +148,7 @@ class LocalServices:
             self._logger.warning("Failed to restore check", extra=pairs(check=saved.id, error=error))
             return
         check = self.state.add_check(saved.definition, now, saved.kind)
-        is_outdated = self._downtime is Downtime.LONG and saved.status != CRITICAL
+        is_outdated = self._downtime is Downtime.LEAVE_OR_REBOOT and saved.status != CRITICAL
         self.state.restore_status(check, *((CRITICAL, "") if is_outdated else (saved.status, saved.output)))
         if not self._restore_report(check) and check.record.status != CRITICAL:
             self.state.restore_status(check, CRITICAL, "")
@@ -260,6 +264,8 @@ class LocalServices:
         self._task = self._tasks.supervise("anti-entropy", self._run, self._logger)
         if self._files is not None:
             self._tasks.supervise("repair of files", self._keep_repairing, self._logger)
+        if self._last_run is not None:
+            self._tasks.supervise("record of the run", partial(self._keep_recording, self._last_run), self._logger)
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -267,15 +273,8 @@ class LocalServices:
         try:
             async with asyncio.timeout(FLUSH_SECONDS):
                 await self.writer.flush()
-                if self._task is not None and not self._outdated:
-                    await self._record_run(has_stopped=True)
         except TimeoutError:
             self._logger.warning("Stopping before the last changes of services and checks are on the disk")
-
-    async def _record_run(self, has_stopped: bool) -> None:
-        if self._last_run is not None:
-            with errors_logged(self._logger, "failed to record this run for the next start"):
-                await run_in_file_queue(partial(self._last_run.record, has_stopped))
 
     # Changes: each returns when the catalog has it, or when the sync had to be deferred
 
@@ -478,12 +477,13 @@ class LocalServices:
 
     async def _begin_checks(self) -> None:
         """Starts the checks that the agent has at its start, and waits briefly for their early results."""
+        is_brief = self._downtime is Downtime.BRIEF
         try:
             async for check_id in in_steps(sorted(self.state.checks)):
                 if (check := self.state.checks.get(check_id)) is not None:
-                    early = self._downtime is not Downtime.BRIEF or check.record.status == CRITICAL
-                    definition, was_healthy = self.state.limited(check.definition), check_id in self._kept_healthy
-                    self._runner.follow(check_id, definition, early=early, was_healthy=was_healthy)
+                    early = not is_brief or check.record.status == CRITICAL
+                    was_healthy = is_brief and check_id in self._kept_healthy
+                    self._runner.follow(check_id, self.state.limited(check.definition), early, was_healthy)
             await self._runner.until_early_results(EARLY_RESULTS_SECONDS)
         finally:
             self._awaits_results = False
@@ -543,8 +543,20 @@ class LocalServices:
         if check.record.check_id not in self._configured_checks:
             self.writer.defer({(SavedCheck, check.record.check_id): _saved(check)})
 
+    async def _keep_recording(self, last_run: LastRun) -> None:
+        """Once at the start, and then only while checks run: an idle agent leaves its disk alone."""
+        has_failed = False
+        for number in itertools.count():
+            try:
+                if not number or self._runner.has_checks:
+                    await run_in_file_queue(last_run.record)
+            except StorageError as error:
+                level = logging.DEBUG if has_failed else logging.WARNING
+                self._logger.log(level, "failed to record this run for the next start", extra=pairs(error=error))
+                has_failed = True
+            await asyncio.sleep(RECORD_SECONDS)
+
     async def _keep_repairing(self) -> None:
-        await self._record_run(has_stopped=False)
         while True:
             await asyncio.sleep(REPAIR_SECONDS)
             await self.repair_files()

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from functools import partial
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from pyconsul.api.cache.agent_cache import AgentCache
 from pyconsul.dns import search
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.gossip.serf import Serf
 from pyconsul.local import anti_entropy
 from pyconsul.local.check_runner import CheckRunner
 from pyconsul.local.last_run import Downtime, LastRun
@@ -104,7 +103,7 @@ def dns_serves_critical_instances(patch: Patch) -> None:
 
 @bug("passes, and its host has not returned", "blackout-and-loss:client")
 def a_host_that_does_not_return_keeps_the_long_grace(patch: Patch) -> None:
-    patch.setattr(Serf, "unseen", lambda self: [])
+    patch.setattr(GossipPool, "unseen", lambda self: [])
 
 
 @bug("has returned in time, and has lost its lock", "blackout:client")
@@ -120,12 +119,12 @@ def a_stored_status_outlives_a_leave(patch: Patch) -> None:
 
 @bug("has ended with its host, and its agent passes it", "power-cut:client")
 def a_stored_status_outlives_a_power_cut(patch: Patch) -> None:
-    patch.setattr(LastRun, "downtime", lambda self: Downtime.UNKNOWN)
+    patch.setattr(LastRun, "downtime", lambda self: Downtime.BRIEF)
 
 
 @bug("does not pass, and is healthy", "reboot:client")
 def checks_have_no_early_run(patch: Patch) -> None:
-    patch.setattr(CheckRunner, "_early_delay", lambda self, kind: math.inf)
+    patch.setattr(CheckRunner, "_run_early", AsyncMock(return_value=None))
 
 
 @pytest.mark.parametrize("name", BUGS)

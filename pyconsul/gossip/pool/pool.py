@@ -31,7 +31,6 @@ from pyconsul.gossip.pool.snapshot_writer import BATCH_SECONDS, RecordWriter
 from pyconsul.gossip.pool.sockets import bind_both
 from pyconsul.gossip.pool.streams import GossipStreams
 from pyconsul.gossip.queries import TO_ALL, QueryOptions
-from pyconsul.gossip.reconnect import ReconnectTarget
 from pyconsul.gossip.serf_base import SerfConfig
 from pyconsul.gossip.serf_messages import KeyRequest
 from pyconsul.gossip.swim import SwimConfig
@@ -297,13 +296,13 @@ class GossipPool:
         """Whether another member is alive."""
         return any(member.status == ALIVE and member.name != self.config.name for member in self.members())
 
-    def unseen(self) -> list[ReconnectTarget]:
-        """Those that were members before the restart, and not since."""
-        return [] if self._driver is None else self._driver.core.serf.unseen()
+    def unseen(self) -> list[str]:
+        """The names of those that were members before the restart, and not since."""
+        return [] if self._driver is None else sorted(self._driver.core.serf.reconnect.unseen)
 
-    async def seek(self, target: ReconnectTarget) -> None:
-        """Tries to reach one of ``unseen``, which makes it a member."""
-        if self.running:
+    async def seek(self, name: str) -> None:
+        """Tries to reach one of ``unseen``, which makes it a member. One that has left is not asked."""
+        if self.running and (target := self._enter().core.serf.reconnect.misses(name)) is not None:
             await self._joining.seek(target)
 
     def set_tags(self, tags: dict[str, str]) -> None:

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Callable, Iterator
 
 from pyconsul.gossip.pool.pool import GossipPool
-from pyconsul.gossip.reconnect import ReconnectTarget
 from pyconsul.model.catalog import CRITICAL, SERF_CHECK_ID
 from pyconsul.state.store import Store
 from pyconsul.system.clock import Clock
@@ -32,17 +31,17 @@ async def find_lost(pool: GossipPool, store: Callable[[], Store], clock: Clock) 
         if not (had_rejoined and pool.has_other_members()):  # its own network may be down
             lost_from = clock.monotonic() + LOST_SECONDS
         elif is_last_try:
-            return [each.name for each in await _missing(pool, store())]
+            return await _missing(pool, store())
         await asyncio.sleep(min(PAUSE_SECONDS, max(0.0, lost_from - clock.monotonic())))
     return []
 
 
-async def _missing(pool: GossipPool, store: Store) -> list[ReconnectTarget]:
+async def _missing(pool: GossipPool, store: Store) -> list[str]:
     """Former members whose nodes count as alive. The catalog ignores the case of names."""
     if not (unseen := pool.unseen()):
         return []
     known = {member.name.lower() async for member in in_steps(pool.members())}
-    return [each async for each in in_steps(unseen) if each.name.lower() not in known and _passes(each.name, store)]
+    return [name async for name in in_steps(unseen) if name.lower() not in known and _passes(name, store)]
 
 
 def _passes(name: str, store: Store) -> bool:
@@ -50,7 +49,6 @@ def _passes(name: str, store: Store) -> bool:
     return check is not None and check.status != CRITICAL
 
 
-async def _seek(pool: GossipPool, waiting: Iterator[ReconnectTarget]) -> None:
-    for target in waiting:
-        if pool.member(target.name) is None:
-            await pool.seek(target)
+async def _seek(pool: GossipPool, waiting: Iterator[str]) -> None:
+    for name in waiting:
+        await pool.seek(name)

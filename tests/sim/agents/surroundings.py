@@ -15,6 +15,7 @@ from pyconsul.gossip.pool import keyring_file, pool, snapshot_file
 from pyconsul.local import last_run, persistence
 from pyconsul.net import connection, listener, retransmission
 from pyconsul.net.http import server as http_server
+from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.server import archives, consensus_server
 from pyconsul.server.replication import startup
 from pyconsul.state.fsm.apply import StateMachine
@@ -68,6 +69,12 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
     ids = random.Random(f"IDs of {cluster.runtime.seed}")
     apply, open_stored, scratch_file = StateMachine.apply, consensus_server.open_stored, archives._scratch_file
 
+    seen: dict[int, tuple[int, object]] = {}
+
+    def in_order(connection: object) -> int:
+        """As a hash: an agent that stops then closes its connections in the same order in each run."""
+        return seen.setdefault(id(connection), (len(seen), connection))[0]
+
     def watched_apply(machine: StateMachine, index: int, command: Any, data: bytes = b"") -> Any:
         before = machine.store
         result = apply(machine, index, command, data)
@@ -84,13 +91,15 @@ def surroundings(cluster: AgentSimulation) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         stack.enter_context(_log_of(cluster))
         stack.enter_context(generators_of_processes())
-        for module in (keyring_file, persistence, snapshot_file, text_file):
+        for module in (keyring_file, last_run, persistence, snapshot_file, text_file):
             stack.enter_context(mock.patch.object(module, "Files", lambda: current_node().files))
         for target, name, value in (
             (startup, "RaftStorage", SimStorage),
             (consensus_server, "DiskWriter", SimDiskWriter),
             (archives, "_scratch_file", lambda: stack.enter_context(scratch_file())),  # a killed agent closes none
             (last_run, "boot_id", lambda: str(current_node().boots)),
+            (listener._Accepted, "__hash__", in_order),
+            (HttpProtocol, "__hash__", in_order),
             (listener, "bind_tcp", _bind),
             (connection, "in_flight", lambda sock: sock.stream.in_flight()),
             (retransmission, "_send_queue_bytes", lambda sock: sock.stream.send_queue_bytes()),

@@ -202,9 +202,9 @@ def test_replay_folds_lines() -> None:
         "coordinate: {}",
         "nonsense",
     ]
-    assert replay(lines, False) == Restored({"a b": "1.2.3.4:1"}, 7)
+    assert replay(lines, False) == Restored({"a b": "1.2.3.4:1"}, 7, gone={"c"})
     assert replay([*lines, "leave"], False) == Restored({}, has_left=True)
-    assert replay([*lines, "leave"], True) == Restored({"a b": "1.2.3.4:1"}, 7, has_left=True)
+    assert replay([*lines, "leave"], True) == Restored({"a b": "1.2.3.4:1"}, 7, gone={"c"}, has_left=True)
     assert not replay([*lines, "leave", "alive: me 1.2.3.4:2"], False).has_left
     assert replay(["clock: -1", "clock: x", "alive: x"], False) == Restored({})
 

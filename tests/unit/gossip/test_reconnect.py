@@ -110,7 +110,7 @@ def test_the_snapshot_does_not_keep_reaped_members() -> None:
 
 def test_the_last_record_of_a_member_wins() -> None:
     lines = [f"alive: {P1}", f"failed: {P1}", f"failed: {P2}", f"alive: {P2}", f"failed: {P3}", "not-alive: p3"]
-    assert replay(lines, False) == Restored({"p2": "10.0.0.2:8301"}, failed={"p1": "10.0.0.1:8301"})
+    assert replay(lines, False) == Restored({"p2": "10.0.0.2:8301"}, failed={"p1": "10.0.0.1:8301"}, gone={"p3"})
     assert replay([*lines, "leave"], False) == Restored({}, has_left=True)
 
 

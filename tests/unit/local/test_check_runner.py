@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -185,6 +186,19 @@ async def test_the_runner_follows_changes_of_the_checks() -> None:
         runner.follow("ttl", None)
         assert results.empty()
     await runner.close()
+
+
+@pytest.mark.virtual_time
+async def test_a_check_that_is_registered_anew_keeps_its_schedule_and_runs_the_new_definition() -> None:
+    """By its identity, a script knows that it need not wait for what an earlier run has left behind."""
+    probe = AsyncMock(return_value=(PASSING, ""))
+    runner = CheckRunner(AsyncMock(), Soon(), logging.getLogger("agent"), {"tcp": Probe(probe)})
+    first, second = (CheckDefinition(check_id="t", tcp="a:1", interval_ns=10 * SECOND) for _ in range(2))
+    for definition in (first, second):
+        runner.follow("t", definition)
+        await asyncio.sleep(6)
+    await runner.close()
+    assert [id(call.args[0]) for call in probe.await_args_list] == [id(first), id(second)]
 
 
 TTL = CheckDefinition(check_id="x", ttl_ns=SECOND)

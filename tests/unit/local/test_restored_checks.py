@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
-from itertools import pairwise
 
 import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.local import check_runner, last_run
-from pyconsul.local.check_runner import Probe
+from pyconsul.local.check_runner import EARLY_RUNS_MAX, Probe
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.local.last_run import BRIEF_SECONDS, LastRun
 from pyconsul.local.persistence import LocalFiles
@@ -24,9 +23,8 @@ from tests.unit.local.harness import NODE, Replicated, full_disk, service, state
 
 pytestmark = pytest.mark.virtual_time
 
-INTERVAL = 600
-WAYS_DOWN = ("leave", "reboot", "power cut", "long stop")
-QUICK_WAYS = ("quick stop", "crash")
+INTERVAL = 200
+WAYS_DOWN = ("leave", "reboot")
 
 
 class LateRandom:
@@ -72,11 +70,9 @@ class Host:
         await asyncio.sleep(INTERVAL + 1)
 
     async def restart(self, way):
-        if way in ("crash", "power cut"):
-            self.agent._last_run = None
         await self.agent.stop()
-        self.boots += way in ("reboot", "power cut")
-        await asyncio.sleep(BRIEF_SECONDS + 1 if way == "long stop" else 1)
+        self.boots += way == "reboot"
+        await asyncio.sleep(BRIEF_SECONDS + 1 if way == "long stop" else BRIEF_SECONDS / 2)
         await self.start(had_left=way == "leave")
 
     def status(self, check_id="c"):
@@ -90,7 +86,6 @@ class Host:
 async def host(tmp_path, monkeypatch):
     made = Host(tmp_path)
     monkeypatch.setitem(check_runner.PROBES, "tcp", Probe(made.probe))
-    monkeypatch.setitem(check_runner.PROBES, "script", Probe(made.probe, is_script=True))
     monkeypatch.setattr(last_run, "boot_id", lambda: f"boot {made.boots}")
     yield made
     await made.agent.stop()
@@ -139,21 +134,20 @@ async def test_a_service_that_restarts_together_with_its_agent_keeps_its_status(
     assert (host.status(), host.announced()) == (PASSING, [])
 
 
-async def test_after_a_crash_a_check_keeps_its_status_until_an_early_result(host):
-    await host.with_healthy(probed())
+async def test_after_a_long_stop_a_check_keeps_its_status_until_an_early_result(host):
+    await host.with_healthy(probed(failures_before_critical=3))
     host.result, host.probe_seconds = CRITICAL, 5.0
-    await host.restart("crash")
+    await host.restart("long stop")
     await asyncio.sleep(4.9)
     assert (host.status(), host.announced()) == (PASSING, [])
     await asyncio.sleep(0.2)
     assert host.announced() == [CRITICAL]
 
 
-@pytest.mark.parametrize("way", QUICK_WAYS)
-async def test_a_kept_status_ends_only_after_as_many_failures_as_the_check_needs(host, way):
+async def test_a_kept_status_ends_only_after_as_many_failures_as_the_check_needs(host):
     await host.with_healthy(probed(failures_before_critical=3))
     host.result = CRITICAL
-    await host.restart(way)
+    await host.restart("quick stop")
     while host.status() == PASSING:
         await asyncio.sleep(1)
     assert len(host.runs["c"]) == 3
@@ -170,34 +164,41 @@ async def test_an_early_failure_costs_a_service_that_is_still_starting_nothing(h
     assert host.catalog.statuses() == {"c": PASSING}
 
 
-async def test_early_runs_are_spread_and_scripts_delay_no_other_check(host):
-    scripts = [
-        CheckDefinition(check_id=f"a{n}", service_id="web", script_args=["true"], interval_ns=INTERVAL * SECOND)
-        for n in range(100)
-    ]
-    await host.start(configured=[(service(), [*scripts, *(probed(f"c{n}") for n in range(1000))])])
-    await asyncio.sleep(10)
-    for prefix, gap_min, last_max in (("a", 0.04, 6), ("c", 0.001, 3)):
-        times = sorted(runs[0] for name, runs in host.runs.items() if name.startswith(prefix))
-        assert min(b - a for a, b in pairwise(times)) > gap_min and times[-1] < last_max
-    assert list(host.catalog.statuses().values()) == [PASSING] * 1100
+async def test_only_a_few_early_runs_go_on_at_once(host):
+    await host.start(configured=[(service(), [probed(f"c{n}") for n in range(1000)])])
+    await asyncio.sleep(2)
+    times = sorted(runs[0] for runs in host.runs.values())
+    assert min(b - a for a, b in zip(times, times[EARLY_RUNS_MAX:], strict=False)) > host.probe_seconds / 2
+    assert list(host.catalog.statuses().values()) == [PASSING] * 1000
+
+
+async def test_checks_that_hang_hold_up_other_early_runs_only_briefly(host):
+    host.probe_seconds = 30.0
+    await host.start(configured=[(service(), [probed(f"c{n}") for n in range(100)])])
+    await asyncio.sleep(5)
+    assert len(host.runs) == 100
 
 
 @pytest.mark.parametrize("content", [None, "", '{"boot_id": 1}'])
-async def test_without_a_record_of_the_last_run_the_status_is_kept(host, content, caplog):
+async def test_no_record_counts_as_a_quick_restart_and_a_damaged_one_as_a_long_stop(host, content, caplog):
     await host.with_healthy(probed())
     await host.agent.stop()
     path = host.folder / last_run.NAME
     path.unlink() if content is None else path.write_text(content)
+    host.result = CRITICAL
     await host.start()
     assert host.status() == PASSING
+    await asyncio.sleep(INTERVAL / 2)
+    assert host.status() == (PASSING if content is None else CRITICAL)
     assert ("failed to read how the last run has ended" in caplog.messages) == (content is not None)
 
 
 async def test_a_full_disk_neither_stops_a_quick_restart_nor_hides_a_reboot(host):
     await host.with_healthy(probed())
     with full_disk():
+        await asyncio.sleep(2 * BRIEF_SECONDS)
         await host.restart("quick stop")
+        await asyncio.sleep(1)
         assert host.status() == PASSING
         await host.restart("reboot")
         assert host.status() == CRITICAL

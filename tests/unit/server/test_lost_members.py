@@ -8,7 +8,7 @@ import pytest
 
 from pyconsul.gossip.member import ALIVE, Member
 from pyconsul.gossip.reconnect import Reconnect
-from pyconsul.gossip.snapshot import Restored
+from pyconsul.gossip.snapshot import replay
 from pyconsul.raft.messages import Configuration
 from pyconsul.server.leadership.lost_members import LOST_SECONDS, find_lost
 from pyconsul.server.leadership.reconcile import MemberView, member_actions
@@ -25,8 +25,8 @@ TIMEOUT_SECONDS = 3.0
 class RestartedPool:
     """``answering``: the hosts that run. None of them joins by itself."""
 
-    def __init__(self, *former):
-        self.reconnect = Reconnect(Restored(dict.fromkeys(former, "10.0.0.9:8301")))
+    def __init__(self, *former, lines=()):
+        self.reconnect = Reconnect(replay([*(f"alive: {name} 10.0.0.9:8301" for name in former), *lines], False))
         self.known, self.answering = {}, set()
         self.member, self.members = self.known.get, lambda: list(self.known.values())
 
@@ -38,11 +38,11 @@ class RestartedPool:
         return bool(self.known)
 
     def unseen(self):
-        return list(self.reconnect.unseen.values())
+        return sorted(self.reconnect.unseen)
 
-    async def seek(self, target):
-        if target.name in self.answering:
-            self.join(target.name)
+    async def seek(self, name):
+        if name in self.answering:
+            self.join(name)
         else:
             await asyncio.sleep(TIMEOUT_SECONDS)
 
@@ -57,14 +57,14 @@ def lost(pool, *nodes):
 
 
 async def test_only_a_former_member_that_does_not_answer_in_time_is_lost():
-    pool = RestartedPool("back", "late", "dead", "left", "Renamed", "deregistered")
+    pool = RestartedPool("back", "late", "dead", "left", "Renamed", "deregistered", "gone", lines=["not-alive: gone"])
     pool.join("back")
     pool.join("renamed")
     pool.reconnect.settle("left")  # others say so, but the catalog has missed it
-    search = lost(pool, "back", "late", "dead", "left", "renamed", "restored")
+    search = lost(pool, "back", "late", "dead", "left", "renamed", "restored", "gone")
     await asyncio.sleep(LOST_SECONDS - 0.1)
     pool.answering.add("late")
-    assert await search == ["dead", "left"]
+    assert await search == ["dead", "gone", "left"]
     assert LOST_SECONDS <= elapsed() <= LOST_SECONDS + 2 * TIMEOUT_SECONDS
 
 
@@ -82,5 +82,5 @@ async def test_hundreds_of_silent_hosts_are_asked_side_by_side():
     names = [f"n{number}" for number in range(300)]
     pool = RestartedPool(*names)
     pool.join("back")
-    assert await lost(pool, *names) == names
+    assert await lost(pool, *names) == sorted(names)
     assert elapsed() < 2 * LOST_SECONDS

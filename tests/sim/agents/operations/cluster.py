@@ -10,8 +10,6 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from unittest import mock
 
-from pyconsul.net import listener
-from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.server.replication import raft_loop
 from pyconsul.state.store import Store
 from pyconsul.system import time_slices
@@ -94,15 +92,7 @@ class OperatorSimulation(AgentSimulation):
 
     def run(self) -> None:
         """Raises Violation."""
-        seen: dict[int, tuple[int, object]] = {}
-
-        def in_order(connection: object) -> int:
-            """As a hash: an agent that stops then closes its connections in the same order in each run."""
-            return seen.setdefault(id(connection), (len(seen), connection))[0]
-
         with (
-            mock.patch.object(listener._Accepted, "__hash__", in_order),
-            mock.patch.object(HttpProtocol, "__hash__", in_order),
             surroundings(self),
             self.history.watching(),
             mock.patch.object(raft_loop, "APPLY_SECONDS_MAX", -1.0),  # a step for each entry
