@@ -19,8 +19,9 @@ BRIEF_SECONDS = 15.0
 
 
 class Downtime(enum.Enum):
+    UNKNOWN = enum.auto()
+    """The last run has left no record, as before an upgrade."""
     BRIEF = enum.auto()
-    """Also if the last run has left no record, as in an upgrade."""
     LONG = enum.auto()
     LEAVE_OR_REBOOT = enum.auto()
 
@@ -55,7 +56,7 @@ class LastRun:
             try:
                 last = msgspec.json.decode(read_part(self._files, self._path, RECORD_BYTES_MAX), type=_Record)
             except FileNotFoundError:
-                return Downtime.BRIEF
+                return Downtime.UNKNOWN
             except (msgspec.DecodeError, UnicodeError) as error:
                 raise CorruptionError(f"cannot read {self._path}: {error}") from error
         if last.boot_id and self._boot_id not in (last.boot_id, ""):

@@ -78,7 +78,7 @@ class LocalServices:
         self._logger = logger
         self._files = files
         self._last_run = last_run
-        self._downtime = Downtime.BRIEF
+        self._downtime = Downtime.UNKNOWN
         self._kept_healthy: set[str] = set()
         """The checks that have kept a stored status other than critical at the start."""
         self._outdated: list[LocalCheck] = []
@@ -476,13 +476,13 @@ class LocalServices:
                 self._runner.follow(check_id, None if check is None else self.state.limited(check.definition))
 
     async def _begin_checks(self) -> None:
-        """Starts the checks that the agent has at its start, and waits briefly for their early results."""
-        is_brief = self._downtime is Downtime.BRIEF
+        """Starts the checks that the agent has at its start, scripts last, and waits briefly for their early results."""
+        is_long, checks = self._downtime in (Downtime.LONG, Downtime.LEAVE_OR_REBOOT), self.state.checks
         try:
-            async for check_id in in_steps(sorted(self.state.checks)):
-                if (check := self.state.checks.get(check_id)) is not None:
-                    early = not is_brief or check.record.status == CRITICAL
-                    was_healthy = is_brief and check_id in self._kept_healthy
+            async for check_id in in_steps(sorted(checks, key=lambda id_: bool(checks[id_].definition.script_args))):
+                if (check := checks.get(check_id)) is not None:
+                    early = is_long or check.record.status == CRITICAL
+                    was_healthy = self._downtime is Downtime.BRIEF and check_id in self._kept_healthy
                     self._runner.follow(check_id, self.state.limited(check.definition), early, was_healthy)
             await self._runner.until_early_results(EARLY_RESULTS_SECONDS)
         finally:
