@@ -478,8 +478,9 @@ class LocalServices:
     async def _begin_checks(self) -> None:
         """Starts the checks that the agent has at its start, scripts last, and waits briefly for their early results."""
         is_long, checks = self._downtime in (Downtime.LONG, Downtime.LEAVE_OR_REBOOT), self.state.checks
+        order = sorted(checks, key=lambda check_id: bool(checks[check_id].definition.script_args))
         try:
-            async for check_id in in_steps(sorted(checks, key=lambda id_: bool(checks[id_].definition.script_args))):
+            async for check_id in in_steps(order):
                 if (check := checks.get(check_id)) is not None:
                     early = is_long or check.record.status == CRITICAL
                     was_healthy = self._downtime is Downtime.BRIEF and check_id in self._kept_healthy
