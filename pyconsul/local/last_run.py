@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import enum
+import itertools
+import logging
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 
-from pyconsul.errors import CorruptionError
+from pyconsul.errors import CorruptionError, StorageError
+from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.storage.files import Files, Guard, amend_file, read_part, replace_file
 from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
 
 NAME = "last-run.json"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -42,8 +48,6 @@ def boot_id() -> str:
 
 
 class LastRun:
-    """The methods block, and raise StorageError."""
-
     def __init__(self, data_dir: Path, clock: Clock) -> None:
         self._path = data_dir / NAME
         self._files = Files()
@@ -51,7 +55,7 @@ class LastRun:
         self._boot_id = boot_id()
 
     def downtime(self) -> Downtime:
-        """Call it before ``record``."""
+        """Call it before ``keep_recording``. It blocks, and raises StorageError."""
         with Guard().reading(self._path):
             try:
                 last = msgspec.json.decode(read_part(self._files, self._path, RECORD_BYTES_MAX), type=_Record)
@@ -63,7 +67,20 @@ class LastRun:
             return Downtime.LEAVE_OR_REBOOT
         return Downtime.BRIEF if abs(self._clock.wall() - last.alive_at) <= BRIEF_SECONDS else Downtime.LONG
 
-    def record(self) -> None:
+    async def keep_recording(self, has_checks: Callable[[], bool], logger: logging.Logger) -> None:
+        """Once at the start, and then only while checks run: an idle agent leaves its disk alone."""
+        has_failed = False
+        for number in itertools.count():
+            try:
+                if not number or has_checks():
+                    await run_in_file_queue(self._record)
+            except StorageError as error:
+                level = logging.DEBUG if has_failed else logging.WARNING
+                logger.log(level, "failed to record this run for the next start", extra=pairs(error=error))
+                has_failed = True
+            await asyncio.sleep(RECORD_SECONDS)
+
+    def _record(self) -> None:
         """Within one boot, it needs neither a sync nor space."""
         data = msgspec.json.encode(_Record(self._boot_id, round(self._clock.wall())))
         if not amend_file(self._files, Guard(), self._path, data, data.rindex(b":")):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import logging
 import math
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
@@ -25,7 +24,7 @@ from pyconsul.local.check_tls import CheckTls
 from pyconsul.local.definitions import CheckDefinition, LocalCheck, StatusAndOutput
 from pyconsul.local.dns_names import warn_of_names
 from pyconsul.local.file_writer import FileWriter, Write, written
-from pyconsul.local.last_run import RECORD_SECONDS, Downtime, LastRun
+from pyconsul.local.last_run import Downtime, LastRun
 from pyconsul.local.lost_checks import are_stand_ins, kind_of, stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
@@ -265,7 +264,8 @@ class LocalServices:
         if self._files is not None:
             self._tasks.supervise("repair of files", self._keep_repairing, self._logger)
         if self._last_run is not None:
-            self._tasks.supervise("record of the run", partial(self._keep_recording, self._last_run), self._logger)
+            record = partial(self._last_run.keep_recording, lambda: self._runner.has_checks, self._logger)
+            self._tasks.supervise("record of the run", record, self._logger)
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -476,7 +476,7 @@ class LocalServices:
                 self._runner.follow(check_id, None if check is None else self.state.limited(check.definition))
 
     async def _begin_checks(self) -> None:
-        """Starts the checks that the agent has at its start, scripts last, and waits briefly for their early results."""
+        """Starts the checks that the agent has at its start, scripts last, and waits briefly for early results."""
         is_long, checks = self._downtime in (Downtime.LONG, Downtime.LEAVE_OR_REBOOT), self.state.checks
         order = sorted(checks, key=lambda check_id: bool(checks[check_id].definition.script_args))
         try:
@@ -543,19 +543,6 @@ class LocalServices:
     def _save_status(self, check: LocalCheck) -> None:
         if check.record.check_id not in self._configured_checks:
             self.writer.defer({(SavedCheck, check.record.check_id): _saved(check)})
-
-    async def _keep_recording(self, last_run: LastRun) -> None:
-        """Once at the start, and then only while checks run: an idle agent leaves its disk alone."""
-        has_failed = False
-        for number in itertools.count():
-            try:
-                if not number or self._runner.has_checks:
-                    await run_in_file_queue(last_run.record)
-            except StorageError as error:
-                level = logging.DEBUG if has_failed else logging.WARNING
-                self._logger.log(level, "failed to record this run for the next start", extra=pairs(error=error))
-                has_failed = True
-            await asyncio.sleep(RECORD_SECONDS)
 
     async def _keep_repairing(self) -> None:
         while True:
