@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
+from itertools import takewhile
 from operator import attrgetter
-from os.path import commonprefix
 from typing import Any
 
 from pyconsul.codec.utf8 import to_text
@@ -31,8 +31,10 @@ _MEASURES: tuple[Callable[[LoadRow], float], ...] = (
 
 def common_folder(one: str, other: str) -> str:
     """The longest prefix of both that ends with a slash; the key itself if they are equal."""
-    common = commonprefix((one, other))  # noqa: RUF071 - keys are no paths
-    return one if one == other else common[: common.rfind("/") + 1]
+    if one == other:
+        return one
+    folders = zip(one.split("/")[:-1], other.split("/")[:-1], strict=False)
+    return "".join(f"{folder}/" for folder, _ in takewhile(lambda pair: pair[0] == pair[1], folders))
 
 
 class Groupings:
