@@ -1,17 +1,20 @@
-"""Who cleans up after a fork: the owner, or if that has ended without doing so, the last process to leave the block.
+"""Who cleans up after a fork: the owner, or if that has ended without doing so, the daemon that it has become.
 
-The kernel tells which one that is. The owner and its descendants hold the write end of a pipe, until they end or leave
-the block. The one that then finds the pipe at its end is the last.
+The owner and its descendants hold the write end of a pipe, until they end or leave the block. But one that executes a
+program or closes its files drops it, too. So the end of the pipe counts only on a straight line of descent: each
+ancestor has forked once, beside no other child, and has ended, and the process that leaves has no child.
 """
 
 from __future__ import annotations
 
+import io
 import math
 import mmap
 import os
 import sys
 import time
 import weakref
+from pathlib import Path
 
 from pyconsul.client.http.http1 import is_readable
 from pyconsul.client.requests import LOGGER, Requests
@@ -21,16 +24,16 @@ from pyconsul.system.forks import PerProcess
 
 DETACH_S = 1.0
 """How long a daemon waits, in all, for the processes from which it has detached to exit."""
+OWNER_EXIT_S = 0.08
+"""The same while its parent is the owner, which may just as well stay and wait for it."""
 DETACH_PAUSE_S = 0.01
+GENERATIONS_MAX = 8
 
 _inheritances: weakref.WeakValueDictionary[int, Inheritance] = weakref.WeakValueDictionary()
-_forked_at: dict[int, float] = {}
-"""When this process and each of its ancestors last forked, as far as it has inherited that."""
-_detached_by = PerProcess(lambda: now() + DETACH_S)
+_first_left_at = PerProcess(now)
 
 
 def _before_fork() -> None:
-    _forked_at[os.getpid()] = now()
     for reference in _inheritances.valuerefs():  # a copy, since other threads may add some
         if inheritance := reference():
             inheritance.prepare_for_fork()
@@ -38,11 +41,6 @@ def _before_fork() -> None:
 
 if hasattr(os, "register_at_fork"):  # not on Windows
     os.register_at_fork(before=_before_fork)
-
-
-def seconds_since_fork(ancestor: int) -> float:
-    """An upper bound on the age of what this process has inherited from that one."""
-    return now() - _forked_at.get(ancestor, -math.inf)
 
 
 def uwsgi_warnings(subject: str, owner: int) -> list[str]:
@@ -69,7 +67,7 @@ class Descriptor:
 
     def close(self) -> None:
         if self.number >= 0 and self.is_open:
-            os.close(self.number)
+            io.FileIO(self.number).close()  # gevent defers ``os.close``
         self.number = -1
 
     __del__ = close
@@ -80,6 +78,8 @@ class _Heirs:
 
     def __init__(self) -> None:
         self.is_cleaned_up = mmap.mmap(-1, 1)
+        self.children = mmap.mmap(-1, GENERATIONS_MAX)
+        """How many each generation has had: 0, 1, or 2 for more."""
         self.reader, self.writer = map(Descriptor, os.pipe())
 
 
@@ -92,6 +92,8 @@ class Inheritance:
         self._owner = os.getpid()
         self._unix_session = _unix_session()
         self._heirs: _Heirs | None = None
+        self._line: list[int] = []
+        """The processes that have forked, from the owner down to this one."""
         self._has_left = False
         if isinstance(requests.transport, ThreadTransport):  # no event loop survives a fork, to clean up on
             _inheritances[id(self)] = self
@@ -104,6 +106,10 @@ class Inheritance:
                 LOGGER.info("%s cannot be left to a daemon: %s", self._subject, error)
             else:
                 self._heirs = self._heirs or heirs  # another thread may fork, too
+        if os.getpid() not in self._line:
+            self._line.append(os.getpid())
+        if (shared := self._heirs) is not None and (generation := len(self._line) - 1) < GENERATIONS_MAX:
+            shared.children[generation] = 2 if shared.children[generation] or _may_have_child() else 1
 
     def renounce(self) -> None:
         """For an owner that cleans up, and for a child that is not going to."""
@@ -121,26 +127,30 @@ class Inheritance:
             return False
         heirs, is_daemon = self._heirs, _unix_session() != self._unix_session
         try:
+            is_abandoned = True
             if heirs is not None and heirs.reader.is_open and heirs.writer.is_open:
-                if self._is_last(heirs, _detached_by.get() if is_daemon else -math.inf):
+                heirs.writer.close()
+                if self._is_last(heirs, is_daemon):
                     return True
-                is_abandoned = is_daemon
-            else:
-                is_abandoned = is_daemon or os.getppid() != self._owner
+                is_abandoned = is_daemon or is_readable(heirs.reader.number)
         finally:
             self.renounce()
         if warnings := uwsgi_warnings(self._subject, self._owner):
             self._requests.warn(warnings)
-        elif is_abandoned and not (heirs and heirs.is_cleaned_up[0]):
+        elif is_abandoned and os.getppid() != self._owner and not (heirs and heirs.is_cleaned_up[0]):
             self.warn()
         return False
 
-    def _is_last(self, heirs: _Heirs, deadline: float) -> bool:
-        heirs.writer.close()
-        while not heirs.is_cleaned_up[0]:
-            if is_readable(heirs.reader.number) and os.getppid() != self._owner:  # which may have closed its files
+    def _is_last(self, heirs: _Heirs, is_daemon: bool) -> bool:
+        ancestors = [each for each in self._line if each != os.getpid()]
+        while not heirs.is_cleaned_up[0] and not _may_have_child():
+            has_ended = is_readable(heirs.reader.number) and not any(map(_is_running, ancestors))
+            if heirs.children[: len(ancestors)] != b"\1" * len(ancestors):
+                break
+            if has_ended:
                 return not heirs.is_cleaned_up[0]
-            if now() >= deadline:
+            patience_s = OWNER_EXIT_S if os.getppid() == self._owner else DETACH_S
+            if now() >= (_first_left_at.get() + patience_s if is_daemon else -math.inf):
                 break
             time.sleep(DETACH_PAUSE_S)
         return False
@@ -151,6 +161,25 @@ class Inheritance:
             f"process {self._owner}, and cannot tell that it is the last to use it. Enter the block after detaching"
         )
         self._requests.warn([warning])
+
+
+def _may_have_child() -> bool:
+    """One that is not reaped yet counts, since it hides the others."""
+    try:
+        if hasattr(os, "waitid"):  # on macOS, from Python 3.13
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True
+
+
+def _is_running(ancestor: int) -> bool:
+    """Without ``/proc``, only the parent can be told from a zombie."""
+    try:
+        state = Path(f"/proc/{ancestor}/stat").read_bytes().rpartition(b") ")[2][:1]
+    except OSError:
+        state = b"X"
+    return state not in b"XZ" or ancestor == os.getppid()
 
 
 def _unix_session() -> int:

@@ -184,14 +184,14 @@ class Streams:
 
     ``on_current``: gets each time up to which all changes are known to have been yielded. ``has_fallback``: status 404
     is raised at once, without a search or a wait for an agent that has streams. ``on_outage``: is called when all
-    agents have failed in a row.
+    agents have failed in a row. ``on_resumed``: is called when a server continues without a reset.
     """
 
     def __init__(
         self, requests: Requests, on_current: Callable[[float], None] | None = None, has_fallback: bool = False,
-        on_outage: Callable[[], None] = lambda: None,
+        on_outage: Callable[[], None] = lambda: None, on_resumed: Callable[[], None] = lambda: None,
     ) -> None:  # fmt: skip
-        self._on_outage = on_outage
+        self._on_outage, self._on_resumed = on_outage, on_resumed
         self._requests = requests
         self._on_current = on_current
         self._has_fallback = has_fallback
@@ -235,6 +235,8 @@ class Streams:
                                 retry.connected(stream.url)
                                 if not position.accepts(message):
                                     raise RequestError(f'Get "{stream.url}": this is another cluster', sent=True)
+                                if message.event == b"timeline":
+                                    self._on_resumed()
                             is_first = False
                             if (event := position.advance(message, decode)) is not None:
                                 yield event

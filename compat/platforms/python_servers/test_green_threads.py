@@ -16,9 +16,7 @@ PATCHES = {
     "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
 }
 PROGRAM = """
-import os, sys, pyconsul
-from pyconsul.client import inheritance
-inheritance.DETACH_S = 60
+import os, sys, time, pyconsul
 client = pyconsul.Client(sys.argv[1], ca_file=sys.argv[2])
 client.kv["large"] = "x" * 500_000
 try:
@@ -26,10 +24,12 @@ try:
 except pyconsul.StatusError as error:
     print(len(client.kv["large"]), error.code, flush=True)
 
+owner = os.getpid()
 with client.lock("lock"), client.services.registered("shop"):
     if os.fork():
         os._exit(0)
-    os.setsid()
+    while os.getppid() == owner:
+        time.sleep(0.01)
 print(client.request("GET", "/v1/session/list").json(), client.services.find("shop"))
 """
 

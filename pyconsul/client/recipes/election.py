@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import os
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import copy_context
 from functools import partial
@@ -62,6 +63,9 @@ class _Candidacy(RecipeLock):
         self._on_lost = self.ended.set
         self.threads: dict[asyncio.Future[Any], Future[None]] = {}
         """The blocking work that has not stopped yet, each with a future that can be cancelled until it begins."""
+        self.work: asyncio.Future[None] | None = None
+        """The task of the work, until the campaign has cancelled it."""
+        self._has_warned = False
 
     @property
     def remaining_s(self) -> float:
@@ -91,6 +95,13 @@ class _Candidacy(RecipeLock):
         self.threads[thread] = start
         thread.add_done_callback(self.threads.pop)
         start.add_done_callback(lambda _: thread.cancel())
+
+    def warn_of_late_call(self, function: Callable[..., object]) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            name = getattr(getattr(function, "func", function), "__qualname__", type(function).__name__)
+            late = f"leadership.to_thread does not run {name}: the term as leader of {self.key} has ended"
+            self._requests.warn([f"{late}. For cleanup, use asyncio.to_thread"])
 
     def warn_if_failed(self, work: asyncio.Future[Any]) -> None:
         """For work whose result nobody awaits."""
@@ -137,11 +148,13 @@ class AsyncLeadership:
 
         A call that has not begun when it is cancelled, or when the term ends, never begins, and raises CancelledError.
         One that runs cannot be stopped, so the campaign renews its session and does not resign until it has returned. A
-        long function should check ``held`` between its steps.
+        long function should check ``held`` between its steps. Run cleanup after the term with ``asyncio.to_thread``.
         """
         import asyncio
         from concurrent.futures import Future
 
+        if not self.held and (self._candidacy.work in (None, asyncio.current_task()) or sys.exception()):
+            self._candidacy.warn_of_late_call(function)  # other callers are subtasks that race with the end
         context, start = copy_context(), Future[None]()
 
         def call() -> Any:
@@ -208,7 +221,7 @@ class AsyncElection:
     async def _lead_in_task(self, work: Work, leadership: AsyncLeadership) -> None:
         import asyncio  # takes long to import, and blocking programs never get here
 
-        task = asyncio.ensure_future(work(leadership))
+        task = leadership._candidacy.work = asyncio.ensure_future(work(leadership))
         task.add_done_callback(lambda _: leadership.end())
         try:
             try:
@@ -216,6 +229,7 @@ class AsyncElection:
             finally:
                 leadership.end()
                 task.cancel()
+                leadership._candidacy.work = None
                 try:
                     with anyio_shield():  # ``gather`` also waits if it is cancelled itself
                         await asyncio.gather(task, return_exceptions=True)

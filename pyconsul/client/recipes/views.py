@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import threading
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import aclosing
@@ -13,7 +12,6 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError, StatusError
-from pyconsul.client.inheritance import seconds_since_fork
 from pyconsul.client.kv import Entry, entry_of
 from pyconsul.client.recipes.background import AsyncRecipe, Latch
 from pyconsul.client.requests import MISSING, Requests, is_outage, objects
@@ -33,22 +31,26 @@ WAIT_S = 9.0
 """Of a blocking query. A healthy view that uses them is at most two queries stale."""
 QUERY_PAUSE_S = 0.05
 """Limits the rate of blocking queries, each of which transfers everything."""
-FRESH_S = 1.0
-"""For how long after a fork a child reads the inherited state, without a request."""
+RESUMABLE_S = 60.0
+"""A forked child reloads an older copy in any case, since the index of a prefix forgets deletions after a while."""
 RELOAD_S = 2.0
-"""How long a later read waits for the current state, unless the attempt to load it fails."""
+"""How long the first read in a forked child waits for the current state, unless the attempt to load it fails."""
 RELOAD_IN_OUTAGE_S = 0.2
-"""The same just after the fork, if the parent had lost its agent."""
+"""How long it waits for a first response, if the parent had lost its agent."""
 WITHOUT_STREAM = (MISSING, 400)
 """The status of Consul or an older pyconsul, and that for another datacenter."""
 
 
 class Source(Protocol[T_co]):
-    """What a view copies: by the stream of ``topic``, or by reads of ``path`` with ``query``."""
+    """What a view copies: by the stream of ``topic``, or by reads of ``path`` with ``query``.
+
+    With ``index_query``, a read has the same index and a small body.
+    """
 
     topic: tuple[str, str]
     path: str
     query: Query
+    index_query: Query
 
     def of_event(self, event: StreamEvent) -> Changes: ...
 
@@ -62,6 +64,7 @@ class KvSource:
         self.topic = ("kv", prefix)
         self.path = f"/v1/kv/{prefix}"
         self.query: Query = (("recurse", ""),)
+        self.index_query: Query = (("keys", ""), ("separator", "/"))
 
     def of_event(self, event: StreamEvent) -> Changes:
         return event.keys
@@ -78,6 +81,7 @@ class ServiceSource:
         self.topic = ("service", name)
         self.path = f"/v1/health/service/{name}"
         self.query: Query = ()
+        self.index_query: Query = (("filter", 'Service.Service == ""'),)
         self._tag = tag.lower()
         self._passing = passing
 
@@ -115,9 +119,8 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._reloaded = ForkSafeEvent()
         """Reads wait for it. It is unset only while a forked child loads the current state."""
         self._reloaded.set()
-        self._reload_s = RELOAD_S
-        self._follower = 0
-        """The process that has last kept the rows current."""
+        self._position = (0, "")
+        """The index and timeline of the rows. Blocking queries have no timeline."""
         self._is_in_outage = False
         self._changed = Latch(requests.transport)
         self._current_at = -math.inf
@@ -144,8 +147,8 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
         self._follow_after_fork()
         return self._requests.transport.now() - self._current_at
 
-    def _follow_after_fork(self, fresh_suffices: bool = True) -> None:
-        """On demand, so that children that read the view only at once, or never, do not connect."""
+    def _follow_after_fork(self) -> None:
+        """On first use, so that children that never read the view do not connect."""
         if self._owner.is_inherited and self._helper is not None and not self._ended.is_set():
             if not isinstance(self._requests.transport, ThreadTransport):
                 raise RuntimeError(f"{self._subject} belongs to the parent process: enter a view after the fork")
@@ -154,15 +157,12 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                     if _apply(self._applying, self._rows):
                         self._frozen = None
                     self._applying = ()
-                    is_recent = seconds_since_fork(self._follower) < FRESH_S
-                    if fresh_suffices and is_recent and not self._is_in_outage:
-                        return
                     self._notify()
-                    self._reload_s = RELOAD_IN_OUTAGE_S if is_recent and self._is_in_outage else RELOAD_S
                     self._reloaded = ForkSafeEvent()
                     self._helper = self._requests.transport.beside(self._run)
                     self._owner = Owner()
-        if not self._reloaded.wait(self._reload_s):
+        if not self._reloaded.wait(RELOAD_IN_OUTAGE_S):
+            self._reloaded.wait(0 if self._is_in_outage else RELOAD_S - RELOAD_IN_OUTAGE_S)
             self._reloaded.set()
 
     async def watch(self) -> AsyncIterator[T_co]:
@@ -176,28 +176,46 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                 self._raise_if_failed()
                 return
             yield self.value
-            self._follow_after_fork(fresh_suffices=False)
             await changed.wait()
 
     async def _maintain(self, transport: Transport) -> None:
         requests = self._requests.on(transport)
         if self._ready.is_set():  # in a forked child, no outage is one at the start
             requests.retry_s = math.inf
-        known_at = self._current_at
+        known_at, checked_at = self._current_at, transport.now()
+        position = self._position if await self._is_unchanged(requests) else (0, "")
         try:
-            await self._follow(requests)
+            await self._follow(requests, *(position if position[1] else (0, "")), checked_at)
         except StatusError as error:
             if error.code not in WITHOUT_STREAM:
                 raise
         if self._current_at > known_at:
             requests.warn([f"{self._subject} is loaded again, from an agent without streams"])
-        await self._poll(requests)
+        elif position[0] and not position[1]:
+            self._confirm(checked_at)
+        await self._poll(requests, 0 if position[1] else position[0])
 
-    async def _follow(self, requests: Requests) -> None:
-        streams = Streams(requests, self._confirm, has_fallback=True, on_outage=self._note_outage)
+    async def _is_unchanged(self, requests: Requests) -> bool:
+        """Whether a forked child has inherited the latest change. A resumed stream does not tell when it has all."""
+        index, timeline = self._position
+        if not index:
+            return False
+        query = [*self._source.index_query, ("consistent", "")]
+        try:
+            latest = (await requests.changed(self._source.path, query, 0, retry_s=0)).index
+        except ClientError:
+            return False  # the reload meets the same error, and handles it
+        self._is_in_outage = False
+        if timeline == NO_TIMELINE or requests.transport.now() - self._current_at > RESUMABLE_S:
+            return False
+        return 0 < latest <= index if timeline else latest == index
+
+    async def _follow(self, requests: Requests, index: int, timeline: str, checked_at: float) -> None:
+        """``checked_at``: when the rows were known to be current, provided that the stream resumes from ``index``."""
+        on_resumed = partial(self._confirm, checked_at if index else -math.inf)
+        streams = Streams(requests, self._confirm, True, self._note_outage, on_resumed)
         snapshot: Rows = {}  # readers keep the former state until this is complete
-        index, timeline = 0, NO_TIMELINE
-        async with aclosing(streams.follow([self._source.topic], 0, event_of)) as events:
+        async with aclosing(streams.follow([self._source.topic], index, event_of, timeline=timeline)) as events:
             async for event in events:
                 if event.kind == "reset":
                     snapshot = {}
@@ -205,7 +223,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                     _apply(self._source.of_event(event), snapshot)
                     await requests.transport.pause(0)  # reads from a full buffer would let no other task run
                 elif event.kind == "end-of-snapshot":
-                    self._replace(snapshot, event.index < index or timeline not in (NO_TIMELINE, event.timeline))
+                    self._replace(snapshot, event.index < index or timeline not in ("", NO_TIMELINE, event.timeline))
                     snapshot = {}
                 else:
                     with self._changing.get():
@@ -214,12 +232,12 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                             self._notify()
                         self._applying = ()
                 if event.index:
-                    index, timeline = event.index, event.timeline
+                    index, timeline = self._position = event.index, event.timeline
 
-    async def _poll(self, requests: Requests) -> None:
+    async def _poll(self, requests: Requests, index: int) -> None:
         """Reads are consistent: Consul's client agents serve others from a cache, whatever its age."""
         read = partial(requests.changed, self._source.path, [*self._source.query, ("consistent", "")], retry_s=0)
-        index = waits_for = 0
+        waits_for = index
 
         async def refresh() -> None:
             nonlocal index, waits_for
@@ -234,6 +252,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
             rows: Rows = {}
             _apply(self._source.of_response(response), rows)
             self._replace(rows, response.index < index)
+            self._position = response.index, ""
             self._confirm(sent_at)
             index, waits_for = response.index, max(response.index, 1)
 
@@ -253,7 +272,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
 
     def _confirm(self, current_at: float) -> None:
         self._current_at = max(self._current_at, current_at)
-        self._follower, self._is_in_outage = os.getpid(), False
+        self._is_in_outage = False
         self._ready.set()
         self._reloaded.set()
 

@@ -112,7 +112,7 @@ election.campaign(lead)
 def test_a_view_is_current_at_the_first_read_in_a_child_and_in_its_child(program):
     logged = program("""
 from pyconsul.client.recipes import views
-views.RELOAD_S, views.FRESH_S = 60, 0
+views.RELOAD_S = 60
 
 def use(generations):
     client.kv["a"] = f"before {generations}"
@@ -143,31 +143,44 @@ with testing.server() as server:
     server.client.kv["a"] = "1"
     view = pyconsul.Client(server.address, retry_s=0).kv_view("").__enter__()
 view._twin._applying = [("a", view.value["a"]), ("b", view.value["a"])]  # the thread is in the middle of these
-for views.FRESH_S in (0, 600):
-    in_child(use)
+in_child(use)
 """)
 
 
-def test_a_child_reads_a_fresh_view_without_a_request_and_follows_it_later(program):
-    logged = program("""
+@pytest.mark.parametrize("agent", ["streams", "has no streams"])
+def test_a_child_downloads_a_view_only_if_it_has_changed(program, agent):
+    code = """
 from pyconsul.client.recipes import views
-views.FRESH_S = 600
+from pyconsul.client.threads import ThreadTransport
+views.RELOAD_S = 600
+replace, downloads = views.AsyncView._replace, []
+views.AsyncView._replace = lambda *arguments: (downloads.append(os.getpid()), replace(*arguments))
+if sys.argv[2] != "streams":
+    def refuse(*_):
+        raise pyconsul.StatusError(404, b"")
+    ThreadTransport.open = refuse
 
 def read():
-    assert view.value["a"].text == "1" and view.staleness_s < 60 and threading.active_count() == 1
-    views.FRESH_S, client.kv["a"] = 0, "2"
-    wait_for("it follows", lambda: view.value["a"].text == "2")
+    assert view.value["a/1"].text == "1" and len(shops.value) == 1 and os.getpid() not in downloads
+    client.kv["a/1"] = "2"
+    wait_for("it follows", lambda: view.value["a/1"].text == "2")
 
-def watch():
-    client.kv["a"] = "3"
-    next(value for value in view.watch() if value["a"].text == "3")
+def change():
+    del client.kv["a/2"]
+    client.services.deregister("shop")
+    assert list(view.value) == ["a/1"] and not shops.value
 
-client.kv["a"] = "1"
-with client.kv_view("") as view:
+client.kv["a/1"] = client.kv["a/2"] = "1"
+client.services.register("shop")
+with client.kv_view("a/") as view, client.service_view("shop") as shops:
+    client.kv["other"] = "1"
     in_child(read, os._exit)
-    in_child(watch, os._exit)
-""")
-    assert logged == []
+    in_child(change, os._exit)
+    for value in "3456789":
+        client.kv["a/1"] = value
+        in_child(lambda: os._exit(view.value["a/1"].text != value))
+"""
+    assert program(code, agent) == []
 
 
 @pytest.mark.parametrize("agent", ["is back", "hangs"])
@@ -175,7 +188,7 @@ def test_a_child_tries_briefly_to_reload_a_view_whose_parent_has_lost_its_agent(
     code = """
 from pyconsul.client.recipes import views
 from pyconsul.client.threads import ThreadTransport
-views.FRESH_S = views.RELOAD_S = 600
+views.RELOAD_S = 600
 if is_back := sys.argv[2] == "is back":
     views.RELOAD_IN_OUTAGE_S = 600
 connect, attempts = ThreadTransport.open, []
@@ -193,6 +206,8 @@ with client.kv_view("") as view:
         connection.abort()
     wait_for("it has lost the agent", lambda: attempts)
     client.kv["a"] = "1"
+    if not is_back:
+        ThreadTransport.request = only_for_the_child
     in_child(lambda: os._exit(("a" in view.value) != is_back))
 """
     program(code, agent)
@@ -268,12 +283,13 @@ with client.services.registered("shop", port=80, ttl_s=3600):
 def test_a_daemon_cleans_up_all_that_it_has_detached_in(program):
     logged = program("""
 from pyconsul.client import inheritance
-inheritance.DETACH_S = 60
+inheritance.DETACH_S = inheritance.OWNER_EXIT_S = 60
 with (
     client.lock("lock", ttl_s=3600), client.semaphore("semaphore", 2), client.session(), client.ephemeral_key("key"),
     client.services.registered("shop"), client.kv_view(""),
 ):
     client.election("leader").campaign(lambda _: detach())
+    os.system("true"), in_child(end=os._exit)
 print(left_over(), client.lock("lock").acquire(0), file=sys.stderr)
 """)
     assert logged == ["[] True"]
@@ -283,7 +299,7 @@ print(left_over(), client.lock("lock").acquire(0), file=sys.stderr)
 def test_a_daemon_that_is_done_before_its_parent_has_exited_waits_for_that(program, begin, end):
     logged = program(f"""
 from pyconsul.client import inheritance
-inheritance.DETACH_S = 60
+inheritance.DETACH_S = inheritance.OWNER_EXIT_S = 60
 reader, writer = os.pipe()
 held = client.{begin}.__enter__()
 if os.fork():
@@ -296,28 +312,26 @@ print(left_over(), file=sys.stderr)
     assert logged == ["[]"]
 
 
-def test_of_the_workers_of_a_killed_master_only_the_last_cleans_up(program):
+def test_a_detached_child_of_a_living_owner_neither_waits_for_it_nor_warns(program):
     logged = program("""
-reader, writer = os.pipe()
+from pyconsul.client import inheritance
+inheritance.DETACH_S = 600
 with client.lock("lock"), client.services.registered("shop"):
-    if not (is_first := not os.fork()) and os.fork():
-        os._exit(0)
-    outlive(parent)
-    if not is_first:
-        os.read(reader, 1)
-print(len(left_over()), file=sys.stderr, flush=True)
-os.write(writer, b"!")
+    in_child(os.setsid)
+    assert len(left_over()) == 3
 """)
-    assert logged == ["3", "0"]
+    assert logged == []
 
 
 @pytest.mark.parametrize("other", ["None", "detach()"], ids=["an owner", "a daemon"])
 def test_a_daemon_leaves_an_instance_to_another_process_that_uses_it(program, other):
     logged = program(f"""
 from pyconsul.client import inheritance
-inheritance.DETACH_S = 60
+inheritance.DETACH_S = inheritance.OWNER_EXIT_S = 60
 (entered, enters), (left, leaves) = os.pipe(), os.pipe()
 is_first = os.fork()
+if is_first and os.fork():  # so that the two are not parent and child
+    os._exit(0)
 with client.services.registered("shop"):
     if is_first:
         os.read(entered, 1), detach()
@@ -369,7 +383,11 @@ assert not left_over()
 
 
 UNCERTAIN = {
-    "its parent lives": "os.fork() and os._exit(os.wait()[1]); os.setsid()",
+    "its parent has a subprocess": "work(); detach()",
+    "it has a subprocess": "detach(); work()",
+    "a sibling has closed its files": "os.fork() or close_and_work(); detach()",
+    "its child has closed its files": "detach(); os.fork() or close_and_work()",
+    "the owner has closed its files": "os.fork() and close_and_work(); detach()",
     "it was forked in C": "fork_in_c() and os._exit(0); outlive(parent)",
     "it has closed its files": "detach(); os.closerange(3, 99); files = [open(os.devnull) for _ in range(20)]",
 }
@@ -379,7 +397,16 @@ UNCERTAIN = {
 def test_a_daemon_that_cannot_tell_whether_it_is_the_last_frees_nothing_and_warns(program, how):
     *warnings, count = program(f"""
 from pyconsul.client import inheritance
-inheritance.DETACH_S, files = 0, []
+import subprocess
+inheritance.DETACH_S, files = 0.3, []
+reader, writer = os.pipe()
+
+def work():
+    work.process = subprocess.Popen(["cat"], stdin=reader)
+
+def close_and_work():
+    os.dup2(reader, 0), os.closerange(3, 99), os.read(0, 1), os._exit(0)
+
 with client.lock("lock"), client.services.registered("shop"):
     {UNCERTAIN[how]}
 for file in files:

@@ -258,3 +258,29 @@ async def test_blocking_work_does_not_begin_in_a_term_whose_end_the_event_loop_h
     with pytest.raises(LookupError):
         await other.election("a").campaign(work)
     assert begun == []
+
+
+@pytest.mark.parametrize("caller", ["cleanup", "fan-out"])
+async def test_blocking_work_that_is_called_after_its_term_warns_once_unless_it_races(other, queue, caplog, caller):
+    terms = []
+
+    async def work(leadership):
+        terms.append(leadership)
+        if caller == "fan-out":
+            calls = asyncio.gather(leadership.to_thread(print), leadership.to_thread(print))
+            leadership.end()
+            await calls
+        try:
+            await asyncio.Event().wait()
+        finally:
+            try:
+                await leadership.to_thread(print)
+            finally:
+                await leadership.to_thread(print)
+
+    campaign = asyncio.create_task(other.election("a").campaign(work))
+    await until(lambda: terms)
+    campaign.cancel()
+    await until(campaign.cancelled)
+    warnings = [line for line in caplog.messages if "run print" in line and "use asyncio.to_thread" in line]
+    assert len(queue) == 2 and len(warnings) == (caller == "cleanup")
