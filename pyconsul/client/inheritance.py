@@ -14,6 +14,7 @@ import os
 import sys
 import time
 import weakref
+from contextlib import suppress
 from pathlib import Path
 
 from pyconsul.client.http.http1 import is_readable
@@ -174,11 +175,15 @@ def _may_have_child() -> bool:
 
 
 def _is_running(ancestor: int) -> bool:
-    """Without ``/proc``, only the parent can be told from a zombie."""
+    """Without ``/proc``, a zombie counts as running."""
     try:
+        with suppress(PermissionError):  # it is another user's
+            os.kill(ancestor, 0)
         state = Path(f"/proc/{ancestor}/stat").read_bytes().rpartition(b") ")[2][:1]
+    except ProcessLookupError:
+        return False
     except OSError:
-        state = b"X"
+        return True
     return state not in b"XZ" or ancestor == os.getppid()
 
 

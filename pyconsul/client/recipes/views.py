@@ -176,6 +176,7 @@ class AsyncView(AsyncRecipe, Generic[T_co]):
                 self._raise_if_failed()
                 return
             yield self.value
+            self._follow_after_fork()
             await changed.wait()
 
     async def _maintain(self, transport: Transport) -> None:

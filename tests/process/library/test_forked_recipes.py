@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
+import threading
 
 import pytest
 
 from pyconsul import testing
 from tests.kit.processes import AddressBlock
 
+CLEANS_UP = pytest.mark.skipif(not hasattr(os, "waitid"), reason="on macOS, daemons clean up only from Python 3.13 on")
 PRELUDE = """
 import asyncio, os, signal, sys, threading, time, pyconsul
 from pyconsul import testing
@@ -54,9 +57,14 @@ def program(tmp_path):
         def run(code, *arguments):
             command = ["env", f"TMPDIR={tmp_path}", sys.executable, "-W", "ignore::DeprecationWarning", "-c"]
             command += [PRELUDE + code, server.address, *arguments]
-            done = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
-            assert done.returncode == 0, done.stderr
-            return done.stderr.splitlines()
+            process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            try:
+                threading.Thread(target=process.wait).start()  # at once, as a shell does: a zombie may count as running
+                _, logged = process.communicate(timeout=100)
+            finally:
+                process.kill()
+            assert process.returncode == 0, logged
+            return logged.splitlines()
 
         yield run
 
@@ -126,6 +134,20 @@ def use(generations):
 with client.kv_view("") as view:
     in_child(lambda: use(1))
     next(value for value in view.watch() if value and value["a"].text == "after")
+""")
+    assert logged == []
+
+
+def test_a_child_that_is_forked_inside_a_watch_gets_later_changes(program):
+    logged = program("""
+def go_on():
+    client.kv["a"] = "after"
+    next(value for value in values if value)
+
+with client.kv_view("") as view:
+    values = view.watch()
+    assert not next(values)
+    in_child(go_on)
 """)
     assert logged == []
 
@@ -280,6 +302,7 @@ with client.services.registered("shop", port=80, ttl_s=3600):
 """)
 
 
+@CLEANS_UP
 def test_a_daemon_cleans_up_all_that_it_has_detached_in(program):
     logged = program("""
 from pyconsul.client import inheritance
@@ -296,6 +319,7 @@ print(left_over(), client.lock("lock").acquire(0), file=sys.stderr)
 
 
 @pytest.mark.parametrize(("begin", "end"), [("lock('a')", "release"), ("session()", "end")])
+@CLEANS_UP
 def test_a_daemon_that_is_done_before_its_parent_has_exited_waits_for_that(program, begin, end):
     logged = program(f"""
 from pyconsul.client import inheritance
@@ -324,6 +348,7 @@ with client.lock("lock"), client.services.registered("shop"):
 
 
 @pytest.mark.parametrize("other", ["None", "detach()"], ids=["an owner", "a daemon"])
+@CLEANS_UP
 def test_a_daemon_leaves_an_instance_to_another_process_that_uses_it(program, other):
     logged = program(f"""
 from pyconsul.client import inheritance

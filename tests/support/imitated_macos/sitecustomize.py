@@ -20,7 +20,8 @@ MISSING = {
     (os, posix): """
         fdatasync posix_fallocate posix_fadvise pipe2 memfd_create eventfd pidfd_open splice copy_file_range getrandom
         sched_getaffinity sched_setaffinity getxattr setxattr listxattr removexattr getresuid getresgid setresuid
-        setresgid unshare setns timerfd_create O_DIRECT O_NOATIME O_PATH O_TMPFILE""",
+        setresgid unshare setns timerfd_create O_DIRECT O_NOATIME O_PATH O_TMPFILE"""
+    + " waitid" * (sys.version_info < (3, 13)),
     (time,): "CLOCK_BOOTTIME CLOCK_TAI pthread_getcpuclockid",
     (_signal,): "SIGRTMIN SIGRTMAX SIGPWR SIGPOLL SIGSTKFLT SIGCLD sigtimedwait sigwaitinfo pidfd_send_signal",
     (_socket,): """
