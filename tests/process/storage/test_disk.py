@@ -154,6 +154,7 @@ class TestFullDisk:
             cluster.assert_no_tracebacks()
 
 
+@pytest.mark.linux
 class TestReservedBlocks:
     def test_free_space_is_what_root_can_write_on_ext4(self, tmp_path: Path) -> None:
         script = "truncate -s 200M image && mkfs.ext4 -q -m 20 image && mkdir disk && mount -o loop image disk"
