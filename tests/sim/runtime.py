@@ -387,7 +387,7 @@ class Process:
 def _end(coroutine: Any) -> None:
     """Ends a coroutine of a dead process, and those that it was going to await."""
     if inspect.iscoroutine(coroutine) and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
-        for each in filter(inspect.iscoroutine, inspect.getcoroutinelocals(coroutine).values()):
+        for each in filter(asyncio.iscoroutine, inspect.getcoroutinelocals(coroutine).values()):
             _end(each)
     with contextlib.suppress(BaseException):
         while True:  # after ``close``, its cleanup could wait again
