@@ -30,6 +30,7 @@ PLATFORMS = HERE / "platforms"
 GO_TESTS = ("test", "-c", "-vet=off")
 KUBERNETES = "1.34.3"
 
+COMPOSE = "5.5.1"
 ENGINES = {
     "old": ("bullseye", "docker.io=20.10.5+dfsg1-1+deb11u2"),  # the last one of Debian with the Consul backend
     "ordinary": ("bookworm", "docker.io"),
@@ -47,6 +48,11 @@ def docker_engine(age: str) -> Path:
     # Debian unstable changes daily. A run that passes midnight keeps the day on which it began.
     day = os.environ.get("PYCONSUL_TEST_DAY") or str(datetime.date.today())
     return fetching.debian_packages(suite, "usr/sbin/dockerd", *names, as_of=day if suite == "sid" else "")
+
+
+def current_compose() -> Path:
+    """Debian's is too old to notice that the declaration of a network has changed."""
+    return fetching.conda_package(f"docker-compose={COMPOSE}") / "bin/docker-compose"
 
 
 def small_debian() -> Path:
@@ -217,7 +223,7 @@ OTHERS: Jobs = {
 }
 PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS}
 """Each change of a source outdates them."""
-ONLY_FOR_THE_FULL_SUITE: Jobs = {**PACKAGES, **_by_name(windows_python)}
+ONLY_FOR_THE_FULL_SUITE: Jobs = {**PACKAGES, **_by_name(windows_python, current_compose)}
 ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)

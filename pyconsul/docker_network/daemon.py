@@ -34,13 +34,14 @@ from pyconsul.docker_network.registration import HostRegistration
 from pyconsul.docker_network.report import Findings
 from pyconsul.docker_network.saved_state import load_addresses, load_view, save_addresses, save_view
 from pyconsul.docker_network.segments import Segments
-from pyconsul.errors import ConfigError, PyconsulError
+from pyconsul.errors import ConfigError, PyconsulError, RetryError
 from pyconsul.formats import FORMAT
 from pyconsul.storage.file_queue import run_in_file_queue
 from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.descriptors import raise_limit
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
+from pyconsul.system.tasks import Tasks
 
 REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
 CHECK_SECONDS = 5.0
@@ -80,6 +81,13 @@ class Options:
     read_token: Callable[[], str] = str
 
 
+class Background(Tasks):
+    """The controller's ``Scheduler``."""
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+
 class Daemon:
     def __init__(self, options: Options) -> None:
         """Must be called in the event loop."""
@@ -98,18 +106,22 @@ class Daemon:
         self._published: Host | None = None
         pinger, segments = ping.Pinger(clock), Segments("", ADDRESS)
         self._directory = Directory(pinger.answers)
+        pinger.on_holders = self._directory.correct
         self._directory.view = self._saved_view = load_view(options.data_dir)
         resolver = HostResolver(random, ADDRESS) if options.resolves else None
         self._names = NameServers(segments, self._directory, resolver, clock, random)
         self._data_plane = DataPlane(segments, self._names, pinger)
         self._registration = HostRegistration(self._store, self._data_plane)
         chosen = {ENCRYPTED: "true"} if options.encrypts else {}
+        self._background = Background(lambda error: logger.error("A background task failed", exc_info=error))
         self._controller = Controller(
-            options.pool, self._store, self._engine, segments.attached, logger.warning, chosen
+            options.pool, self._store, self._engine, segments.attached, self._background, logger.warning, chosen
         )
         self._saved_addresses = load_addresses(options.data_dir)
         self._controller.dynamic = dict.fromkeys(self._saved_addresses)
-        self._plugin.driver = Driver(self._controller, self._known, self._data_plane, self._directory, random)
+        self._plugin.driver = Driver(
+            self._controller, self._engine, self._known, self._data_plane, self._directory, random
+        )
 
     async def run(self) -> None:
         """Runs until SIGTERM or SIGINT. Traffic between containers does not depend on this process."""
@@ -131,6 +143,7 @@ class Daemon:
                 task.cancel()
             await asyncio.gather(work, ended, return_exceptions=True)
             await self._plugin.stop()
+            await self._background.stop()
             await self._names.stop()
             await self._engine.close()
             await self._store.close()
@@ -161,9 +174,21 @@ class Daemon:
     async def _ping(self) -> None:
         while True:
             self._data_plane.pinger.ping(self._directory.view.peers(self._data_plane.segments.address))
+            self._correct_old_views()
             await asyncio.sleep(ping.RETRY_SECONDS)
             if self._published not in (None, self._record()):
                 self._data_plane.changed.set()
+
+    def _correct_old_views(self) -> None:
+        """A host without a session cannot read the store, so it may take this host's containers for earlier ones."""
+        view, pinger = self._directory.view, self._data_plane.pinger
+        addresses = [
+            host.address for name, host in view.hosts.items() if not view.sessions[name] and view.is_current(name)
+        ]
+        if addresses := list(filter(pinger.answers, addresses)):
+            holders = self._directory.holders(self._controller.host)
+            for address in addresses:
+                pinger.send_holders(address, holders)
 
     async def _stay_registered(self) -> None:
         while True:
@@ -190,6 +215,12 @@ class Daemon:
         if ":" in address:
             raise ConfigError(f"hosts reach each other by IPv4 here, but the agent of {name} has the address {address}")
         if address != self._controller.address or not self._registration.is_owner:
+            if not await self._data_plane.segments.is_local(address):
+                self._systemd.ready()  # the engine would wait in vain
+                raise RetryError(
+                    f"no interface of this host has the address {address} of the agent {name}. Each host needs an "
+                    "agent of its own, with a local address: start one here, and give the plugin its -http-addr"
+                )
             self._store.host = self._controller.host = self._data_plane.pinger.name = name
             self._controller.address = address
             if own := self._directory.view.hosts.get(name):  # until a reconciliation has found them again
@@ -206,8 +237,8 @@ class Daemon:
         controller, answers = self._controller, self._data_plane.pinger.answers
         hosts = self._directory.view.hosts.items()
         reaches = sorted(name for name, host in hosts if name != controller.host and answers(host.address))
-        key = self._data_plane.key
-        return Host(controller.address, key, reaches, FORMAT, self._broken_paths, controller.kept_subnets)
+        key, conflicts = self._data_plane.key, self._findings.sentences()
+        return Host(controller.address, key, reaches, FORMAT, self._broken_paths, controller.kept_subnets, conflicts)
 
     async def _check(self) -> None:
         """Large probes only inform: a path that loses them still carries small packets."""
@@ -243,6 +274,7 @@ class Daemon:
                 self._directory.view, new = await self._store.wait(index)
                 index = new if new >= index else 0
                 self._changed.set()
+                self._correct_old_views()
                 await self._data_plane.set_peers(self._directory.view.peers(self._controller.address))
             except PyconsulError as error:
                 logger.warning("Cannot follow the changes of others", extra=pairs(error=error))
@@ -273,7 +305,7 @@ class Daemon:
     async def _free_unused(self) -> None:
         while True:
             await asyncio.sleep(UNUSED_SECONDS)
-            self._controller.age_allocations()
+            self._controller.allocations.age()
             self._changed.set()
 
     async def _reconcile(self) -> None:
@@ -292,6 +324,7 @@ class Daemon:
                 self._findings.problem("Cannot reconcile this host's networks", error)
                 await asyncio.sleep(RETRY.delay())
                 failures += 1  # an engine may keep rejecting the same request
+            self._directory.priorities = self._controller.priorities
             if kept != self._controller.kept_subnets:
                 self._data_plane.changed.set()
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import re
 import shlex
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from pyconsul.docker_network.engine import DRIVER
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
+from pyconsul.docker_network.overlay.names import in_lookup_order
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.report import Report
 
@@ -56,9 +58,12 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Re
         for vni, endpoints in view.endpoints.items()
     }
     affected: dict[str, list[str]] = {limit: [] for limit in LIMITS}
+    misled: dict[tuple[str, str, str], list[str]] = {}
     for container in sorted(containers, key=lambda container: container["Name"]):
         name, state = container["Name"].removeprefix("/"), container["State"]
         if state["Running"]:
+            for hidden in _hidden_names(container, view, own):
+                misled.setdefault(hidden, []).append(name)
             for limit in _limits(container, remote):
                 affected[limit].append(name)
         elif NETWORK_ERROR.search(state.get("Error") or ""):
@@ -66,6 +71,11 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Re
             text = f"The container {name} could not start ({state['Error'].strip()}): {_remedy(container, ids)}"
             is_shared = not _endpoints(container).keys().isdisjoint(remote)
             (report.problems if restarts and is_shared else report.notes).append(text)
+    report.problems += [
+        f"In {', '.join(clients)}, the name {name} leads to a local container of {wrong}, although {right} comes first "
+        f"and has it on another host. Use {name}.{right}, or give one of them another name"
+        for (name, right, wrong), clients in sorted(misled.items())
+    ]
     report.notes += [
         f"{LIMITS[limit]}. This concerns: {', '.join(names)}" for limit, names in affected.items() if names
     ]
@@ -75,6 +85,24 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Re
 def _endpoints(container: Inspected) -> dict[str, Inspected]:
     """By the name of the network, or by its ID before the container's first start."""
     return dict((container.get("NetworkSettings") or {}).get("Networks") or {})
+
+
+def _hidden_names(container: Inspected, view: View, own: set[str]) -> Iterator[tuple[str, str, str]]:
+    """Docker answers from this host's containers, ``own``, without asking the plugin. Yields each name for which it
+    so passes over the first network that has it, with that network and the one that answers.
+    """
+    joined = _endpoints(container)
+    networks = filter(None, map(view.named, joined))
+    first: dict[str, str] = {}
+    answered: set[str] = set()
+    for network in in_lookup_order(networks, lambda one: joined[one.name].get("GwPriority") or 0):
+        for one in view.addresses(network.vni).values():
+            for name in one.names if one.host in view.hosts and view.is_alive(one.host) else ():
+                right = first.setdefault(name, network.name)
+                if one.container in own and name not in answered:
+                    answered.add(name)
+                    if right != network.name and one.container != container["Id"][:12]:
+                        yield name, right, network.name
 
 
 def _remedy(container: Inspected, ids: dict[str, str]) -> str:

@@ -7,14 +7,14 @@ naming the network. No call includes a network's name.
 from __future__ import annotations
 
 import asyncio
-from ipaddress import IPv4Interface, IPv4Network, ip_network
+from ipaddress import IPv4Interface, ip_network
 from typing import Any
 
 from pyconsul.docker_network.data_plane import DataPlane
-from pyconsul.docker_network.engine import JOIN, MAC_ADDRESS
+from pyconsul.docker_network.engine import JOIN, MAC_ADDRESS, DockerEngine
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.name_server import ADDRESS
-from pyconsul.docker_network.overlay.changes import Refused, subnet6
+from pyconsul.docker_network.overlay.changes import Refused
 from pyconsul.docker_network.overlay.controller import Controller
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.pools import RANDOM_BITS
@@ -43,8 +43,15 @@ class Driver:
     """Raises PyconsulError with a message for the user of ``docker``."""
 
     def __init__(
-        self, controller: Controller, known: KnownNetworks, data_plane: DataPlane, directory: Directory, random: Random
+        self,
+        controller: Controller,
+        engine: DockerEngine,
+        known: KnownNetworks,
+        data_plane: DataPlane,
+        directory: Directory,
+        random: Random,
     ) -> None:
+        self._engine = engine
         self._random = random
         self._controller = controller
         self._known = known
@@ -72,10 +79,10 @@ class Driver:
         if body.get("V6"):
             if part:
                 raise Refused("pyconsul networks have no --ip-range for IPv6 addresses")
-            subnet = subnet6(wanted, random)
+            subnet = self._controller.subnet6(wanted, random)
             return {"PoolID": subnet, "Pool": subnet, "Data": {}}
         network = await (
-            self._controller.network(int(join)) if join else self._controller.add_network(random, wanted, part)
+            self._controller.join_network(int(join)) if join else self._controller.add_network(random, wanted, part)
         )
         return {"PoolID": str(network.vni), "Pool": network.subnet, "Data": {}}
 
@@ -87,20 +94,20 @@ class Driver:
     async def _request_address(self, body: Body) -> Body:
         is_ipv6, pool, address = _is_ipv6(body), body["PoolID"], body.get("Address", "")
         is_gateway = (body.get("Options") or {}).get("RequestAddressType") == "com.docker.network.gateway"
-        subnet = ip_network(pool) if is_ipv6 else await self._subnet(int(pool))
-        if is_gateway:
-            address = address or str(subnet[1])
-            if not is_ipv6:
-                await self._controller.set_gateway(int(pool), address)
-        else:
-            vni = await self._controller.find_network(pool) if is_ipv6 else int(pool)
+        network = None if is_ipv6 else await self._of_pool(int(pool))
+        if not is_gateway:
+            vni = network.vni if network else await self._controller.find_network(pool)
             address = await self._controller.add_endpoint(vni, address, is_ipv6)
-        return {"Address": f"{address}/{subnet.prefixlen}", "Data": {}}
+        elif not address:
+            address = network.gateway if network else self._controller.gateway6(pool)
+        elif network:
+            await self._controller.set_gateway(network.vni, address)
+        return {"Address": f"{address}/{ip_network(network.subnet if network else pool).prefixlen}", "Data": {}}
 
-    async def _subnet(self, vni: int) -> IPv4Network:
+    async def _of_pool(self, vni: int) -> Network:
         """The store lacks a network that this host keeps for its stopped containers."""
         known = next((network for network in self._known.networks.values() if network.vni == vni), None)
-        return (known or await self._controller.network(vni)).addresses()
+        return known or await self._controller.network(vni)
 
     async def _release_address(self, body: Body) -> Body:
         pool = body["PoolID"]
@@ -121,11 +128,13 @@ class Driver:
         pools6 = body.get("IPv6Data") or []
         if len(pools6) > 1:
             raise Refused("pyconsul networks have at most one --subnet for IPv6 addresses")
-        options = (body.get("Options") or {}).get("com.docker.network.generic") or {}
+        options = body.get("Options") or {}
+        chosen, internal = options.get("com.docker.network.generic") or {}, options.get("com.docker.network.internal")
+        ipv6 = (pools6[0]["Pool"], pools6[0]["Gateway"].partition("/")[0]) if pools6 else ("", "")
         vni = await self._controller.find_network(pools[0]["Pool"])
-        for pool in pools6:
-            await self._controller.set_ipv6(vni, pool["Pool"], pool["Gateway"].partition("/")[0])
-        network = await self._controller.new_network(vni, options)
+        network = await self._controller.new_network(vni, chosen, bool(internal), ipv6)
+        if network.name:
+            self._engine.presumed.add(body["NetworkID"])
         await self._data_plane.make(network)
         try:
             await asyncio.to_thread(self._known.add, body["NetworkID"], network)
@@ -136,6 +145,7 @@ class Driver:
         return {}
 
     async def _delete_network(self, body: Body) -> Body:
+        self._engine.presumed.discard(body["NetworkID"])
         network = self._known.networks.get(body["NetworkID"])
         if network is not None:
             await asyncio.to_thread(self._known.remove, body["NetworkID"])
@@ -144,6 +154,8 @@ class Driver:
         return {}
 
     async def _create_endpoint(self, body: Body) -> Body:
+        if body["NetworkID"] in self._engine.presumed:
+            await self._engine.identify(body["NetworkID"])
         interface = body["Interface"]
         network = self._network(body)
         address = interface["Address"].partition("/")[0]
@@ -154,7 +166,7 @@ class Driver:
         attached = self._addresses[body["EndpointID"]] = []
         try:
             for one in addresses:
-                self._controller.attach(network.vni, one)
+                self._controller.allocations.attach((network.vni, one))
                 attached.append((network.vni, one))
             await self._data_plane.segments.connect(network.vni, _link(body), mac, addresses, mtu)
         except BaseException:
@@ -186,7 +198,7 @@ class Driver:
     def _detach(self, endpoint: str) -> None:
         for address in self._addresses.pop(endpoint, ()):
             self._directory.sandboxes.pop(address, None)
-            self._controller.detach(*address)
+            self._controller.allocations.detach(address)
 
     def _network(self, body: Body) -> Network:
         found = self._known.networks.get(body["NetworkID"])

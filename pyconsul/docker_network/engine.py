@@ -26,6 +26,8 @@ JOIN = "vni"
 MAC_ADDRESS = "pyconsul.mac-address"
 """The option of an endpoint that carries its ``--mac-address`` over a reconnect, at which Engine 26 forgets it."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
+LOCKS_NAMES = "1.44"
+"""The API of Engine 25."""
 FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
 CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority")
@@ -38,6 +40,8 @@ class DockerEngine(EngineApi):
     def __init__(self, socket_path: str, known: KnownNetworks, may_activate: bool = True) -> None:
         super().__init__(socket_path, may_activate)
         self._known = known
+        self.presumed: set[str] = set()
+        """The new networks that were taken for shared ones, and whose names ``identify`` has yet to confirm."""
         self._reconnected: set[str] = set()
         """The networks that no container of a predecessor waits for."""
         self._containers: dict[tuple[str, str], dict[str, Container]] = {}
@@ -70,15 +74,27 @@ class DockerEngine(EngineApi):
             known = stored if stored.subnet in subnets else None
         if known is None:
             return None
+        if known.name not in ("", inspected["Name"]):  # it was taken for a shared network that is declared again
+            await asyncio.to_thread(self._known.remove, inspected["Id"])
+            return None
+        self.presumed.discard(inspected["Id"])
         named = replace(known, name=inspected["Name"], internal=inspected["Internal"], labels=inspected["Labels"] or {})
         if named != self._known.networks.get(inspected["Id"]):
             await asyncio.to_thread(self._known.add, inspected["Id"], named)
         return named
 
+    async def identify(self, network_id: str) -> None:
+        """Learns the name of a new network, which is available only after its creation."""
+        if inspected := await self.request("GET", f"/networks/{network_id}", missing=True):
+            await self._identify(inspected, View(()))
+
     async def network(self, vni: int) -> Network | None:
-        if self._known.named(vni) is None:  # the name is available only after creation
-            await self.networks(View(()))
+        for network_id in self._known.ids(vni) if self._known.named(vni) is None else ():
+            await self.identify(network_id)
         return self._known.named(vni)
+
+    async def locks_names(self) -> bool:
+        return (await self.versions()).is_at_least(LOCKS_NAMES)
 
     async def _inspect_container(self, container: str, network: str) -> dict[str, Container]:
         """For each address family, a container with the names that Docker's embedded DNS has for it in this network.
@@ -92,7 +108,8 @@ class DockerEngine(EngineApi):
         name = inspected["Name"].removeprefix("/").lower()
         aliases = {alias.lower() for field in ("Aliases", "DNSNames") for alias in endpoint.get(field) or ()}
         names, fixed = [name, *sorted(aliases - {name})], endpoint.get("IPAMConfig") or {}
-        return {family: Container(container[:12], names, not fixed.get(family)) for family in FAMILIES}
+        priority = endpoint.get("GwPriority") or 0
+        return {family: Container(container[:12], names, not fixed.get(family), priority) for family in FAMILIES}
 
     async def make(self, network: Network) -> None:
         config = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.part}]

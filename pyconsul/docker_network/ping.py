@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import cast
 
+import msgspec
+
+from pyconsul.docker_network.overlay.names import Holder
 from pyconsul.system.clock import Clock
 
 PORT = 4790
 PING, PONG = b"pyconsul?", b"pyconsul!"
 WHO, NAME = b"pyconsul-who?", b"pyconsul-name="
 """The question for a host's node name, and the start of its answer. Plugins before format 6 ignore them."""
+HOLDERS = b"pyconsul-holders="
+"""The start of a list of the sender's containers. Plugins before format 7 ignore it."""
+HOLDERS_MAX = 20
+"""In one datagram."""
 RETRY_SECONDS = 1.0
 """The interval of the pings to a host that does not answer."""
 FRESH_SECONDS = 4.5
@@ -26,6 +34,7 @@ class Pinger(asyncio.DatagramProtocol):
         self._clock = clock
         self._last_pong: dict[str, float] = {}
         self.name = ""
+        self.on_holders: Callable[[list[Holder]], object] = len
         self._names: dict[str, str] = {}
         self._transport: asyncio.DatagramTransport | None = None
 
@@ -43,13 +52,20 @@ class Pinger(asyncio.DatagramProtocol):
     def ping(self, addresses: Iterable[str]) -> None:
         """Call it every RETRY_SECONDS."""
         for address in addresses:
-            if self._transport is not None and not self.answers(address, FRESH_SECONDS):
-                self._transport.sendto(PING, (address, PORT))
+            if not self.answers(address, FRESH_SECONDS):
+                self._send(PING, address)
 
     def ask_name(self, address: str) -> None:
         self._names[address] = ""
+        self._send(WHO, address)
+
+    def send_holders(self, address: str, holders: Sequence[Holder]) -> None:
+        for start in range(0, len(holders), HOLDERS_MAX):
+            self._send(HOLDERS + msgspec.msgpack.encode(holders[start : start + HOLDERS_MAX]), address)
+
+    def _send(self, data: bytes, address: str) -> None:
         if self._transport is not None:
-            self._transport.sendto(WHO, (address, PORT))
+            self._transport.sendto(data, (address, PORT))
 
     def name_at(self, address: str) -> str:
         """The answer to the last ``ask_name``; "" if there is none."""
@@ -64,6 +80,9 @@ class Pinger(asyncio.DatagramProtocol):
             self._transport.sendto(NAME + self.name.encode(), address)
         elif data.startswith(NAME) and address[0] in self._names:
             self._names[address[0]] = data.removeprefix(NAME).decode("utf-8", "replace")
+        elif data.startswith(HOLDERS):
+            with suppress(ValueError, msgspec.MsgspecError):  # like any other datagram that is not ours
+                self.on_holders(msgspec.msgpack.decode(data.removeprefix(HOLDERS), type=list[Holder]))
 
     def answers(self, address: str, within_seconds: float = SILENT_SECONDS) -> bool:
         at = self._last_pong.get(address)

@@ -52,6 +52,10 @@ class Findings:
             logger.warning(text)
         self._conflicts = texts
 
+    def sentences(self) -> list[str]:
+        """The conflicts."""
+        return [text[0].upper() + text[1:] for text in sorted(self._conflicts)]
+
     def note(self, texts: Iterable[str]) -> None:
         for text in set(texts) - self._notes:
             logger.warning(text)
@@ -71,7 +75,7 @@ class Findings:
 
     def report(self) -> Report:
         problems = [f"{title}: {error}" for title, error in self._problems.items()]
-        problems += [text[0].upper() + text[1:] for text in sorted(self._conflicts)]
+        problems += self.sentences()
         return Report(problems, [*sorted(self._notes), *filter(None, [self._last_failure])])
 
 

@@ -81,6 +81,10 @@ class Segments:
         """The VXLAN endpoint that the existing segments have; "" if there are none."""
         return await self._in_thread(self._former_address)
 
+    async def is_local(self, address: str) -> bool:
+        """Whether an interface of this host has the address."""
+        return await self._in_thread(_is_local, address)
+
     async def interface_mtu(self) -> int:
         return await self._in_thread(self._interface_mtu)
 
@@ -281,6 +285,11 @@ class Segments:
 def mac_of(address: str) -> str:
     """A MAC address derived from the IP address, and so just as unique."""
     return ":".join(["02", "42", *(f"{byte:02x}" for byte in IPv4Address(address).packed)])
+
+
+def _is_local(address: str) -> bool:
+    with failing("this host's addresses cannot be read"), IPRoute() as host:
+        return bool(list(host.get_addr(address=address)))
 
 
 def _names() -> list[str]:

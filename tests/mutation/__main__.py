@@ -20,6 +20,7 @@ MUTMUT_VERSION = "3.10.0"
 """Exact, because its operators are no public interface, and decide which mutants a seed selects."""
 GOAL = 0.95
 QUOTA_TESTS = ["tests/unit/server/test_quota.py", "tests/unit/server/test_capacity_warnings.py"]
+OVERLAY_TESTS = ["tests/unit/docker_network/overlay", "tests/sim/test_overlay_sim.py"]
 RESTORE_TESTS = ["tests/unit/server/test_archives.py", "tests/unit/api/test_snapshot.py"]
 TARGETS = {
     "raft": ["tests/unit/raft", "tests/trace"],
@@ -34,7 +35,8 @@ TARGETS = {
     ],
     "server/archives.py": RESTORE_TESTS,
     "server/restore_spool.py": RESTORE_TESTS,
-    "docker_network/overlay/controller.py": ["tests/unit/docker_network/overlay", "tests/sim/test_overlay_sim.py"],
+    "docker_network/overlay/controller.py": OVERLAY_TESTS,
+    "docker_network/overlay/allocations.py": OVERLAY_TESTS,
 }
 
 

@@ -26,7 +26,7 @@ class Churn(Maintenance):
         self.do()
         self.bring_back(self.hosts, [])
         for host in self.hosts * 2:
-            host.controller.age_allocations()
+            host.controller.allocations.age()
         self.do()
         self.running = {one for host in self.hosts for one in host.running()}
         self.pruned = {(host, name) for host in self.hosts for name in SUBNETS}
@@ -64,7 +64,7 @@ class Churn(Maintenance):
             clone.begin(clone.prune())
         elif kind == "wait":
             if is_idle:  # it stands for minutes
-                host.controller.age_allocations()
+                host.controller.allocations.age()
         elif kind == "prune":
             host.begin(host.prune())
         elif missing:

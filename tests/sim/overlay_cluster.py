@@ -6,7 +6,8 @@ Whatever waits here lets others run first, in an order that the seed decides.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network
 from itertools import count
@@ -28,7 +29,8 @@ from pyconsul.system.clock import Random, seeded_random
 T = TypeVar("T")
 POOL = IPv4Network("10.77.0.0/16")
 NAMES = ("prod", "test", "db")
-SAID = ("stays", "removing", "cannot be shared", "same address")
+TURNS_PER_SECOND = 120
+SAID = ("stays", "removing", "cannot be shared", "same address", "was declared")
 """Parts of what administrators are told."""
 
 
@@ -54,6 +56,10 @@ class Runtime:
 
     def start(self, work: Coroutine[Any, Any, object]) -> None:
         self._running.append(work)
+
+    async def sleep(self, seconds: float) -> None:
+        for _ in range(round(seconds * TURNS_PER_SECOND)):
+            await Turn()
 
     def run(self, check: Callable[[], None], steps: int | None = None) -> None:
         """So many steps, or until nobody has anything to do. ``check`` after each step."""
@@ -135,6 +141,10 @@ class EngineNetwork:
         return sorted({container.id for container in self.endpoints.values()})
 
 
+class NameConflictError(EngineError):
+    """The engine has a network with that name."""
+
+
 class Host:
     """An engine, which calls the plugin as Docker does, and the plugin."""
 
@@ -144,6 +154,10 @@ class Host:
         self.address = address
         self.is_reconciling = False
         self.engine_answers = True
+        self.locked: set[str] = set()
+        """The names of the networks that the engine is creating."""
+        self.make_delay = 0
+        """The turns until the engine begins a creation that the plugin has asked for."""
         self.networks: list[EngineNetwork] = []
         self.life = 0
         """Grows whenever the engine dies: what it was doing then does not go on."""
@@ -153,7 +167,8 @@ class Host:
         self.attachments: dict[tuple[int, str], list[str]] = {}
         """The driver's: addresses by VNI and container."""
         self.store = PluginStore(self.runtime, self)
-        self.controller = Controller(POOL, self.store, _EngineApi(self, self.store), self.attached, self.hear)
+        engine = _EngineApi(self, self.store)
+        self.controller = Controller(POOL, self.store, engine, self.attached, self.runtime, self.hear)
         self.controller.host, self.controller.address = self.name, self.address
         self.register()
 
@@ -181,7 +196,7 @@ class Host:
         self.attachments[vni, container] = []
         try:
             for address in addresses:
-                self.controller.attach(vni, address)
+                self.controller.allocations.attach((vni, address))
                 self.attachments[vni, container].append(address)
         except RetryError:
             self.runtime.seen["not attached"] += 1
@@ -191,7 +206,7 @@ class Host:
     def detach(self, vni: int, container: str) -> None:
         """The driver's ``DeleteEndpoint``."""
         for address in self.attachments.pop((vni, container), ()):
-            self.controller.detach(vni, address)
+            self.controller.allocations.detach((vni, address))
 
     def hear(self, text: str) -> None:
         self.runtime.seen[next(said for said in SAID if said in text)] += 1
@@ -224,26 +239,51 @@ class Host:
                 raise EngineError("the engine has died")
         return answer
 
-    async def create(self, name: str, subnet: str, subnet6: str = "") -> None:
-        """``docker network create``."""
+    @asynccontextmanager
+    async def _creating(self, name: str) -> AsyncIterator[None]:
+        while name in self.locked:
+            await self._alive(Turn())
         if self.named(name):
-            raise EngineError("exists")
-        vni = (await self._alive(self.controller.add_network(self.runtime.random.getrandbits(24), subnet))).vni
+            raise NameConflictError("exists")
+        self.locked.add(name)
         try:
-            if subnet6:
-                await self._alive(self.controller.set_ipv6(vni, subnet6, subnet6.replace("/64", "1")))
-            made = await self._alive(self.controller.new_network(vni, {}))
-        except PyconsulError:
-            await self._alive(self.controller.release_network(vni))
-            raise
-        self.networks.append(EngineNetwork(replace(made, name=name)))
+            yield
+        finally:
+            self.locked.remove(name)
+
+    async def create(
+        self,
+        name: str,
+        subnet: str,
+        subnet6: str = "",
+        options: Mapping[str, str] | None = None,
+        labels: Mapping[str, str] | None = None,
+        internal: bool = False,
+    ) -> None:
+        """``docker network create``."""
+        async with self._creating(name):
+            random = self.runtime.random.getrandbits(24)
+            vni = (await self._alive(self.controller.add_network(random, subnet))).vni
+            try:
+                subnet6 = subnet6 and self.controller.subnet6(subnet6, random)
+                ipv6 = (subnet6, subnet6 and self.controller.gateway6(subnet6))
+                made = await self._alive(self.controller.new_network(vni, options or {}, internal, ipv6))
+            except PyconsulError:
+                await self._alive(self.controller.release_network(vni))
+                raise
+            if made.name:
+                self.runtime.seen["declared again" if made.name == name else "mistaken"] += 1
+            shared = replace(made, name=name, labels=dict(labels or {}))
+            self.networks.append(EngineNetwork(shared, is_known=made.name in ("", name)))
         self.notice()
 
     async def make(self, network: Network) -> None:
         """The same, by the plugin."""
-        if self.named(network.name):
-            raise EngineError("exists")
-        self.networks.append(EngineNetwork(await self._alive(self.controller.network(network.vni))))
+        for _ in range(self.make_delay):
+            await self._alive(Turn())
+        async with self._creating(network.name):
+            self.networks.append(EngineNetwork(await self._alive(self.controller.join_network(network.vni))))
+        self.notice()
 
     async def remove(self, network: EngineNetwork) -> None:
         """``docker network rm``; the engine does not care whether the plugin succeeds."""
@@ -347,6 +387,9 @@ class _EngineApi:
     async def make(self, network: Network) -> None:
         await self._travel()
         await self.host.make(network)
+
+    async def locks_names(self) -> bool:
+        return True
 
     async def remove(self, vni: int) -> None:
         await self._travel()

@@ -101,14 +101,14 @@ class Machine(Host):
     async def stop_engine(self) -> None:
         self.engine_answers = False
         self.to_restart += [one for one in self.running() if one.restarts]
-        await self._together(map(self.stop_container, self.running()))
+        await self.together(map(self.stop_container, self.running()))
         self.kill_engine()
 
     async def start_engine(self) -> None:
         """It tries once to start its containers, and answers only afterwards."""
         self.controller.engine_started()
         containers, self.to_restart = self.to_restart, []
-        await self._together(map(self.start_container, containers))
+        await self.together(map(self.start_container, containers))
         self.engine_answers = True
 
     def cut_power(self) -> None:
@@ -122,7 +122,7 @@ class Machine(Host):
         await super().remove(network)
 
     async def prune(self) -> None:
-        await self._together(map(self.remove, self.networks))
+        await self.together(map(self.remove, self.networks))
 
     def has_stopped_containers(self, network: EngineNetwork) -> bool:
         return any(network.shared.name in one.networks for one in self.containers)
@@ -181,8 +181,10 @@ class Machine(Host):
             addresses.append(await self._alive(self.controller.add_endpoint(vni, is_ipv6=True)))
         await self._delay()
         try:
+            if not network.is_known:
+                raise EngineError("the plugin does not know the network")
             self.attach(vni, container.names[0], addresses)
-        except RetryError:
+        except (EngineError, RetryError):
             await self._release(dict.fromkeys(addresses, network))
             raise
         for address in addresses:
@@ -228,7 +230,7 @@ class Machine(Host):
 
         self.runtime.start(run())
 
-    async def _together(self, works: Iterable[Work]) -> None:
+    async def together(self, works: Iterable[Work]) -> None:
         """Until all have ended, whether they succeed or not."""
         begun = list(works)
         for work in begun:

@@ -85,7 +85,7 @@ class Maintenance(Run):
             self.boot_clone(host)
         elif kind == "wait":
             for _ in range(2):
-                host.controller.age_allocations()
+                host.controller.allocations.age()
         self.check_model()
 
     def new_container(self, host: Machine, fixed: Callable[[str, int], str]) -> LocalContainer:
@@ -256,7 +256,9 @@ class Maintenance(Run):
         self.runtime.seen["first instruction in two networks"] += len(client.networks) > 1
 
     def check_names(self, host: Machine, client: LocalContainer, is_starting: bool = False) -> None:
-        """A container resolves just the running ones that it shares a network with, through any of its interfaces."""
+        """A container resolves just the running ones that it shares a network with, through any of its interfaces, and
+        gets their addresses in the first such network.
+        """
         address, network = self.random.choice([one for one in host.addresses(client).items() if ":" not in one[0]])
         asker = (network.shared.vni, address)
         for other in self.hosts:
@@ -266,8 +268,9 @@ class Maintenance(Run):
                     continue
                 found = {address: one.shared.name for address, one in other.addresses(target).items()}
                 expected = {address: name for address, name in found.items() if name in client.networks}
+                first = {address for address, name in expected.items() if name == min(expected.values())}
                 for name in target.names:
-                    assert set(host.directory.find_addresses(*asker, name) or ()) == set(expected), (client, target)
+                    assert set(host.directory.find_addresses(*asker, name) or ()) == first, (client, target)
                 for address, name in found.items():
                     reverse = f"{target.names[0]}.{name}" if address in expected else None
                     assert host.directory.find_name(*asker, address) == reverse, (client, target)

@@ -56,10 +56,6 @@ class Run:
             for network in host.networks:
                 for address in network.endpoints:
                     taken[network.shared.vni, address] += 1
-                    stored = view.networks.get(network.shared.vni)
-                    is_shared = stored is not None and stored.name  # a reservation has no name
-                    if not is_shared and self.runtime.seen["cannot be shared"]:
-                        continue
                     assert view.networks[network.shared.vni].name == network.shared.name
                     assert view.endpoints[network.shared.vni].by_address[address].host == host.name
         assert not taken or max(taken.values()) == 1
@@ -126,7 +122,7 @@ class Run:
         self.runtime.faults = 0.0
         self.runtime.run(check)
         for host in self.hosts * 2:
-            host.controller.age_allocations()
+            host.controller.allocations.age()
         for _ in range(ROUNDS_MAX):
             before = self.runtime.index, [list(host.networks) for host in self.hosts]
             for host in self.hosts:
@@ -139,6 +135,10 @@ class Run:
     def conflicts(self) -> set[str]:
         """What the hosts' last reconciliations have left."""
         return {conflict for host in self.hosts for conflict in host.controller.conflicts}
+
+    def conflicts_of_containers(self) -> set[str]:
+        """Without those of networks that two hosts have created at once, with different settings."""
+        return {conflict for conflict in self.conflicts() if "was declared" not in conflict}
 
     def check_harmony(self) -> None:
         view = self.runtime.view()
@@ -165,7 +165,7 @@ def run_disaster(seed: int, disaster: str) -> None:
         run.start_containers("old")
         getattr(run, disaster)()
         run.settle(lambda: None)
-        assert not any("same address" in conflict for conflict in run.conflicts()), run.conflicts()
+        assert not run.conflicts_of_containers()
         run.runtime.seen["same address"] = 0
         run.start_containers("new")
         run.check_addresses()
@@ -174,6 +174,6 @@ def run_disaster(seed: int, disaster: str) -> None:
         run.settle(run.check_addresses)
         run.check_harmony()
         assert not run.runtime.seen["same address"], "a conflict after all hosts had reconciled"
-        assert not run.conflicts()
+        assert not run.conflicts_of_containers()
     except Exception as error:
         raise Violation(f"{error!r} with seed {seed} and disaster {disaster}") from error

@@ -8,10 +8,12 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.changes import Container, forget_host
+from pyconsul.docker_network.overlay.view import HOSTS
 from pyconsul.errors import RetryError
 from tests.sim.overlay_churn import Churn
-from tests.sim.overlay_cluster import EngineNetwork, Host, Runtime
+from tests.sim.overlay_cluster import Host, Runtime
+from tests.sim.overlay_compose import ComposeLife, SlowEngines
 from tests.sim.overlay_maintenance import Maintenance
 from tests.sim.overlay_run import ACTIONS, Run, run_disaster
 from tests.support.seeds import first_seed
@@ -19,6 +21,7 @@ from tests.support.seeds import first_seed
 SEEDS = 200
 MAINTENANCE_SEEDS = 22
 """Per block."""
+COMPOSE_SEEDS = 8
 BLOCKS = [0, *(pytest.param(block, marks=pytest.mark.slow) for block in range(1, 5))]
 
 
@@ -55,38 +58,74 @@ def test_concurrent_maintenance_under_faults_never_gives_two_containers_one_addr
     assert {"not attached", "stale record reused", "AddressInUseError", "HostConflictError"} <= set(seen), seen
 
 
+@pytest.mark.parametrize("block", BLOCKS)
+def test_compose_redeploys_on_any_host_and_no_setting_or_restore_goes_wrong_unnoticed(block: int) -> None:
+    seen = ComposeLife.run_seeds(first_seed() + block * COMPOSE_SEEDS, COMPOSE_SEEDS)
+    assert {"declared again", "was declared", "two at once", "displaced", "alias in two networks"} <= set(seen), seen
+    assert not seen["mistaken"]
+
+
+@pytest.mark.slow
+def test_a_network_that_a_slow_engine_lets_pass_for_another_one_never_shares_its_segment() -> None:
+    assert SlowEngines.run_seeds(first_seed(), 5 * COMPOSE_SEEDS)["mistaken"]
+
+
 DISASTERS = [Run.restore_the_store, Run.forget_a_host, Run.lose_a_host, Run.reboot_a_host, Run.lose_files]
 
 
 @pytest.mark.gate
 @pytest.mark.parametrize("disaster", DISASTERS, ids=lambda disaster: disaster.__name__)
 def test_running_containers_keep_their_addresses_and_networks(disaster: Callable[[Run], None]) -> None:
-    """Whatever the store or a host has forgotten. Only if a restored store has another network with the same name or
-    addresses, administrators must decide, and are told so."""
+    """Whatever the store or a host has forgotten."""
     for seed in range(SEEDS // 5):
         run_disaster(first_seed() + seed, disaster.__name__)
 
 
-def test_a_network_whose_name_is_taken_in_a_restored_store_stays_a_reservation_and_is_reported() -> None:
-    run = Run(1)
-    host = run.hosts[0]
-    run.runtime.start(host.create("db", ""))
+def replace_the_network_and_restore(run: Run, hosts: list[Host], name: str) -> None:
+    """The backup has a network db, with a container on each host. Then ``name`` takes its subnet on these hosts."""
+    run.runtime.start(run.hosts[0].create("db", ""))
     run.settle(run.check_addresses)
-
-    async def replace_the_network() -> None:
-        reserved = await host.controller.add_network(1)
-        run.backup = dict(run.runtime.entries)
-        await host.remove(host.networks[0])
-        host.networks.append(EngineNetwork(replace(reserved, name="db")))
-
-    run.runtime.start(replace_the_network())
+    run.start_containers("old")
     run.settle(run.check_addresses)
-    run.start_containers("web")
+    run.backup = dict(run.runtime.entries)
+    for host in run.hosts:
+        run.stop_containers(host)
+    run.remove_networks(run.hosts[0])
+    run.settle(run.check_addresses)
+    run.runtime.start(run.hosts[0].create(name, ""))
+    run.settle(run.check_addresses)
+    run.hosts = hosts
+    run.start_containers("new")
     run.restore_the_store()
+    for host in hosts:
+        key = HOSTS + host.name
+        run.runtime.entries[key] = replace(run.runtime.entries[key], session="alive")
     run.settle(lambda: None)
-    assert run.runtime.view().networks[host.named("db").shared.vni].name == ""
-    assert run.runtime.seen["cannot be shared"]
+
+
+@pytest.mark.parametrize("name", ["db", "other"], ids=["same-name", "same-subnet"])
+def test_a_network_with_running_containers_displaces_a_restored_one_that_has_none(name: str) -> None:
+    run = Run(1)
+    replace_the_network_and_restore(run, run.hosts, name)
     run.check_addresses()
+    assert not run.conflicts()
+    assert [one.name for one in run.runtime.view().all.networks] == [name]
+
+
+def test_a_restored_network_stays_while_a_host_that_is_down_has_containers_in_it_and_that_host_is_named() -> None:
+    run = Run(1)
+    replace_the_network_and_restore(run, run.hosts[:2], "other")
+    assert [one.name for one in run.runtime.view().all.networks] == ["db"]
+    assert all(host.named("other").running() == ["new"] for host in run.hosts)
+    assert min(run.conflicts()) == (
+        "the network other of docker1 cannot be shared: another network db (10.77.0.0/24) has its name or addresses, "
+        "and has containers too: old on docker3. Start docker3. If it never comes back: pyconsul docker-network forget "
+        "docker3"
+    )
+    assert run.runtime.apply(forget_host(run.runtime.view(), "docker3"))
+    run.settle(lambda: None)
+    assert [one.name for one in run.runtime.view().all.networks] == ["other"]
+    assert not run.conflicts()
 
 
 def test_the_restored_record_of_a_stopped_container_leaves_no_conflict_about_its_address() -> None:
@@ -121,7 +160,9 @@ def test_two_running_containers_with_one_address_are_a_conflict_until_one_stops(
     run.runtime.start(second.start(second.named("db"), "new", "10.5.0.9"))
     run.runtime.run(lambda: None)  # before the first host records its container again
     run.settle(lambda: None)
-    assert run.conflicts() == {"containers here and on docker2 have the same address 10.5.0.9: restart one of them"}
+    assert run.conflicts() == {
+        "containers on docker1 and on docker2 have the same address 10.5.0.9: restart one of them"
+    }
     run.stop_containers(second)
     run.settle(lambda: None)
     run.check_addresses()
@@ -154,10 +195,10 @@ def test_an_address_that_is_asked_for_again_is_new() -> None:
         await host.create("prod", "")
         network = host.networks[0]
         address = await host.start(network, "web")
-        host.controller.age_allocations()
+        host.controller.allocations.age()
         await host.stop(network, "web")
         assert await host.controller.add_endpoint(network.shared.vni, address) == address
-        host.controller.age_allocations()
+        host.controller.allocations.age()
         await host.controller.reconcile()
         assert address in runtime.view().endpoints[network.shared.vni].by_address
 
@@ -201,9 +242,9 @@ def test_an_allocation_serves_one_interface_and_only_once_it_is_committed() -> N
     run.runtime.start(host.controller.add_endpoint(vni, "10.5.0.9"))
     while "10.5.0.9" not in run.runtime.view().endpoints[vni].by_address:
         with pytest.raises(RetryError):
-            host.controller.attach(vni, "10.5.0.9")
+            host.controller.allocations.attach((vni, "10.5.0.9"))
         run.runtime.run(run.check_addresses, 1)
     run.runtime.run(run.check_addresses)
-    host.controller.attach(vni, "10.5.0.9")
+    host.controller.allocations.attach((vni, "10.5.0.9"))
     with pytest.raises(RetryError):
-        host.controller.attach(vni, "10.5.0.9")
+        host.controller.allocations.attach((vni, "10.5.0.9"))

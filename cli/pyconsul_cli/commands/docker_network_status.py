@@ -42,7 +42,7 @@ def status(context: Context) -> int:
         context.out("")
         context.table(networks)
     local = _local_report(context, view)
-    problems = [*local.problems, *find_problems(view)]
+    problems = list(dict.fromkeys([*local.problems, *find_problems(view)]))
     if local.notes:
         context.lines(["", *(f"Note: {note}." for note in local.notes)])
     context.lines(["", *([f"- {problem}." for problem in problems] or ["All is well"])])

@@ -6,6 +6,7 @@ a new view. No changes: the state is already as wanted. Raises Refused.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import NamedTuple, TypeVar
@@ -19,6 +20,8 @@ from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import CallerError, RetryError
 
 SUBNET_BITS = 24
+NAMED_MAX = 5
+"""Containers in one message."""
 
 S = TypeVar("S", IPv4Network, IPv6Network)
 
@@ -37,6 +40,10 @@ class NotSharedError(Refused):
 
 class NetworkInUseError(Refused):
     """There are containers in the network."""
+
+    def __init__(self, network: Network, hosts: Iterable[str]) -> None:
+        super().__init__(f"the network {network.name} stays: it has containers on {', '.join(sorted(hosts))}")
+        self.network = network
 
 
 class AddressInUseError(Refused):
@@ -62,11 +69,14 @@ class PluginRestartedError(RetryError):
 
 
 class Container(NamedTuple):
-    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one."""
+    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one.
+    ``priority``: its ``gw-priority`` in that network.
+    """
 
     id: str
     names: list[str]
     is_dynamic: bool = False
+    priority: int = 0
 
 
 def network(view: View, vni: int) -> Network:
@@ -82,13 +92,16 @@ def add_network(
     """Reserves a subnet for a network that has no name yet.
 
     ``wanted``: the subnet and the IP range for containers; if they are "", a free subnet of the pool is taken.
+    A subnet of zeros asks for a free one of its size.
     """
     taken = {one.addresses(): one for one in view.all.networks}
     wanted_subnet, ip_range = wanted
-    if wanted_subnet:
+    if wanted_subnet and not is_unspecified(wanted_subnet):
         subnet = _check_no_overlap(_subnet(wanted_subnet, IPv4Network), taken)
     else:
-        bits = max(SUBNET_BITS, pool.prefixlen)
+        bits = _subnet(wanted_subnet or "0.0.0.0/0", IPv4Network).prefixlen or max(SUBNET_BITS, pool.prefixlen)
+        if bits < pool.prefixlen:
+            raise Refused(f"the pool {pool} has no subnet as large as /{bits}: give the network's address by --subnet")
         kept = [IPv4Network(one) for other in view.hosts.values() for one in other.kept_subnets]
         free = pools.free_subnet(pool, bits, [*taken, *kept]) or pools.free_subnet(pool, bits, taken)
         if free is None:
@@ -98,6 +111,11 @@ def add_network(
         raise Refused(f"the range {ip_range} is not a part of {subnet}")
     added = Network(vni, str(subnet), str(subnet.network_address + 1), host, ip_range)
     return [view.with_networks([*view.all.networks, added]), view.with_endpoints(vni, Endpoints())], added
+
+
+def is_unspecified(subnet: str) -> bool:
+    """The engine writes addresses in their shortest form."""
+    return subnet.startswith(("0.0.0.0/", "::/"))
 
 
 def _subnet(text: str, kind: type[S]) -> S:
@@ -130,11 +148,12 @@ def set_gateway(view: View, vni: int, address: str) -> list[RepairWrite]:
 
 
 def subnet6(wanted: str, random: int) -> str:
-    """The ``wanted`` IPv6 subnet or, if that is "", a random unique local one.
+    """The ``wanted`` IPv6 subnet or, if that is "" or has only zeros, a random unique local one.
 
     It is not reserved, because the engine reveals only later which IPv4 subnet belongs to the same network.
     """
-    return str(_subnet(wanted, IPv6Network) if wanted else pools.private_subnet6(random))
+    subnet = _subnet(wanted or "::/0", IPv6Network)
+    return str(pools.private_subnet6(random, subnet.prefixlen or 64) if is_unspecified(str(subnet)) else subnet)
 
 
 def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[RepairWrite]:
@@ -144,42 +163,69 @@ def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[RepairWrit
         return []
     if found.name:
         raise Refused(f"the network {found.name} has {found.subnet6 or 'no IPv6 addresses'}, not {subnet}")
-    _check_address(_check_no_overlap(_subnet(subnet, IPv6Network), _taken6(view)), gateway)
+    _check_address(_check_no_overlap(_subnet(subnet, IPv6Network), _taken6(view.all.networks)), gateway)
     return [_replaced(view, replace(found, subnet6=subnet, gateway6=gateway))]
 
 
-def _taken6(view: View) -> dict[IPv6Network, Network]:
-    return {IPv6Network(one.subnet6): one for one in view.all.networks if one.subnet6}
+def _taken6(networks: Iterable[Network]) -> dict[IPv6Network, Network]:
+    return {IPv6Network(one.subnet6): one for one in networks if one.subnet6}
 
 
 def share_network(view: View, shared: Network, running: Mapping[str, ContainerEndpoint]) -> list[RepairWrite]:
     """Publishes a network to all hosts. ``shared``: as its engine has it.
 
-    If the store has lost it, it is restored with the ``running`` endpoints. Raises NameTakenError when another network
-    has its name.
+    If the store has lost it, it is restored with the ``running`` endpoints. These outrank the networks that have its
+    name or its addresses, and no endpoints. Raises NameTakenError when another network has its name.
     """
-    other, found = view.named(shared.name), view.networks.get(shared.vni)
-    if other is not None and other.vni != shared.vni:
-        raise NameTakenError(f"{other.maker} has made another network {shared.name}, which counts")
-    if found is not None:
-        return [] if found.name else [_replaced(view, shared)]
-    _check_no_overlap(shared.addresses(), {one.addresses(): one for one in view.all.networks})
-    if shared.subnet6:
-        _check_no_overlap(IPv6Network(shared.subnet6), _taken6(view))
+    found = view.networks.get(shared.vni)
+    if found is not None and found.name:
+        return []
+    others = [one for one in view.all.networks if one.vni != shared.vni]
+    rivals = [one for one in others if one.name == shared.name or _overlaps(one, shared)]
+    if rivals and not running:
+        if other := view.named(shared.name):
+            raise NameTakenError(f"{other.maker} has made another network {shared.name}, which counts")
+        _check_no_overlap(shared.addresses(), {one.addresses(): one for one in rivals})
+        _check_no_overlap(IPv6Network(shared.subnet6), _taken6(rivals))
+    for rival in rivals:
+        _check_unused(view, rival)
+    endpoints = Endpoints(by_address=dict(running))
     return [
-        view.with_networks([*view.all.networks, shared]),
-        view.with_endpoints(shared.vni, Endpoints(by_address=dict(running))),
+        view.with_networks([*(one for one in others if one not in rivals), shared]),
+        *(view.with_endpoints(rival.vni, None) for rival in rivals if rival.vni in view.endpoints),
+        *([view.with_endpoints(shared.vni, endpoints)] if running or found is None else []),
     ]
 
 
+def _overlaps(one: Network, other: Network) -> bool:
+    return one.addresses().overlaps(other.addresses()) or (
+        bool(one.subnet6 and other.subnet6) and IPv6Network(one.subnet6).overlaps(IPv6Network(other.subnet6))
+    )
+
+
+def _check_unused(view: View, rival: Network) -> None:
+    """A host frees the records of the containers that it does not have, but only when its plugin runs."""
+    endpoints = view.addresses(rival.vni).values()
+    if not endpoints:
+        return
+    containers = sorted({f"{one.names[0] if one.names else 'one'} on {one.host}" for one in endpoints})
+    remedy = "Stop the containers of one of the two"
+    if absent := sorted({one.host for one in endpoints if not view.sessions.get(one.host)}):
+        remedy = f"Start {absent[0]}. If it never comes back: pyconsul docker-network forget {shlex.quote(absent[0])}"
+    raise Refused(
+        f"another network {rival.name} ({rival.subnet}) has its name or addresses, and has containers too: "
+        f"{', '.join(containers[:NAMED_MAX])}{' and more' * (len(containers) > NAMED_MAX)}. {remedy}"
+    )
+
+
 def remove_network(view: View, vni: int) -> list[RepairWrite]:
-    """Raises InUseError while any host has a container in it."""
+    """Raises NetworkInUseError while any host has a container in it."""
     found = view.networks.get(vni)
     if found is None:
         return []
     hosts = {endpoint.host for endpoint in view.addresses(vni).values()}
     if hosts:
-        raise NetworkInUseError(f"the network {found.name} stays: it has containers on {', '.join(sorted(hosts))}")
+        raise NetworkInUseError(found, hosts)
     left = [one for one in view.all.networks if one.vni != vni]
     return [view.with_networks(left), *([view.with_endpoints(vni, None)] if vni in view.endpoints else [])]
 

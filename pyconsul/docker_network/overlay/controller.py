@@ -7,33 +7,40 @@ containers, and the engine does not learn of other hosts' changes: ``reconcile``
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Network
 from types import MappingProxyType
 from typing import NamedTuple, Protocol, TypeVar
 
 from msgspec.structs import replace
 
 from pyconsul.docker.damage import RepairWrite
-from pyconsul.docker_network.overlay import changes
+from pyconsul.docker_network.overlay import changes, declarations
+from pyconsul.docker_network.overlay.allocations import Address, Allocations
 from pyconsul.docker_network.overlay.changes import (
     AddressInUseError,
     Container,
     HostConflictError,
     NetworkInUseError,
     NotSharedError,
-    PluginRestartedError,
     Refused,
 )
+from pyconsul.docker_network.overlay.declarations import GATEWAY, IP_RANGE, IPV6, SUBNET, SUBNET6, Declared
 from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
 from pyconsul.docker_network.overlay.pools import free_vni
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Network
+from pyconsul.docker_network.overlay.vacancy import CONFIG_HASH, Phase, Scheduler, Vacancy, wait_until
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import PyconsulError, RetryError
 
+REMOVAL_SECONDS = 3.0
+"""Longer than an engine takes to remove a network, or to replace one."""
+
 T = TypeVar("T")
+Item = TypeVar("Item", contravariant=True)
 Decide = Callable[[View], tuple[list[RepairWrite], T]]
-Step = Callable[[], Awaitable[None]]
+Step = Callable[[], Awaitable[object]]
 Attached = Callable[[int], Awaitable[Collection[str] | None]]
 """The addresses that this host's interfaces in a network have, by the kernel and not the engine. None: not known."""
 
@@ -51,6 +58,12 @@ class LocalNetwork(NamedTuple):
 
     network: Network
     endpoints: dict[str, Container]
+
+
+class Pending(Protocol[Item]):
+    def add(self, item: Item, /) -> None: ...
+
+    def discard(self, item: Item, /) -> None: ...
 
 
 class OverlayStore(Protocol):
@@ -74,6 +87,9 @@ class Engine(Protocol):
 
     async def make(self, network: Network) -> None: ...
 
+    async def locks_names(self) -> bool:
+        """Whether the creation of a network waits for that of another one with the same name."""
+
     async def remove(self, vni: int) -> None: ...
 
     async def has_stopped_containers(self, vni: int) -> bool: ...
@@ -95,6 +111,7 @@ class Controller:
         store: OverlayStore,
         engine: Engine,
         attached: Attached,
+        scheduler: Scheduler,
         warn: Callable[[str], None],
         options: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
@@ -102,8 +119,11 @@ class Controller:
         self.kept_subnets: list[str] = []
         """Of the removed networks that stay on this host for its stopped containers."""
         self.conflicts: set[str] = set()
-        """Messages about running containers that contradict the store. The other host may be about to correct it."""
-        self.dynamic: dict[tuple[int, str], None] = {}
+        """Messages about what contradicts the store. Another host may be about to correct it."""
+        self.priorities: dict[tuple[int, str], int] = {}
+        """The gateway priorities that this host's containers have, by VNI and ID."""
+        self.allocations = Allocations()
+        self.dynamic: dict[Address, None] = {}
         """The dynamic addresses that this host has or had, in the order of their release. The engine does not say whom
         an address is for, so a container gets the last one that is free: after a restart, its own.
         """
@@ -112,30 +132,26 @@ class Controller:
         self._store = store
         self._engine = engine
         self._attached = attached
+        self._scheduler = scheduler
         self._warn = warn
-        # The engine's recent allocations. Only other ones can have leaked.
-        self._new_networks: set[int] = set()
-        self._new_endpoints: set[tuple[int, str]] = set()
-        self._old_endpoints: set[tuple[int, str]] = set()
-        self._attachments: set[tuple[int, str]] = set()
-        self._committed: set[tuple[int, str]] = set()  # an allocation is pending before that
+        self._vacancy = Vacancy(scheduler)
+        # All by VNI:
+        self._new_networks: set[int] = set()  # reserved for the engine, which does not list them yet
+        self._declared: dict[int, Declared] = {}  # of networks that are not shared yet
+        self._refusals: dict[int, str] = {}  # of declarations that differ from the shared network
+        self._listed: set[int] = set()  # last known to be in the engine
+        self._returning: set[int] = set()  # ``network_removed`` is responsible for them
+        self._handled: set[int] = set()  # or has been, since the reconciliation began
 
     def engine_started(self) -> None:
         """Forgets the pending allocations of the previous engine."""
-        for pending in (self._new_networks, self._new_endpoints, self._old_endpoints):
-            pending.clear()
-
-    def age_allocations(self) -> None:
-        """Call it every few minutes. An address allocated before the last call and still unused counts as leaked.
-
-        An engine that gets no IPv6 address for a container does not release the IPv4 address.
-        """
-        self._new_endpoints -= self._old_endpoints
-        self._old_endpoints = set(self._new_endpoints)
+        self._new_networks.clear()
+        self.allocations.engine_started()
 
     async def add_network(self, random: int, subnet: str = "", part: str = "") -> Network:
-        """Reserves a network that a user is creating; it has no name yet. ``random`` has RANDOM_BITS."""
-
+        """For a network that a user is creating: the shared one that is declared again, or else a reservation, which
+        has no name yet. ``random`` has RANDOM_BITS.
+        """
         found: dict[int, Network] = {}
 
         def decide(view: View) -> tuple[list[RepairWrite], int]:
@@ -144,7 +160,45 @@ class Controller:
             found[added.vni] = added
             return change, added.vni
 
-        return found[await self._allocate(self._new_networks, decide)]
+        with self._vacancy.creating(subnet) as creation:
+            absent = creation.absent
+            if await self._vacancy.claim(creation, lambda: bool(self._new_networks)) and absent:
+                network = absent
+            elif absent and absent.vni in self._refusals:  # the declaration came with a concurrent creation
+                raise Refused(self._refusals[absent.vni])
+            else:
+                network = found[await self._allocate(self._new_networks, decide)]
+        self._declare(network.vni, {SUBNET: subnet, IP_RANGE: part} if subnet else {})
+        return network
+
+    def _declare(self, vni: int, declared: Declared) -> None:
+        """Refuses settings that a network which is declared again does not have, and remembers those of a new one."""
+        if vni in self._new_networks:
+            self._declared.setdefault(vni, {}).update(declared)
+        elif (shared := self._vacancy.claimed) and shared.vni == vni and self._is_refused(declared, shared):
+            raise Refused(self._refusals[vni])
+
+    def _is_refused(self, declared: Declared, shared: Network) -> bool:
+        if text := declarations.refusal(declared, shared, self.host):
+            self._refusals[shared.vni] = text
+        return bool(text)
+
+    async def join_network(self, vni: int) -> Network:
+        """The engine creates a shared network at the plugin's request."""
+        self._vacancy.advance(vni, Phase.FILLING)
+        return await self.network(vni)
+
+    def subnet6(self, wanted: str, random: int) -> str:
+        """Of a network that the engine is creating."""
+        if (shared := self._vacancy.claimed) is None:
+            return changes.subnet6(wanted, random)
+        self._declare(shared.vni, {SUBNET6: wanted} if wanted else {IPV6: "true"})
+        return shared.subnet6
+
+    def gateway6(self, subnet: str) -> str:
+        """The default."""
+        shared = self._vacancy.claimed
+        return shared.gateway6 if shared else str(IPv6Network(subnet)[1])
 
     async def network(self, vni: int) -> Network:
         return changes.network(await self._read(), vni)
@@ -156,68 +210,59 @@ class Controller:
                 return network.vni
         raise Refused(f"no network has the subnet {subnet} any more")
 
-    async def new_network(self, vni: int, chosen: Mapping[str, str]) -> Network:
-        """A network that the engine is creating, with the ``chosen`` options merged over the defaults."""
+    async def new_network(
+        self, vni: int, chosen: Mapping[str, str], internal: bool = False, ipv6: tuple[str, str] = ("", "")
+    ) -> Network:
+        """A network that the engine is creating, with the ``chosen`` options merged over the defaults. ``ipv6``: its
+        subnet and gateway.
+        """
+        if ipv6[0]:
+            await self._change(lambda view: (changes.set_ipv6(view, vni, *ipv6), None))
         view = await self._read()
         network = changes.network(view, vni)
+        declared = replace(network, options={**self._options, **chosen}, internal=internal, subnet6=ipv6[0])
+        self._declare(vni, declarations.of_driver_call(declared, chosen))
         if network.name:
-            check_options(network)
+            check_options(replace(network, options=dict(chosen)) if self._vacancy.claimed else network)
             return network
-        network = replace(network, options={**self._options, **chosen})
-        check_options(network)
-        if old := hosts_that_refuse(view, network):
+        check_options(declared)
+        if old := hosts_that_refuse(view, declared):
             raise Refused(f"the option {MTU} needs pyconsul 0.5.0 on all hosts: upgrade the plugin on {', '.join(old)}")
-        return network
+        return declared
 
     async def set_gateway(self, vni: int, address: str) -> None:
+        self._declare(vni, {GATEWAY: address})
         await self._change(lambda view: (changes.set_gateway(view, vni, address), None))
-
-    async def set_ipv6(self, vni: int, subnet: str, gateway: str) -> None:
-        await self._change(lambda view: (changes.set_ipv6(view, vni, subnet, gateway), None))
 
     async def add_endpoint(self, vni: int, wanted: str = "", is_ipv6: bool = False) -> str:
         """Allocates a container's address. The network may not be shared yet, or was removed while this host was
         down.
         """
 
-        def decide(view: View) -> tuple[list[RepairWrite], tuple[int, str]]:
-            busy = {address for of, address in self._new_endpoints if of == vni}
+        def decide(view: View) -> tuple[list[RepairWrite], Address]:
+            busy = {address for of, address in self.allocations.pending() if of == vni}
             preferred = [address for of, address in reversed(self.dynamic) if of == vni]
             change, address = changes.add_endpoint(view, vni, self.host, wanted, busy, is_ipv6, preferred)
-            self._committed.discard((vni, address))
             return change, (vni, address)
 
         try:
-            endpoint = await self._allocate(self._new_endpoints, decide)
+            endpoint = await self._allocate(self.allocations, decide)
         except AddressInUseError:
             await self._free_stale_records(vni, wanted)
-            endpoint = await self._allocate(self._new_endpoints, decide)
+            endpoint = await self._allocate(self.allocations, decide)
         except NotSharedError:
             # Share it first: once it has a container, it cannot yield to another network of the same name.
             shared = await self._engine.network(vni)
             if shared is None:
                 raise
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
-            endpoint = await self._allocate(self._new_endpoints, decide)
-        self._attachments.discard(endpoint)
-        self._committed = {endpoint, *self._committed} & self._new_endpoints
+            endpoint = await self._allocate(self.allocations, decide)
+        self.allocations.commit(endpoint)
         if wanted:  # its container could not start again if another one got it
             self.dynamic.pop(endpoint, None)
         else:
             self.dynamic.setdefault(endpoint)
         return endpoint[1]
-
-    def attach(self, vni: int, address: str) -> None:
-        """Call it just before an interface gets the address. Each allocation of this process serves one interface:
-        what an earlier process allocated may have been freed and allocated again.
-        """
-        if (vni, address) not in (self._new_endpoints & self._committed) - self._attachments:
-            raise PluginRestartedError
-        self._attachments.add((vni, address))
-
-    def detach(self, vni: int, address: str) -> None:
-        """The interface is gone, or could not be made."""
-        self._attachments.discard((vni, address))
 
     async def _free_stale_records(self, vni: int, wanted: str) -> None:
         """Frees the ``wanted`` address, or else all, if it is this host's but has no interface and is not pending.
@@ -236,15 +281,14 @@ class Controller:
 
     def _not_pending(self, view: View, vni: int) -> list[str]:
         """Call it before asking engine or kernel: an allocation may be used and forgotten after they have answered."""
-        return [address for address in view.addresses(vni) if (vni, address) not in self._new_endpoints]
+        return [address for address in view.addresses(vni) if not self.allocations.is_pending((vni, address))]
 
     async def remove_endpoint(self, vni: int, address: str) -> None:
-        if (vni, address) in self._attachments:
+        if self.allocations.is_attached((vni, address)):
             return  # the release is late, and another container has the address
         if (vni, address) in self.dynamic:
             self.dynamic[vni, address] = self.dynamic.pop((vni, address))
-        for pending in (self._new_endpoints, self._old_endpoints):
-            pending.discard((vni, address))
+        self.allocations.discard((vni, address))
         await self._change(lambda view: (self._update_endpoints(view, vni, {address: None}), None))
 
     async def release_network(self, vni: int) -> None:
@@ -255,15 +299,49 @@ class Controller:
             await self.network_removed(vni)
 
     async def network_removed(self, vni: int) -> None:
-        """The user has removed it here. If other hosts' containers use it, it stays, and ``reconcile`` recreates it.
+        """The user has removed it here. If other hosts' containers use it, it stays, and is created here again.
 
         The engine ignores errors of a removal. The containers of a host that is rebooting do not count, but they share
         the network again when they start.
         """
+        self._refusals.pop(vni, None)
+        self._listed.discard(vni)
+        self._returning.add(vni)
+        self._handled.add(vni)
+        is_vacant = False
         try:
             await self._change(lambda view: (changes.remove_network(view, vni), None))
         except NetworkInUseError as reason:
             self._warn(str(reason))
+            if CONFIG_HASH in reason.network.labels and await self._engine.locks_names():
+                is_vacant = await self._vacancy.open(reason.network)
+            if is_vacant:
+                self._scheduler.start(self._fill_vacancy(vni))
+            else:
+                await self._create(reason.network)
+        finally:
+            if not is_vacant:
+                self._returning.discard(vni)
+
+    async def _fill_vacancy(self, vni: int) -> None:
+        """The creation fails if a user's has the name. ``reconcile`` repeats it if need be, and reports errors."""
+        try:
+            await self._vacancy.expire()
+            with suppress(PyconsulError):
+                if (network := (await self._read()).networks.get(vni)) is None:
+                    return
+                self._vacancy.advance(vni, Phase.PROBING)
+                await self._create(network)
+            self._returning.discard(vni)
+            if self._vacancy.claimed:
+                self._listed.add(vni)
+            self._vacancy.advance(vni, Phase.FILLING)
+            await wait_until(
+                self._scheduler, lambda: vni in self._listed or not self._vacancy.creations, REMOVAL_SECONDS
+            )
+        finally:
+            self._vacancy.close()
+            self._returning.discard(vni)
 
     async def reconcile(self) -> None:
         """Shares networks that are new here or lost in the store, applies other hosts' creations and removals, frees
@@ -272,43 +350,50 @@ class Controller:
         Raises EngineError or RetryError, after doing all that it can. It writes only if the store is unchanged since
         before the engine was queried; otherwise the next call does it.
         """
+        self._handled = set(self._returning)
         view = await self._read()
         unused = {vni: self._not_pending(view, vni) for vni in view.endpoints}
         local = {one.network.vni: one for one in await self._engine.networks(view)}
+        missing = view.networks.keys() - local.keys() - self._new_networks
+        vanished = missing & self._listed
+        self._listed = (local.keys() - self._handled) | (self._listed & self._handled)
         self._new_networks -= set(local)
         unshared = local.keys() - {network.vni for network in view.all.networks if network.name}
+        self._declared = {vni: one for vni, one in self._declared.items() if vni in unshared | self._new_networks}
+        self._refusals = {vni: text for vni, text in self._refusals.items() if vni in view.networks}
         conflicts = self._check_addresses(view, local)
         kept: list[str] = []
         steps: list[Step] = [partial(self._engine.reconnect, vni) for vni in local]
         steps += [partial(self._share_or_remove, view, local[vni], kept, conflicts) for vni in unshared]
-        for vni in view.networks.keys() - local.keys() - self._new_networks:
-            steps.append(partial(self._create_or_release, vni))
         for vni in view.endpoints:
             running = local[vni].endpoints if vni in local else {}
             steps.append(partial(self._reconcile_endpoints, view, vni, {**dict.fromkeys(unused[vni]), **running}))
+        # The engine stops listing a network before it tells the plugin of its removal.
+        steps.append(partial(wait_until, self._scheduler, lambda: vanished <= self._handled, REMOVAL_SECONDS))
+        steps += [partial(self._create_or_release, vni) for vni in missing]
         try:
             await _run_all(steps)
         finally:
-            self.kept_subnets, self.conflicts = sorted(kept), conflicts
+            self.kept_subnets, self.conflicts = sorted(kept), {*conflicts, *self._refusals.values()}
 
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
-        """Updates ``dynamic``, and returns the conflicts."""
-        for vni, address in self.dynamic.keys() - self._new_endpoints:
+        """Updates ``dynamic`` and ``priorities``, and returns the conflicts."""
+        self.priorities = {(vni, one.id): one.priority for vni in local for one in local[vni].endpoints.values()}
+        for vni, address in self.dynamic.keys() - self.allocations.pending():
             owner = view.addresses(vni).get(address)
             if (vni not in local and vni not in view.networks) or (owner is not None and owner.host != self.host):
                 del self.dynamic[vni, address]
         conflicts = set()
         for vni, (_, running) in local.items():
             for address, container in running.items():
-                if (vni, address) in self._new_endpoints:
+                if self.allocations.is_pending((vni, address)):
                     continue  # what the allocation knows is newer
                 if container.is_dynamic:
                     self.dynamic.setdefault((vni, address))
                 owner = view.addresses(vni).get(address)
                 if owner is not None and owner.host != self.host and not view.is_former_name(owner.host, self.host):
-                    conflicts.add(
-                        f"containers here and on {owner.host} have the same address {address}: restart one of them"
-                    )
+                    hosts = f"{self.host} and on {owner.host}"
+                    conflicts.add(f"containers on {hosts} have the same address {address}: restart one of them")
         return conflicts
 
     async def _share_or_remove(self, view: View, local: LocalNetwork, kept: list[str], conflicts: set[str]) -> None:
@@ -332,18 +417,26 @@ class Controller:
                 await self.network(network.vni)  # it may be newer than the view
         except Refused as reason:
             if running:
-                conflicts.add(f"remove the containers of {network.name} on this host, which cannot be shared: {reason}")
-            else:
-                self._warn(f"removing the network {network.name} from this host: {reason}")
-                await self._engine.remove(network.vni)
+                conflicts.add(f"the network {network.name} of {self.host} cannot be shared: {reason}")
+                return
+            if (shared := view.named(network.name)) and network.vni in self._declared:
+                self._is_refused(self._declared[network.vni], shared)
+            self._warn(f"removing the network {network.name} from this host: {reason}")
+            await self._engine.remove(network.vni)
 
     async def _create_or_release(self, vni: int) -> None:
         network = (await self._read()).networks.get(vni)  # it may have been removed meanwhile
-        if network is not None and network.name:
-            await self._engine.make(network)
-            await self._engine.reconnect(vni)
-        elif network is not None and network.maker == self.host:
+        if network is None or vni in self._handled:
+            return
+        if network.name:
+            await self._create(network)
+        elif network.maker == self.host:
             await self.release_network(vni)
+
+    async def _create(self, network: Network) -> None:
+        await self._engine.make(network)
+        await self._engine.reconnect(network.vni)
+        self._listed.add(network.vni)
 
     async def _reconcile_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> None:
         change = self._update_endpoints(view, vni, containers)
@@ -355,31 +448,34 @@ class Controller:
         known = {
             address: container
             for address, container in containers.items()
-            if container is not None or (vni, address) not in self._new_endpoints
+            if container is not None or not self.allocations.is_pending((vni, address))
         }
         return changes.update_endpoints(view, vni, self.host, known)
 
-    async def _allocate(self, new: set[T], decide: Decide[T]) -> T:
-        """Commits an allocation and records it in ``new``, unless it fails."""
-        taken: set[T] = set()
+    async def _allocate(self, pending: Pending[T], decide: Decide[T]) -> T:
+        """Commits an allocation and records it in ``pending``, unless it fails."""
+        taken: list[T] = []
 
         def choose(view: View) -> tuple[list[RepairWrite], T]:
-            new.difference_update(taken)
-            taken.clear()
+            if taken:
+                pending.discard(taken.pop())
             transaction, result = decide(view)
-            taken.add(result)
-            new.add(result)
+            taken.append(result)
+            pending.add(result)
             return transaction, result
 
         try:
             return await self._change(choose)
         except BaseException:
-            new.difference_update(taken)
+            if taken:
+                pending.discard(taken.pop())
             raise
 
     async def _read(self) -> View:
         if not self.host:
-            raise RetryError("the agent of pyconsul on this host does not answer yet: try again")
+            raise RetryError(
+                "the plugin has not found this host's agent yet: try again, or run pyconsul docker-network status"
+            )
         view = await self._store.read()
         stored = view.hosts[self.host].address
         if stored != self.address:

@@ -19,7 +19,7 @@ def find_problems(view: View) -> list[str]:
                 f"renamed or replaced, wait a minute and run: pyconsul docker-network forget {shlex.quote(name)}"
             )
         elif view.sessions[name]:
-            problems += _of_paths(view, name)
+            problems += [*view.hosts[name].conflicts, *_of_paths(view, name)]
         elif view.is_alive(name):
             problems.append(
                 f"The plugin on {name} has no contact with the servers: its containers run on and keep their names, "

@@ -13,15 +13,16 @@ RANDOM_BITS = 56
 
 def free_subnet(pool: IPv4Network, bits: int, taken: Collection[IPv4Network]) -> IPv4Network | None:
     """The pool's first subnet with a prefix of ``bits`` that overlaps none of the taken ones."""
-    return next(
-        (ip_range for ip_range in pool.subnets(new_prefix=bits) if not any(ip_range.overlaps(one) for one in taken)),
-        None,
-    )
+    size, start = 1 << 32 - bits, int(pool.network_address)
+    for one in sorted(taken):
+        if int(one.network_address) < start + size:
+            start = max(start, (int(one.broadcast_address) // size + 1) * size)
+    return IPv4Network((start, bits)) if start <= int(pool.broadcast_address) else None
 
 
-def private_subnet6(random: int) -> IPv6Network:
-    """A unique local subnet (fd00::/8) with RANDOM_BITS random bits."""
-    return IPv6Network((0xFD << 120 | random << 64, 64))
+def private_subnet6(random: int, bits: int) -> IPv6Network:
+    """A unique local subnet (fd00::/8) with up to RANDOM_BITS random bits."""
+    return IPv6Network((0xFD << 120 | random << 64, max(bits, 8)), strict=False)
 
 
 def free_address(ip_range: Subnet, taken: Iterable[str], last: str) -> str | None:

@@ -83,7 +83,8 @@ class BrokenPath(msgspec.Struct, frozen=True, order=True):
 
 class Host(msgspec.Struct, frozen=True):
     """``address``: its VXLAN endpoint. ``key``: its public WireGuard key. ``reaches``: the hosts that answer its
-    pings. ``kept_subnets``: of the removed networks that it keeps for stopped containers.
+    pings. ``kept_subnets``: of the removed networks that it keeps for stopped containers. ``conflicts``: its
+    messages for ``status`` on other hosts, since format 7.
 
     Only the host itself writes its record. So no older plugin drops a field of it, except after a downgrade of this
     host, which resets ``format`` (formats.py) as it should.
@@ -95,3 +96,4 @@ class Host(msgspec.Struct, frozen=True):
     format: int = 0
     broken_paths: list[BrokenPath] = []
     kept_subnets: list[str] = []
+    conflicts: list[str] = []

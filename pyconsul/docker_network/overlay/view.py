@@ -73,6 +73,9 @@ class View:
     def addresses(self, vni: int) -> dict[str, ContainerEndpoint]:
         return self.endpoints[vni].by_address if vni in self.endpoints else {}
 
+    def index_of_endpoints(self, vni: int) -> int:
+        return self._entries[f"{ENDPOINTS}{vni}"].modify_index
+
     def named(self, name: str) -> Network | None:
         return next((network for network in self.all.networks if network.name == name), None)
 

@@ -26,6 +26,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from pyconsul.client.http.settings import Settings
 from pyconsul.docker_network import daemon
+from pyconsul.docker_network.agent_store import AgentStore
 from pyconsul.docker_network.daemon import Daemon, Options
 from pyconsul.docker_network.data_plane import DataPlane
 from pyconsul.docker_network.dns_probe import Sandbox, find_dns_problems
@@ -340,6 +341,28 @@ async def the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it() -> None:
         plugin.cancel()
 
 
+async def the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent() -> None:
+    folder = Path(tempfile.mkdtemp(dir="/run"))
+
+    def problems() -> list[str]:
+        return asyncio.run(ask_plugin(str(folder / "plugin.sock"))).problems
+
+    async def of_another_host(self):
+        return "docker1", "192.0.2.1"
+
+    with server() as consul, patch.object(AgentStore, "self_info", of_another_host):
+        pool = IPv4Network("10.77.0.0/16")
+        options = Options(Settings(consul.address), "none.sock", folder / "plugin.sock", folder, pool, False)
+        plugin = asyncio.create_task(Daemon(options).run())
+        await asyncio.to_thread(wait_for, "the plugin listens", (folder / "plugin.sock").exists)
+        await asyncio.to_thread(wait_for, "there is a problem", problems)
+        assert "Each host needs an agent of its own" in (await asyncio.to_thread(problems))[0]
+        assert not [one for one in consul.asked if "/v1/kv/" in one.path]
+        subprocess.run(["ip", "addr", "add", "192.0.2.1/32", "dev", "lo"], check=True)
+        await asyncio.to_thread(wait_for, "the host is registered", (folder / "view.json").exists)
+        plugin.cancel()
+
+
 needs_wireguard = pytest.mark.skipif(
     not shutil.which("wg") or not shutil.which("wireguard-go"), reason="there is no WireGuard here"
 )
@@ -357,6 +380,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
         the_kernel_knows_the_addresses_of_connected_containers,
         an_old_kernel_carries_plain_networks_and_its_limits_are_named,
         the_plugin_starts_on_a_kernel_without_vxlan_and_reports_it,
+        the_plugin_takes_no_record_until_its_host_has_the_address_of_the_agent,
         a_name_server_of_the_host_works_beside_ours,
         pytest.param(containers_of_all_networks_ask_the_resolver_of_the_host, marks=needs_iptables),
         without_tools_nothing_is_encrypted,

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from pyconsul.docker_network.diagnosis import diagnose
-from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Networks
-from pyconsul.docker_network.overlay.view import ENDPOINTS, NETWORKS, View
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
+from pyconsul.docker_network.overlay.view import ENDPOINTS, HOSTS, NETWORKS, View
 from pyconsul.docker_network.report import Report
 from pyconsul.model.kv import KVEntry
 
@@ -56,6 +56,28 @@ def test_each_limit_of_lookups_is_a_note_that_names_its_containers(tmp_path):
     report = diagnose(containers, VIEW, IDS)
     assert [note.rpartition(": ")[2] for note in report.notes] == ["own-dns", "dots", "linked", "replica"]
     assert not report.problems
+
+
+@pytest.mark.parametrize(
+    ("shop_api", "priority", "is_hidden"), [("remote", 0, True), ("remote", 1, False), ("wiki-api", 0, False)]
+)
+def test_a_local_container_that_hides_one_of_an_earlier_network_is_a_problem(shop_api, priority, is_hidden):
+    def endpoints(holder):
+        return Endpoints(by_address={"10.77.0.2": ContainerEndpoint("docker1", holder, ["api"])})
+
+    values = {
+        NETWORKS: Networks([Network(vni, "", "", "", name=name) for vni, name in enumerate(("shop", "traefik"))]),
+        f"{ENDPOINTS}0": endpoints(shop_api),
+        f"{ENDPOINTS}1": endpoints("wiki-api"),
+        f"{HOSTS}docker1": Host("192.0.2.1"),
+    }
+    view = View(KVEntry(key.encode(), msgspec.json.encode(one), 0, 1, 1, 0, "alive") for key, one in values.items())
+    web = container("web") | {"NetworkSettings": {"Networks": {"traefik": {"GwPriority": priority}, "shop": {}}}}
+    problem = (
+        "In web, the name api leads to a local container of traefik, although shop comes first and has it on another "
+        "host. Use api.shop, or give one of them another name"
+    )
+    assert diagnose([web, container("wiki-api")], view, IDS).problems == [problem] * is_hidden
 
 
 def test_a_refused_container_is_a_problem_if_it_has_a_restart_policy_and_else_a_note():

@@ -246,17 +246,32 @@ def test_a_preferred_address_is_taken_only_if_it_is_free_and_in_the_ip_range(sto
     assert changes.add_endpoint(stored.view, vni, "docker1", "", preferred=preferred[:3])[1] == "10.5.0.2"
 
 
-def test_a_lost_network_comes_back_unless_others_have_its_addresses(stored: Stored) -> None:
+def test_a_lost_network_comes_back_if_it_has_containers_and_that_with_its_addresses_has_none(stored: Stored) -> None:
     lost = stored.network()
     stored.apply(changes.remove_network(stored.view, lost.vni))
     running = {"10.77.0.9": ContainerEndpoint("docker1", "c1", ["web"])}
     other = stored.network(name="other")
     with pytest.raises(Refused, match=r"10\.77\.0\.0/24 overlaps with 10\.77\.0\.0/24 of the network other"):
-        changes.share_network(stored.view, lost, running)
-    stored.apply(changes.remove_network(stored.view, other.vni))
+        changes.share_network(stored.view, lost, {})
     stored.apply(changes.share_network(stored.view, lost, running))
     assert stored.view.networks == {lost.vni: lost}
     assert stored.view.endpoints[lost.vni].by_address == running
+    with pytest.raises(Refused, match=r"another network prod .* has containers too: web on docker1\."):
+        changes.share_network(stored.view, other, running)
+
+
+def test_a_subnet_of_zeros_asks_for_a_free_one_of_its_size(stored: Stored) -> None:
+    def reserve(wanted, vni):
+        change, added = changes.add_network(stored.view, "docker1", IPv4Network("10.77.0.0/16"), (wanted, ""), vni)
+        stored.apply(change)
+        return added.subnet
+
+    found = [reserve(f"0.0.0.0/{bits}", vni) for vni, bits in enumerate((26, 0, 26, 22), 1)]
+    assert found == ["10.77.0.0/26", "10.77.1.0/24", "10.77.0.64/26", "10.77.4.0/22"]
+    for bits, refusal in ((8, "no subnet as large as /8"), (31, "no room for a gateway")):
+        with pytest.raises(Refused, match=refusal):
+            reserve(f"0.0.0.0/{bits}", 9)
+    assert [changes.subnet6(f"::/{bits}", 0x123) for bits in (64, 80)] == ["fd00:0:0:123::/64", "fd00:0:0:123::/80"]
 
 
 def test_a_damaged_value_is_named() -> None:
@@ -270,14 +285,11 @@ SUBNETS = st.tuples(st.integers(0, 255), st.integers(24, 28)).map(
 
 
 @given(st.sets(SUBNETS), st.integers(24, 28))
-def test_a_free_subnet_overlaps_none(taken: set[IPv4Network], bits: int) -> None:
+def test_the_free_subnet_is_the_first_that_overlaps_none(taken: set[IPv4Network], bits: int) -> None:
     pool = IPv4Network("10.77.0.0/20")
     found = free_subnet(pool, bits, taken)
-    if found is None:
-        assert all(any(part.overlaps(one) for one in taken) for part in pool.subnets(new_prefix=bits))
-    else:
-        assert found.subnet_of(pool)
-        assert not any(found.overlaps(one) for one in taken)
+    free = [part for part in pool.subnets(new_prefix=bits) if not any(part.overlaps(one) for one in taken)]
+    assert found == min(free, default=None)
 
 
 @given(st.sets(st.integers(0, 15)), st.integers(0, 15) | st.none())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import msgspec
+from msgspec.structs import replace
 
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Host, Network, Networks
@@ -22,16 +23,16 @@ TEST = {
 NETWORK = Network(1, "10.77.0.0/24", "10.77.0.1", "docker1", name="Prod_net")
 
 
-def view() -> View:
+def view(network=NETWORK, prod=PROD, index=1) -> View:
     values: dict[str, object] = {
-        NETWORKS: Networks([NETWORK, Network(2, "10.77.1.0/24", "10.77.1.1", "docker1", name="test")]),
-        f"{ENDPOINTS}1": Endpoints("", PROD),
+        NETWORKS: Networks([network, Network(2, "10.77.1.0/24", "10.77.1.1", "docker1", name="test")]),
+        f"{ENDPOINTS}1": Endpoints("", prod),
         f"{ENDPOINTS}2": Endpoints("", TEST),
         **{f"{HOSTS}docker{number}": Host(f"192.0.2.{number}") for number in (1, 2, 3)},
     }
     sessions = {f"{HOSTS}docker1": "s1", f"{HOSTS}docker2": "s2"}
     return View(
-        KVEntry(key.encode(), msgspec.json.encode(value), 0, 1, 1, 0, sessions.get(key, ""))
+        KVEntry(key.encode(), msgspec.json.encode(value), 0, 1, index, 0, sessions.get(key, ""))
         for key, value in values.items()
     )
 
@@ -54,8 +55,30 @@ def test_a_container_resolves_the_names_in_its_own_network() -> None:
     assert find(1, "10.77.0.2", "example.com") is None
 
 
-def test_a_container_in_two_networks_finds_names_of_both() -> None:
-    assert find(1, "10.77.0.3", "web") == find(2, "10.77.1.2", "web") == ["10.77.0.2", "10.77.1.3"]
+def test_a_container_in_two_networks_gets_the_addresses_of_the_first_that_has_the_name() -> None:
+    assert find(1, "10.77.0.3", "web") == find(2, "10.77.1.2", "web") == ["10.77.0.2"]
+    assert find(1, "10.77.0.3", "web.test") == ["10.77.1.3"]
+
+
+def test_a_higher_gateway_priority_comes_first_and_then_a_network_that_is_not_internal() -> None:
+    found = directory()
+    found.view = view(replace(NETWORK, internal=True))
+    assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.1.3"]
+    found.priorities = {(1, "bbb"): 1}
+    assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.0.2"]
+
+
+def test_an_old_view_loses_the_names_that_the_newer_holder_of_an_address_lacks() -> None:
+    old, other = directory(), directory()
+    for index, expected in ((1, ["10.77.0.3"]), (2, None)):
+        other.view = view(prod={"10.77.0.3": ContainerEndpoint("docker2", "eee", ["stranger", "www"])}, index=index)
+        old.correct(other.holders("docker2"))
+        assert old.find_addresses(1, "10.77.0.2", "db") == expected
+    assert old.find_name(1, "10.77.0.2", "10.77.0.3") is None
+    assert old.find_addresses(1, "10.77.0.2", "www") == ["10.77.0.2", "10.77.0.3"]
+    assert old.find_addresses(1, "10.77.0.2", "stranger") is None
+    old.view = view()
+    assert old.find_addresses(1, "10.77.0.2", "db") == ["10.77.0.3"]
 
 
 def test_containers_of_dead_hosts_are_not_found() -> None:
@@ -76,8 +99,8 @@ def test_containers_of_a_replaced_host_are_not_found_although_its_address_answer
 def test_a_starting_container_finds_the_names_of_all_networks_that_its_sandbox_has_joined() -> None:
     found = directory()
     found.sandboxes = {(1, "10.77.0.5"): "starting", (2, "10.77.1.9"): "starting", (1, "10.77.0.6"): "other"}
-    assert found.find_addresses(1, "10.77.0.5", "web") == ["10.77.0.2", "10.77.1.3"]
-    assert found.find_addresses(1, "10.77.0.6", "web") == ["10.77.0.2"]
+    assert found.find_addresses(1, "10.77.0.5", "web.test") == ["10.77.1.3"]
+    assert found.find_addresses(1, "10.77.0.6", "web.test") is None
 
 
 def test_a_reverse_lookup_gives_name_and_network_of_a_live_container_in_the_networks_of_the_client() -> None:

@@ -1,0 +1,173 @@
+"""One Compose project on three hosts that share its networks by the plugin."""
+
+import json
+import random
+import re
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from itertools import product
+
+import pytest
+
+from compat import downloads
+from compat.platforms.docker_engine import package
+from compat.platforms.docker_engine.plugin import plugin_hosts
+from tests.kit.processes import wait_for
+from tests.support.seeds import first_seed
+
+pytestmark = pytest.mark.slow
+
+DRIVERS = {"driver": "pyconsul", "ipam": {"driver": "pyconsul"}}
+SHARED = {
+    "front": DRIVERS,
+    "back": DRIVERS | {"enable_ipv6": True},
+    "data": DRIVERS | {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.9.0.0/24", "gateway": "10.9.0.9"}]}},
+    "tools": DRIVERS | {"internal": True},
+}
+CHANGES = {
+    "internal=true": {"internal": True},
+    "encrypted=true": {"driver_opts": {"encrypted": "true"}},
+    "mtu=1400": {"driver_opts": {"com.docker.network.driver.mtu": "1400"}},
+    "subnet=10.8.0.0/24": {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.8.0.0/24"}]}},
+}
+
+
+@pytest.fixture
+def hosts(tmp_path):
+    path = package.fetched_engine("current")
+    package.write_image(tmp_path / "image.tar")
+    with plugin_hosts(tmp_path, path, tmp_path / "image.tar") as made:
+        yield made
+
+
+class Project:
+    """Each host runs a service that has its name. The first host's keeps the networks in use."""
+
+    def __init__(self, hosts, program):
+        self.hosts, self.program = hosts, program
+
+    def compose(self, host, *commands, networks=SHARED):
+        """One after the other, without a pause. The host also has a network of its own."""
+        networks = networks | {host.host.name: DRIVERS}
+        service = {"image": "busybox", "command": "sleep 3600", "stop_signal": "SIGKILL", "networks": list(networks)}
+        file = json.dumps({"services": {host.host.name: service}, "networks": networks})
+        lines = [f"{self.program} -f /run/shop.json -p shop {command}" for command in commands]
+        return host.engine.run("sh", "-ec", "\n".join(['echo "$1" >/run/shop.json', *lines]), "sh", file)
+
+    def deploy(self, host, *commands, networks=SHARED):
+        done = self.compose(host, *commands, "up -d", networks=networks)
+        assert done.returncode == 0, done.stderr
+        self.check(host)
+
+    def check(self, host):
+        for network in SHARED:
+            name = f"{self.hosts[0].host.name}.shop_{network}"
+            wait_for(f"{name} is reached", partial(host.reaches, f"shop-{host.host.name}-1", name))
+
+    def deploy_all(self):
+        self.deploy(self.hosts[0])
+        for host in self.hosts[1:]:
+            for name in SHARED:
+                wait_for("it has the networks", partial(host.has_network, f"shop_{name}"))
+            self.deploy(host)
+
+    def redeploy(self, chance):
+        with ThreadPoolExecutor() as threads:
+            list(
+                threads.map(lambda host: self.deploy(host, "down"), chance.sample(self.hosts[1:], chance.randint(1, 2)))
+            )
+
+    def use_external_networks(self, chance):
+        host, external = (
+            chance.choice(self.hosts[1:]),
+            {name: {"external": True, "name": f"shop_{name}"} for name in SHARED},
+        )
+        self.deploy(host, "down", networks=external)
+        self.deploy(host, "down")
+
+    def change_a_setting(self, chance):
+        host, (setting, change) = chance.choice(self.hosts[1:]), chance.choice(list(CHANGES.items()))
+        done = self.compose(host, "up -d", networks=SHARED | {"front": DRIVERS | change})
+        assert done.returncode != 0 and f"{setting}, but keeps" in done.stderr, done.stderr
+        wait_for("status on another host says why", lambda: f"{setting}, but keeps" in self.hosts[0].status())
+        self.deploy(host, "down")
+
+    def restore(self, chance):
+        """A backup from before the networks were created again."""
+        first = self.hosts[0]
+        backup = str(first.engine.log_path.with_suffix(".snap"))
+        first.host.succeed("snapshot", "save", backup)
+        for host in self.hosts:
+            assert self.compose(host, "down").returncode == 0
+        for host in self.hosts:
+            wait_for("the networks are gone", lambda host=host: not host.engine.networks())
+        self.deploy_all()
+        first.host.succeed("snapshot", "restore", backup)
+        for host in self.hosts:
+            self.check(host)
+        host = chance.choice(self.hosts)
+        host.docker("restart", f"shop-{host.host.name}-1")
+        self.check(host)
+
+
+@pytest.mark.parametrize("is_current", [False, True], ids=["debians-compose", "current-compose"])
+def test_a_project_is_redeployed_on_any_host_while_another_one_uses_its_networks(hosts, is_current):
+    project = Project(hosts, downloads.current_compose() if is_current else "docker-compose")
+    chance = random.Random(first_seed())
+    actions = [project.redeploy] * 3 + [project.use_external_networks, project.restore]
+    actions += [project.change_a_setting] * 2 * is_current
+    project.deploy_all()
+    for action in chance.sample(actions, len(actions)):
+        action(chance)
+    wait_for("all is well", lambda: "All is well" in hosts[0].status())
+
+
+def network_that_answers(host, client):
+    """The second number of its addresses; none if the answer mixes networks."""
+    found = set(re.findall(r"Address: 10\.(\d+)\.", host.engine.try_docker("exec", client, "nslookup", "api").stdout))
+    return found.pop() if len(found) == 1 else None
+
+
+def test_an_alias_in_two_networks_leads_to_the_same_one_as_in_dockers_bridge_networks(hosts):
+    here, there, _ = hosts
+    numbers = {"a-inner": "1", "b": "2", "c": "3"}
+    for (name, number), is_shared in product(numbers.items(), (False, True)):
+        network, host = (f"shared-{name}", there) if is_shared else (f"bridge-{name}", here)
+        options = [*host.DRIVER * is_shared, *["--internal"] * ("inner" in name)]
+        host.docker("network", "create", *options, f"--subnet=10.{number}.{int(is_shared)}.0/24", network)
+        host.engine.run_container(f"api-{network}", network, "--network-alias=api")
+    for name in numbers:
+        wait_for("the network is here", partial(here.has_network, f"shared-{name}"))
+    for joined in (("c", "b"), ("b", "c"), ("a-inner", "c")):
+        for kind in ("bridge", "shared"):
+            here.engine.run_container(kind, f"{kind}-{joined[0]}")
+            here.docker("network", "connect", f"{kind}-{joined[1]}", kind)
+        for name in joined:
+            wait_for("the network answers", partial(here.reaches, "shared", f"api.shared-{name}"))
+        expected = network_that_answers(here, "bridge")
+        assert expected and network_that_answers(here, "shared") == expected
+        here.docker("rm", "--force", "bridge", "shared")
+
+    here.engine.run_container("web", "shared-b")
+    here.docker("network", "connect", "shared-c", "web")
+    here.engine.run_container("local-api", "shared-c", "--network-alias=api")
+    assert network_that_answers(here, "web") == numbers["c"]
+    wait_for("status names the hidden container", lambda: "Use api.shared-b," in here.status())
+
+
+def test_a_host_without_its_agent_learns_that_an_unrelated_container_has_the_address_of_a_name(hosts):
+    one, other, _ = hosts
+    one.create_network("prod")
+    wait_for("the network is shared", partial(other.has_network, "prod"))
+    for host in (one, other):
+        host.run_container("prod")
+    wait_for("the name is known", partial(other.finds, one.container))
+    address = one.address("prod")
+    other.host.agent.kill9()
+    wait_for("the session has ended", lambda: "has no contact with the servers" in one.status())
+    one.docker("restart", one.container)
+    other.ping(one.container)
+    one.docker("stop", one.container)
+    one.engine.run_container("stranger", "prod")
+    assert one.docker("inspect", "-f", "{{.NetworkSettings.Networks.prod.IPAddress}}", "stranger") == address
+    wait_for("the name is gone", lambda: not other.finds(one.container))
