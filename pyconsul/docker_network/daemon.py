@@ -25,7 +25,8 @@ from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.links import LinkError
 from pyconsul.docker_network.name_server import ADDRESS
 from pyconsul.docker_network.name_servers import NameServers
-from pyconsul.docker_network.overlay.controller import Controller, EngineUnreachableError
+from pyconsul.docker_network.overlay.controller import Controller
+from pyconsul.docker_network.overlay.interfaces import EngineUnreachableError
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from pyconsul.docker_network.overlay.records import BrokenPath, Host
@@ -117,6 +118,7 @@ class Daemon:
         self._controller = Controller(
             options.pool, self._store, self._engine, segments.attached, self._background, logger.warning, chosen
         )
+        self._findings.refusals = lambda: self._controller.refusals.values()
         self._saved_addresses = load_addresses(options.data_dir)
         self._controller.dynamic = dict.fromkeys(self._saved_addresses)
         self._plugin.driver = Driver(

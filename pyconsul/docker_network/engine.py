@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.overlay.changes import Container
-from pyconsul.docker_network.overlay.controller import EngineError, EngineUnreachableError, LocalNetwork
+from pyconsul.docker_network.overlay.interfaces import EngineError, EngineUnreachableError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.system.log import pairs

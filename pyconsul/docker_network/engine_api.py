@@ -9,7 +9,7 @@ from typing import Any
 
 import aiohttp
 
-from pyconsul.docker_network.overlay.controller import EngineError, EngineUnreachableError
+from pyconsul.docker_network.overlay.interfaces import EngineError, EngineUnreachableError
 from pyconsul.docker_network.socket_activation import ActivatedSocket
 from pyconsul.local.docker_api import Versions, versions
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 
 import aiohttp
@@ -35,6 +35,8 @@ class Findings:
         self._conflicts: set[str] = set()
         self._notes: set[str] = set()
         self._last_failure = ""
+        self.refusals: Callable[[], Iterable[str]] = tuple
+        """Of declarations. Unlike conflicts, they count at once."""
 
     def problem(self, title: str, error: PyconsulError) -> None:
         """Holds until ``clear``. It is logged when it begins or changes."""
@@ -53,8 +55,8 @@ class Findings:
         self._conflicts = texts
 
     def sentences(self) -> list[str]:
-        """The conflicts."""
-        return [text[0].upper() + text[1:] for text in sorted(self._conflicts)]
+        """The conflicts and refusals, which concern the other hosts too."""
+        return [text[0].upper() + text[1:] for text in sorted({*self._conflicts, *self.refusals()})]
 
     def note(self, texts: Iterable[str]) -> None:
         for text in set(texts) - self._notes:

@@ -19,7 +19,8 @@ from msgspec.structs import replace
 from pyconsul.docker.damage import RepairWrite
 from pyconsul.docker_network.overlay import records
 from pyconsul.docker_network.overlay.changes import Container
-from pyconsul.docker_network.overlay.controller import Controller, EngineError, LocalNetwork
+from pyconsul.docker_network.overlay.controller import Controller
+from pyconsul.docker_network.overlay.interfaces import EngineError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.overlay.view import HOSTS, View
 from pyconsul.errors import PyconsulError, RetryError
@@ -30,7 +31,7 @@ T = TypeVar("T")
 POOL = IPv4Network("10.77.0.0/16")
 NAMES = ("prod", "test", "db")
 TURNS_PER_SECOND = 120
-SAID = ("stays", "removing", "cannot be shared", "same address", "was declared")
+SAID = ("stays", "removing", "cannot be shared", "same address")
 """Parts of what administrators are told."""
 
 

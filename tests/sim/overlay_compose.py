@@ -76,7 +76,8 @@ class ComposeLife(Maintenance):
             errors = self.run_together(self.up(host, file))
         if self.version != VERSIONS[0]:
             assert errors and all(f"the network {name} was declared on {host.name} with" in one for one in errors)
-            assert self.conflicts() == set(errors)
+            assert set(host.controller.refusals.values()) == set(errors)
+            self.runtime.seen["was declared"] += 1
             assert all(map(host.named, self.shared)), "a network has not come back"
         assert self.run_together(self.down_and_up(host, self.file(host))) == []
 
@@ -172,7 +173,7 @@ class ComposeLife(Maintenance):
 
     def check_deployments(self) -> None:
         """All containers have the alias api, so it leads to those of the first network: internal ones come last."""
-        assert not self.conflicts()
+        assert not self.conflicts() and not any(host.controller.refusals for host in self.hosts)
         assert [len(host.running()) for host in self.hosts] == [1, 1, 1]
         view = self.runtime.view()
         for name, declared in self.shared.items():

@@ -12,7 +12,7 @@ import msgspec
 
 from pyconsul.docker_network.overlay import records
 from pyconsul.docker_network.overlay.changes import Container
-from pyconsul.docker_network.overlay.controller import EngineError
+from pyconsul.docker_network.overlay.interfaces import EngineError
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.view import HOSTS
 from pyconsul.errors import PyconsulError, RetryError

@@ -136,10 +136,6 @@ class Run:
         """What the hosts' last reconciliations have left."""
         return {conflict for host in self.hosts for conflict in host.controller.conflicts}
 
-    def conflicts_of_containers(self) -> set[str]:
-        """Without those of networks that two hosts have created at once, with different settings."""
-        return {conflict for conflict in self.conflicts() if "was declared" not in conflict}
-
     def check_harmony(self) -> None:
         view = self.runtime.view()
         stored = {(network.vni, network.name) for network in view.all.networks}
@@ -165,7 +161,7 @@ def run_disaster(seed: int, disaster: str) -> None:
         run.start_containers("old")
         getattr(run, disaster)()
         run.settle(lambda: None)
-        assert not run.conflicts_of_containers()
+        assert not run.conflicts()
         run.runtime.seen["same address"] = 0
         run.start_containers("new")
         run.check_addresses()
@@ -174,6 +170,6 @@ def run_disaster(seed: int, disaster: str) -> None:
         run.settle(run.check_addresses)
         run.check_harmony()
         assert not run.runtime.seen["same address"], "a conflict after all hosts had reconciled"
-        assert not run.conflicts_of_containers()
+        assert not run.conflicts()
     except Exception as error:
         raise Violation(f"{error!r} with seed {seed} and disaster {disaster}") from error

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from subprocess import CompletedProcess
 
     from pyconsul.docker_network.installation import FileChange
-    from pyconsul.docker_network.overlay.controller import LocalNetwork
+    from pyconsul.docker_network.overlay.interfaces import LocalNetwork
 
     _Undo = tuple[list[list[str]], list[list[str]]]
 

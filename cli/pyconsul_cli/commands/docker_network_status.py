@@ -86,7 +86,7 @@ def _add_containers(context: Context, view: View, report: Report, probes_dns: bo
     import asyncio
 
     from pyconsul.docker_network.diagnosis import diagnose_containers
-    from pyconsul.docker_network.overlay.controller import EngineUnreachableError
+    from pyconsul.docker_network.overlay.interfaces import EngineUnreachableError
     from pyconsul.errors import PyconsulError
 
     engine = context.flags.string("engine")

@@ -20,7 +20,12 @@ pytestmark = pytest.mark.slow
 DRIVERS = {"driver": "pyconsul", "ipam": {"driver": "pyconsul"}}
 SHARED = {
     "front": DRIVERS,
-    "back": DRIVERS | {"enable_ipv6": True},
+    # Without a declared gateway, Engine 26 reports an IPv6 one in a form that Compose 5 cannot read.
+    "back": DRIVERS
+    | {
+        "enable_ipv6": True,
+        "ipam": {"driver": "pyconsul", "config": [{"subnet": "fd00:5::/64", "gateway": "fd00:5::1"}]},
+    },
     "data": DRIVERS | {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.9.0.0/24", "gateway": "10.9.0.9"}]}},
     "tools": DRIVERS | {"internal": True},
 }

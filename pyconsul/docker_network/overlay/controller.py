@@ -6,12 +6,12 @@ containers, and the engine does not learn of other hosts' changes: ``reconcile``
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network
 from types import MappingProxyType
-from typing import NamedTuple, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
 
@@ -27,10 +27,11 @@ from pyconsul.docker_network.overlay.changes import (
     Refused,
 )
 from pyconsul.docker_network.overlay.declarations import GATEWAY, IP_RANGE, IPV6, SUBNET, SUBNET6, Declared
+from pyconsul.docker_network.overlay.interfaces import Attached, Engine, LocalNetwork, OverlayStore, Scheduler
 from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
 from pyconsul.docker_network.overlay.pools import free_vni
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Network
-from pyconsul.docker_network.overlay.vacancy import CONFIG_HASH, Phase, Scheduler, Vacancy, wait_until
+from pyconsul.docker_network.overlay.vacancy import CONFIG_HASH, Phase, Vacancy, wait_until
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import PyconsulError, RetryError
 
@@ -41,61 +42,12 @@ T = TypeVar("T")
 Item = TypeVar("Item", contravariant=True)
 Decide = Callable[[View], tuple[list[RepairWrite], T]]
 Step = Callable[[], Awaitable[object]]
-Attached = Callable[[int], Awaitable[Collection[str] | None]]
-"""The addresses that this host's interfaces in a network have, by the kernel and not the engine. None: not known."""
-
-
-class EngineError(PyconsulError):
-    """The engine rejected a request, or cannot be reached."""
-
-
-class EngineUnreachableError(EngineError):
-    """The engine cannot be reached."""
-
-
-class LocalNetwork(NamedTuple):
-    """A shared network as this host's engine has it. ``endpoints``: the running containers, by address."""
-
-    network: Network
-    endpoints: dict[str, Container]
 
 
 class Pending(Protocol[Item]):
     def add(self, item: Item, /) -> None: ...
 
     def discard(self, item: Item, /) -> None: ...
-
-
-class OverlayStore(Protocol):
-    async def read(self) -> View:
-        """A linearizable read. Also raises RetryError if it lacks this host's record, as when ACLs filter it."""
-
-    async def commit(self, transaction: Sequence[RepairWrite]) -> bool:
-        """False: a key has changed, and nothing was written. Raises RetryError if the outcome is unknown."""
-
-
-class Engine(Protocol):
-    """Raises EngineError."""
-
-    async def networks(self, view: View) -> list[LocalNetwork]:
-        """``view``: to identify networks that this host has no record of."""
-
-    async def network(self, vni: int) -> Network | None:
-        """From this host's records, once it has a name. An engine that is starting its containers does not reply
-        yet.
-        """
-
-    async def make(self, network: Network) -> None: ...
-
-    async def locks_names(self) -> bool:
-        """Whether the creation of a network waits for that of another one with the same name."""
-
-    async def remove(self, vni: int) -> None: ...
-
-    async def has_stopped_containers(self, vni: int) -> bool: ...
-
-    async def reconnect(self, vni: int) -> None:
-        """Connects the stopped containers of a removed network with the same name, which could not start otherwise."""
 
 
 class Controller:
@@ -120,6 +72,8 @@ class Controller:
         """Of the removed networks that stay on this host for its stopped containers."""
         self.conflicts: set[str] = set()
         """Messages about what contradicts the store. Another host may be about to correct it."""
+        self.refusals: dict[int, str] = {}
+        """Messages about declarations that differ from the shared network, by VNI, until it is removed here."""
         self.priorities: dict[tuple[int, str], int] = {}
         """The gateway priorities that this host's containers have, by VNI and ID."""
         self.allocations = Allocations()
@@ -138,7 +92,6 @@ class Controller:
         # All by VNI:
         self._new_networks: set[int] = set()  # reserved for the engine, which does not list them yet
         self._declared: dict[int, Declared] = {}  # of networks that are not shared yet
-        self._refusals: dict[int, str] = {}  # of declarations that differ from the shared network
         self._listed: set[int] = set()  # last known to be in the engine
         self._returning: set[int] = set()  # ``network_removed`` is responsible for them
         self._handled: set[int] = set()  # or has been, since the reconciliation began
@@ -164,8 +117,8 @@ class Controller:
             absent = creation.absent
             if await self._vacancy.claim(creation, lambda: bool(self._new_networks)) and absent:
                 network = absent
-            elif absent and absent.vni in self._refusals:  # the declaration came with a concurrent creation
-                raise Refused(self._refusals[absent.vni])
+            elif absent and absent.vni in self.refusals:  # the declaration came with a concurrent creation
+                raise Refused(self.refusals[absent.vni])
             else:
                 network = found[await self._allocate(self._new_networks, decide)]
         self._declare(network.vni, {SUBNET: subnet, IP_RANGE: part} if subnet else {})
@@ -176,11 +129,11 @@ class Controller:
         if vni in self._new_networks:
             self._declared.setdefault(vni, {}).update(declared)
         elif (shared := self._vacancy.claimed) and shared.vni == vni and self._is_refused(declared, shared):
-            raise Refused(self._refusals[vni])
+            raise Refused(self.refusals[vni])
 
     def _is_refused(self, declared: Declared, shared: Network) -> bool:
         if text := declarations.refusal(declared, shared, self.host):
-            self._refusals[shared.vni] = text
+            self.refusals[shared.vni] = text
         return bool(text)
 
     async def join_network(self, vni: int) -> Network:
@@ -304,7 +257,7 @@ class Controller:
         The engine ignores errors of a removal. The containers of a host that is rebooting do not count, but they share
         the network again when they start.
         """
-        self._refusals.pop(vni, None)
+        self.refusals.pop(vni, None)
         self._listed.discard(vni)
         self._returning.add(vni)
         self._handled.add(vni)
@@ -360,7 +313,7 @@ class Controller:
         self._new_networks -= set(local)
         unshared = local.keys() - {network.vni for network in view.all.networks if network.name}
         self._declared = {vni: one for vni, one in self._declared.items() if vni in unshared | self._new_networks}
-        self._refusals = {vni: text for vni, text in self._refusals.items() if vni in view.networks}
+        self.refusals = {vni: text for vni, text in self.refusals.items() if vni in view.networks}
         conflicts = self._check_addresses(view, local)
         kept: list[str] = []
         steps: list[Step] = [partial(self._engine.reconnect, vni) for vni in local]
@@ -374,7 +327,7 @@ class Controller:
         try:
             await _run_all(steps)
         finally:
-            self.kept_subnets, self.conflicts = sorted(kept), {*conflicts, *self._refusals.values()}
+            self.kept_subnets, self.conflicts = sorted(kept), conflicts
 
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
         """Updates ``dynamic`` and ``priorities``, and returns the conflicts."""

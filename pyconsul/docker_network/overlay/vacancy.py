@@ -5,12 +5,12 @@ docs/design/docker.md, "Compose", has the reasons.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Protocol
 
+from pyconsul.docker_network.overlay.interfaces import Scheduler
 from pyconsul.docker_network.overlay.records import Network
 
 CONFIG_HASH = "com.docker.compose.config-hash"
@@ -25,13 +25,6 @@ CLAIM_SECONDS = 6.0
 """How long a creation waits in doubt, before it counts as that of a new network."""
 BLOCKED_SECONDS = 1.0
 """An engine that has not begun the plugin's creation after this long is waiting for the lock of its name."""
-
-
-class Scheduler(Protocol):
-    async def sleep(self, seconds: float) -> None: ...
-
-    def start(self, work: Coroutine[None, None, None]) -> object:
-        """In the background."""
 
 
 async def wait_until(scheduler: Scheduler, condition: Callable[[], object], seconds: float) -> bool:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from pyconsul.docker_network.engine_api import EngineApi
-from pyconsul.docker_network.overlay.controller import EngineUnreachableError
+from pyconsul.docker_network.overlay.interfaces import EngineUnreachableError
 from pyconsul.docker_network.socket_activation import ActivatedSocket
 
 pytestmark = pytest.mark.linux
