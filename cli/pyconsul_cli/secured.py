@@ -245,7 +245,7 @@ class SecuredFolder:
         for path, data in contents.items():
             replace_file(self.path / name / path, data, 0o644 if path in PUBLIC else 0o600)
         for folder, _, _ in os.walk(self.path / name):
-            Path(folder).chmod(0o755)  # the mode of the host's folders that they are copied onto
+            Path(folder).chmod(0o755)  # scp keeps it, and all users of the host need the CA certificate
 
     def _delete_host(self, name: str) -> None:
         """Deletes the generated files, but not the user's own. ``use.sh`` may have had the host's address."""

@@ -80,7 +80,7 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
             f"may name it in retry_join.\nDisable its old agent, and run: pyconsul force-leave{at} -prune {name}\n"
         )
     if missing:
-        context.out(f"Made in {folder.path}: {', '.join(missing)}. What was there is as it was.\n")
+        context.out(f"Made in {folder.path}: {', '.join(missing)}. The other hosts' files are unchanged.\n")
         _print_copy_steps(context, folder, missing)
     _print_history(context, folder, missing)
     return 0
@@ -283,21 +283,22 @@ def token_text(folder: SecuredFolder) -> str:
 
 
 def _print_copy_steps(context: Context, folder: SecuredFolder, names: Iterable[str]) -> None:
-    from pyconsul_cli.secured_files import CONFIG_FOLDER
+    from pyconsul_cli.secured_files import CONFIG_FOLDER, DROP_IN, SHELL
 
-    context.out("Copy each folder onto its host:\n")
-    context.out(_copies(folder, names, "etc"))
+    context.out("Copy each host's files to it:\n")
+    context.out(_copies(folder, names, CONFIG_FOLDER, DROP_IN.rpartition("/")[0], SHELL))
     steps = " && ".join(f"systemctl {step}" for step in ("daemon-reload", "enable pyconsul", "restart pyconsul"))
     context.out(f"\nThen start the agent there:  {steps}")
     context.out(f"or, without systemd, as root:  pyconsul agent -config-dir=/{CONFIG_FOLDER}")
 
 
-def _copies(folder: SecuredFolder, names: Iterable[str], what: str) -> str:
-    """An scp command for each host, which copies ``what`` to the same path there."""
+def _copies(folder: SecuredFolder, names: Iterable[str], *paths: str) -> str:
+    """The scp commands that copy ``paths`` to each host. Only pyconsul's own: scp gives a folder the source's mode."""
+    from itertools import product
     from shlex import quote
 
     lines = []
-    for name in names:
+    for name, what in product(names, paths):
         address = folder.cluster.all[name]
         host = f"[{address}]" if ":" in address else address
         source, parent = folder.path / name / what, what.rpartition("/")[0]

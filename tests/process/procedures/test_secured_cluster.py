@@ -70,6 +70,7 @@ class Site:
         for source, address, target in copies:
             host = next(agent for agent in reversed(self.agents) if agent.address == address)
             path = self.folder / source
+            (host.folder / target).mkdir(parents=True, exist_ok=True)
             if path.is_dir():
                 shutil.copytree(path, host.folder / target / path.name, dirs_exist_ok=True)
             else:
@@ -129,7 +130,8 @@ def install_new_folder(site: Site, bystander: Bystander) -> None:
         create.leave_out("pyconsul agent", because="the hosts' /etc are folders")
         create.leave_out("ssh", because="there is no systemd")
         copies = create.run("pyconsul secure secured")
-        assert create.command("scp") in copies
+        for path in ("etc/pyconsul.d root", "pyconsul.service.d", "pyconsul.sh"):
+            assert create.command(path) in copies
     bystander.step(2)
     for agent in site.agents:
         agent.signal(signal.SIGTERM)

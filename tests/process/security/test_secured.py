@@ -104,7 +104,7 @@ class Operator:
     def copy(self, said: str) -> None:
         """Runs the lines that ``pyconsul secure`` has printed."""
         lines = re.findall(r"^    (scp .*)$", said, re.MULTILINE)
-        assert len(lines) == 3
+        assert all(f"root@{address}:" in "".join(lines) for address in netns.ADDRESSES)
         self.succeed("\n".join(lines))
 
     @contextmanager

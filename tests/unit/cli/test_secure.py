@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from ipaddress import ip_address
 from pathlib import Path
@@ -20,6 +21,8 @@ pytestmark = pytest.mark.access_control
 
 THREE = ("-host", "docker1=192.0.2.1", "-host", "docker2=192.0.2.2", "-host", "docker3=192.0.2.3")
 PUBLIC = {"ca.pem", "pyconsul.sh", "secured.conf"}
+OWN_PATHS = ("/etc/pyconsul.d", "/etc/systemd/system/pyconsul.service.d", "/etc/profile.d/pyconsul.sh")
+"""A copy of a folder above them would change its mode on the host."""
 
 
 def contents(folder: Path) -> dict[str, bytes]:
@@ -42,7 +45,8 @@ def test_secure_writes_a_folder_for_each_of_three_hosts(
     finally:
         os.umask(before)
     for number in (1, 2, 3):
-        assert f"    scp -r {folder}/docker{number}/etc root@192.0.2.{number}:/\n" in said
+        copied = re.findall(rf"    scp (?:-r )?{folder}/docker{number}(/\S+) root@192.0.2.{number}:(\S+)\n", said)
+        assert copied == [(path, path.rpartition("/")[0]) for path in OWN_PATHS]
     token = (folder / "operator.token").read_text().strip()
     assert said.count(token) == 1
     assert folder.stat().st_mode & 0o777 == 0o700
@@ -104,7 +108,7 @@ def test_an_interrupted_run_is_finished_by_the_next(run: Run, tmp_path: Path) ->
     before = contents(folder)
     (folder / "docker2/etc/pyconsul.d/secured.hcl").unlink()
     (folder / "docker2/etc/pyconsul.d/own.hcl").write_text("# mine\n")
-    assert "docker2. What was there is as it was." in secured(run, folder)
+    assert "docker2. The other hosts' files are unchanged." in secured(run, folder)
     (folder / "docker2/etc/pyconsul.d/own.hcl").unlink()
     assert contents(folder).keys() == before.keys()
     assert contents(folder)["docker1/etc/pyconsul.d/tls/agent.pem"] == before["docker1/etc/pyconsul.d/tls/agent.pem"]
@@ -214,7 +218,7 @@ def test_a_host_is_replaced_only_with_remove(
     code, _, stderr = run("secure", str(folder), new)
     assert (code, stderr) == (1, f"-host {name}={address}: {in_the_way}. To replace that host, add -remove docker1\n")
     assert contents(folder) == before
-    assert f"scp -r {folder}/{name}/etc root@{address}:/\n" in secured(run, folder, "-remove=docker1", new)
+    assert f"{folder}/{name}/etc/pyconsul.d root@{address}:/etc\n" in secured(run, folder, "-remove=docker1", new)
     config = load([f"-config-dir={folder}/{name}/etc/pyconsul.d"])
     assert (config.node_name, config.join.retry) == (name, ("192.0.2.2", "192.0.2.3"))
     assert (config.bootstrap_expect, config.acl.tokens.initial_management) == (0, ""), "it must only join"
