@@ -17,11 +17,10 @@ def warn_of_other_owner(data_dir: Path, logger: logging.Logger) -> None:
         return
     for path in filter(os.path.exists, (data_dir / FILE_NAME, data_dir)):
         if (owner := path.stat()).st_uid != 0:
+            folder = shlex.quote(os.path.realpath(data_dir))  # chown -R follows no link
             logger.warning(
                 "This agent runs as root on another user's data. That user cannot read the new files, and so cannot "
                 "start an agent here again. Stop the agent, give the files back, and run it as that user",
-                extra=pairs(
-                    owner=owner.st_uid, remedy=f"chown -R {owner.st_uid}:{owner.st_gid} {shlex.quote(str(data_dir))}"
-                ),
+                extra=pairs(owner=owner.st_uid, remedy=f"chown -R {owner.st_uid}:{owner.st_gid} {folder}"),
             )
             return

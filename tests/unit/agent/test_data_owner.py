@@ -18,3 +18,12 @@ def test_root_is_warned_once_if_the_directory_or_the_node_id_has_another_owner(t
         os.chown(tmp_path / name, 8500, 8501)
     warn_of_other_owner(tmp_path, logging.getLogger("test"))
     assert [f"chown -R 8500:8501 {tmp_path}" in text_line(each) for each in caplog.records] == [True] * warnings
+
+
+def test_the_remedy_names_the_directory_behind_a_link(tmp_path, caplog):
+    data, link = tmp_path / "private data", tmp_path / "link"
+    data.mkdir()
+    link.symlink_to(data)
+    os.chown(data, 8500, 8501)
+    warn_of_other_owner(link, logging.getLogger("test"))
+    assert f"chown -R 8500:8501 '{data}'" in text_line(caplog.records[0])
