@@ -8,7 +8,7 @@ import pytest
 from tests.support.paths import ROOT
 
 WORDS_MAX = 3000
-MANUAL_WORDS_MAX = 78_600
+MANUAL_WORDS_MAX = 75_000
 GENERATED = re.compile(r"<!--[^>]*do not edit\. -->.*", re.DOTALL)
 SOURCE_FOLDERS = ("pyconsul", "cli", "packaging", "ui/src", "compat", "tests", ".ci")
 SOURCE_SUFFIXES = {"", ".py", ".md", ".yml", ".yaml", ".go", ".js", ".ts", ".tsx", ".service"}
