@@ -109,9 +109,11 @@ _DROP_IN = """\
 # Made by "pyconsul secure". The agent does not run as root, so its files are given to the user that it runs as.
 [Service]
 WorkingDirectory=/etc/pyconsul.d
-ExecStartPre=+/bin/chown -R --reference=/var/lib/pyconsul/ /etc/pyconsul.d
+# All commands of the unit but the agent run as root. systemd 219 would ignore a line with the prefix "+".
+PermissionsStartOnly=yes
+ExecStartPre=/bin/chown -R --reference=/var/lib/pyconsul/ /etc/pyconsul.d
 ExecReload=
-ExecReload=+/bin/chown -R --reference=/var/lib/pyconsul/ /etc/pyconsul.d
+ExecReload=/bin/chown -R --reference=/var/lib/pyconsul/ /etc/pyconsul.d
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 """
 
