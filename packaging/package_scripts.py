@@ -19,9 +19,9 @@ invoke() {
     systemctl "$1" "$2" || true
   fi
 }
-# consul.service may be Consul itself, which is left alone.
-consul_is_ours() {
-  has_systemd && pid=$(systemctl show --property=MainPID consul.service) || return
+# Whether this unit runs the package's program, and not Consul or another installation.
+is_ours() {
+  has_systemd && pid=$(systemctl show --property=MainPID "$1") || return
   case $(readlink "/proc/${pid#*=}/exe") in /usr/lib/pyconsul/*) ;; *) return 1 ;; esac
 }
 """
@@ -38,10 +38,28 @@ class Scripts(NamedTuple):
 
 PYCONSUL = Scripts(
     """\
+add_user() (
+  export SYSTEMD_NSS_DYNAMIC_BYPASS=1 # hides the dynamic user of a running service
+  if getent passwd pyconsul >/dev/null; then return; fi
+  set -- --system --shell /bin/false pyconsul
+  if getent group pyconsul >/dev/null; then useradd --gid pyconsul "$@"; return; fi
+  # It takes over the dynamic user's number, and so all files that were given to that one, such as keys.
+  # Where the data does not show the number, it is the one that systemd derives from the name.
+  if number=$(stat -Lc %u /var/lib/private/pyconsul 2>/dev/null); then
+    [ "$number" -ge 61184 ] && [ "$number" -le 65519 ] || number=64032
+    if ! getent passwd $number >/dev/null && ! getent group $number >/dev/null; then
+      set -- --uid $number -K SYS_UID_MAX=$number -K SYS_GID_MAX=$number "$@"
+    fi
+  fi
+  useradd --user-group "$@"
+)
+add_user || echo "The user pyconsul was not created. systemd 232 and later run the service as a dynamic user." >&2
 reload_units
 # A new version; nothing is started that did not run.
 invoke try-restart pyconsul.service
-if consul_is_ours; then invoke try-restart consul.service; fi
+for unit in consul.service pyconsul-docker-network.service; do
+  if is_ours $unit; then invoke try-restart $unit; fi
+done
 """,
     """\
 invoke stop pyconsul.service
@@ -69,6 +87,6 @@ reload_units
 """,
     """\
 # It stays enabled, for Consul's package if that comes back.
-if consul_is_ours; then invoke stop consul.service; fi
+if is_ours consul.service; then invoke stop consul.service; fi
 """,
 )

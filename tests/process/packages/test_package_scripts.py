@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import runpy
 import shutil
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
@@ -50,6 +52,39 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> BareHost:
     ids=["version 215", "masked or absent", "forbidden", "allowed", "Debian's helper", "chroot", "no systemd"],
 )
 def test_installation_and_removal(host: BareHost, booted: bool, programs: dict[str, str], asked: list[str]) -> None:
+    done = install_and_remove(host, booted, {"getent": "true", **programs})
+    assert (done.returncode, done.stderr, done.stdout.splitlines()) == (0, "", asked)
+
+
+@pytest.mark.parametrize(
+    ("known", "owner", "options"),
+    [
+        ("", None, "--user-group"),
+        ("group pyconsul", None, "--gid pyconsul"),
+        ("", 62000, "--user-group --uid 62000 -K SYS_UID_MAX=62000 -K SYS_GID_MAX=62000"),
+        ("", 65534, "--user-group --uid 64032 -K SYS_UID_MAX=64032 -K SYS_GID_MAX=64032"),
+        ("passwd 62000", 62000, "--user-group"),
+    ],
+    ids=["new host", "only the group", "a dynamic user's data", "mapped data", "number taken"],
+)
+def test_the_user_is_added(host: BareHost, known: str, owner: int | None, options: str) -> None:
+    data = host.root / "var/lib/private/pyconsul"
+    shutil.rmtree(data, ignore_errors=True)
+    if owner is not None:
+        data.mkdir(parents=True)
+        os.chown(data, owner, owner)
+    done = install_and_remove(host, False, {"getent": f'[ "$*" = "{known}" ]', "useradd": 'echo "$*"'})
+    assert (done.returncode, done.stderr, done.stdout) == (0, "", f"{options} --system --shell /bin/false pyconsul\n")
+
+
+def test_an_update_restarts_the_service_although_the_user_cannot_be_added(host: BareHost) -> None:
+    done = install_and_remove(host, True, {"systemctl": SYSTEMCTL, "getent": "false", "useradd": "false"})
+    assert (done.returncode, done.stdout.splitlines()) == (0, [RELOAD, RESTART, STOP, DISABLE])
+    assert "The user pyconsul was not created" in done.stderr
+
+
+def install_and_remove(host: BareHost, booted: bool, programs: dict[str, str]) -> CompletedProcess[str]:
+    """``programs``: shell scripts by name."""
     for folder in ("run", "usr/sbin"):
         shutil.rmtree(host.root / folder, ignore_errors=True)
     (host.root / "usr/sbin").mkdir()
@@ -60,5 +95,4 @@ def test_installation_and_removal(host: BareHost, booted: bool, programs: dict[s
         program.write_text(f"#!/bin/sh\n{text}")
         program.chmod(0o755)
     script = SCRIPTS["FUNCTIONS"] + "".join(SCRIPTS["PYCONSUL"])
-    done = host.run("env", "PATH=/usr/sbin:/bin", "sh", "-ec", script)
-    assert (done.returncode, done.stderr, done.stdout.splitlines()) == (0, "", asked)
+    return host.run("env", "PATH=/usr/sbin:/bin", "sh", "-ec", script)
