@@ -8,10 +8,11 @@ from pathlib import Path
 
 from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for
 from tests.process.procedures.bystander import KINDS, WRITE, Bystander
+from tests.process.procedures.page import Procedure
 
 SERVER_RESTART = "When a server stops, writes in flight may fail"
-CLIENT_RESTART = (
-    "While a client agent restarts, it answers no requests, its services are missing from DNS, and its sessions lose "
+OWN_RESTART = (
+    "While an agent restarts, it answers no requests, its services can be missing from DNS, and its sessions can lose "
     "their locks"
 )
 
@@ -29,16 +30,19 @@ class ConfiguredCluster(Cluster):
     def configure(self, agent: AgentProcess, text: str, file: str = "agent.hcl") -> None:
         (self.folder / agent.name / file).write_text(text)
 
+    def bystander(self, page: Procedure, token: str | None = None) -> Bystander:
+        return Bystander(self.client, page, token, self.agents[0])
+
     def rolling_restart(self, bystander: Bystander) -> None:
         """As docs/reference/operator.md describes it. The bystander's page must name what each restart interrupts."""
         for server in [*self.followers(), self.leader()]:
-            with bystander.allowing([WRITE], SERVER_RESTART):
+            with bystander.allowing([WRITE], SERVER_RESTART), bystander.allowing(KINDS, OWN_RESTART, at=server):
                 if server is self.leader():
                     call_api(server, "POST", "/v1/operator/raft/transfer-leader")
                     wait_for("another server leads", lambda: self.leader() is not server)  # noqa: B023
                 server.restart()
                 self.wait_until_whole()
-        with bystander.allowing(KINDS, CLIENT_RESTART):
+        with bystander.allowing(KINDS, OWN_RESTART, at=self.client):
             self.client.terminate()
             wait_for("the client agent has left the catalog", lambda: self.client.name not in self.agents[0].catalog())
             self.client.start()

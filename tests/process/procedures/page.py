@@ -21,7 +21,7 @@ from typing import Literal
 from tests.kit.processes import HTTP_PORT, AgentProcess
 from tests.support.paths import ROOT
 
-COMMAND = re.compile(r"(pyconsul|consul|curl|dig|echo|export|scp|ssh|systemctl|mkdir|cp|mv|rm|chown|\.)\s+\S")
+COMMAND = re.compile(r"(pyconsul|consul|curl|dig|echo|export|scp|ssh|systemctl|kubectl|mkdir|cp|mv|rm|chown|\.)\s+\S")
 """A code span that begins like this is a command."""
 SHELL_LANGUAGES = ("", "sh", "console")
 CODE = re.compile(r"^ *```(\w*)[^\n]*\n(.*?)^ *```$|`([^`]+)`|^(\d+)\. |\n\n(?=[^\s\d])", re.MULTILINE | re.DOTALL)

@@ -28,13 +28,13 @@ def secret_in(output: str) -> str:
 @pytest.mark.timeout(900)
 def test_acls_are_enabled_and_tokens_replaced_with_only_the_named_interruptions(tmp_path: Path) -> None:
     with configured_cluster(tmp_path) as cluster:
-        with Procedure(PAGE, "Enabling ACLs", tmp_path) as page, Bystander(cluster.client, page) as bystander:
+        with Procedure(PAGE, "Enabling ACLs", tmp_path) as page, cluster.bystander(page) as bystander:
             agent_token = enable_acls(cluster, page, bystander)
         token = bystander.token
-        with Procedure(PAGE, "Replacing an agent's token", tmp_path) as page, Bystander(cluster.client, page, token):
+        with Procedure(PAGE, "Replacing an agent's token", tmp_path) as page, cluster.bystander(page, token):
             replace_agent_token(cluster, page, agent_token)
         heading = "Recovering from a lost management token"
-        with Procedure(PAGE, heading, tmp_path) as page, Bystander(cluster.client, page, token):
+        with Procedure(PAGE, heading, tmp_path) as page, cluster.bystander(page, token):
             recover_management_token(cluster, page)
 
 
@@ -61,14 +61,15 @@ def enable_acls(cluster: ConfiguredCluster, page: Procedure, bystander: Bystande
         cluster.configure(agent, page.span("tokens { agent"), "token.hcl")
         page.run("reload", agent)
     bystander.step(5)
-    page.run("policy create", client)
-    page.placeholders["5e0a9b14-…"] = secret_in(page.run("token create", client))
-    cluster.configure(client, page.span("tokens { default"), "dns.hcl")
-    page.run("reload", client)
-    bystander.step(6)
     page.says("Register each service again with a token")
     bystander.token = new_token(client, "web", RULES)
     bystander.register()
+    bystander.step(6)
+    page.run("policy create", client)
+    page.placeholders["5e0a9b14-…"] = secret_in(page.run("token create", client))
+    for agent in cluster.everyone:
+        cluster.configure(agent, page.span("tokens { default"), "dns.hcl")
+        page.run("reload", agent)
     bystander.step(7)
     for agent in cluster.everyone:
         cluster.configure(agent, allowing.replace('default_policy = "allow"', page.span("default_policy")))

@@ -26,7 +26,7 @@ def test_tls_is_enabled_and_its_ca_replaced_without_interruption(tmp_path: Path)
     with configured_cluster(tmp_path) as cluster:
         with (
             Procedure(PAGE, "TLS between agents", tmp_path, {"/etc/consul": files}) as page,
-            Bystander(cluster.client, page) as bystander,
+            cluster.bystander(page) as bystander,
         ):
             with Writers(cluster.agents) as writers:
                 enable_tls(cluster, page, bystander, writers)
@@ -35,7 +35,7 @@ def test_tls_is_enabled_and_its_ca_replaced_without_interruption(tmp_path: Path)
                 assert writers.confirmed <= set(call_api(server, "GET", "/v1/kv/load/?keys&consistent"))
         with (
             Procedure(PAGE, "Rotate certificates or the CA", tmp_path) as page,
-            Bystander(cluster.client, page) as bystander,
+            cluster.bystander(page) as bystander,
         ):
             replace_ca(cluster, page, bystander, files)
 
@@ -89,10 +89,10 @@ def replace_ca(cluster: ConfiguredCluster, page: Procedure, bystander: Bystander
 @pytest.mark.explore
 def test_gossip_is_encrypted_and_its_key_rotated_with_only_the_named_interruptions(tmp_path: Path) -> None:
     with configured_cluster(tmp_path) as cluster:
-        with Procedure(PAGE, "Gossip encryption", tmp_path) as page, Bystander(cluster.client, page) as bystander:
+        with Procedure(PAGE, "Gossip encryption", tmp_path) as page, cluster.bystander(page) as bystander:
             keys = {"OLD_KEY": page.run("keygen").strip(), "NEW_KEY": page.run("keygen").strip()}
             encrypt_gossip(cluster, page, bystander, keys["OLD_KEY"])
-        with Procedure(PAGE, "Rotate the gossip key", tmp_path, keys) as page, Bystander(cluster.client, page):
+        with Procedure(PAGE, "Rotate the gossip key", tmp_path, keys) as page, cluster.bystander(page):
             page.run("-install", cluster.client)
             assert f"{keys['NEW_KEY']} [4/4]" in page.run("-list", cluster.client)
             page.run("-use", cluster.client)

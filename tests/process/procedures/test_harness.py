@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import call_api, wait_for, whole_cluster
-from tests.process.procedures.bystander import DNS, KINDS, LOCK, WRITE, Bystander
+from tests.kit.processes import MANAGEMENT, acl_flags, call_api, new_token, wait_for, whole_cluster
+from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, RULES, Bystander
 from tests.process.procedures.page import Code, Procedure, code_in, section
 
 PAGE = """# Title
@@ -98,7 +98,7 @@ def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(p
         with pytest.raises(AssertionError, match="does not name") as failure, Bystander(client, page) as bystander:
             bystander.step(1)
             call_api(client, "PUT", "/v1/agent/service/deregister/web")
-            wait_for("the service is missed", lambda: bystander.seen)
+            wait_for("the service and its check are missed", lambda: len(bystander.seen) == 2)
             bystander.register()
             bystander.wait_until_served()
             bystander.step(2)
@@ -112,9 +112,26 @@ def test_the_bystander_fails_for_the_interruptions_that_the_page_does_not_name(p
             bystander.step(4)
             with bystander.allowing(KINDS, "writes fail"):
                 client.restart()
+    unnamed = {(DNS, 1), (HEARTBEAT, 1), (LOCK, 2)}
     assert bystander.seen.keys() == {
-        (DNS, 1),
-        (LOCK, 2),
-        *((kind, step) for kind in (DNS, WRITE, LOCK) for step in (3, 4)),
+        *unnamed,
+        *((kind, step) for kind in KINDS for step in (3, 4)),
     }
-    assert set(re.findall(r"\('(\w+)', (\d)\)", str(failure.value))) == {(DNS, "1"), (LOCK, "2")}
+    assert set(re.findall(r"\('(\w+)', (\d)\)", str(failure.value))) == {(kind, str(n)) for kind, n in unnamed}
+
+
+@pytest.mark.slow
+@pytest.mark.explore
+def test_the_bystander_begins_no_step_while_its_checks_do_not_reach_the_catalog(
+    page: Procedure, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A client agent remembers what the token may do, and accepts updates that the servers refuse."""
+    with whole_cluster(tmp_path, 1, acl_flags(default_policy="allow", token_ttl="1h"), MANAGEMENT) as cluster:
+        client = cluster.start_client(2)
+        token = new_token(client, "web", RULES)
+        with pytest.raises(AssertionError, match=f"{CHECK}.*DNS does not show"), Bystander(client, page, token) as each:
+            [policy] = call_api(client, "GET", "/v1/acl/token/self", token=token)["Policies"]
+            reading = {"Name": "web", "Rules": RULES.replace("write", "read", 1)}
+            call_api(client, "PUT", f"/v1/acl/policy/{policy['ID']}", reading)
+            monkeypatch.setattr("tests.process.procedures.bystander.RECOVERY_SECONDS_MAX", 10)
+            each.step(1)

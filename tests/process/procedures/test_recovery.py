@@ -22,7 +22,7 @@ from tests.kit.processes import (
     wan_members,
     whole_cluster,
 )
-from tests.process.procedures.bystander import DNS, KINDS, LOCK, WRITE, Bystander
+from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, WRITE, Bystander
 from tests.process.procedures.page import Procedure
 
 pytestmark = pytest.mark.consensus
@@ -65,9 +65,10 @@ def test_one_of_three_servers_recovers_the_quorum_with_peers_json(tmp_path: Path
             "10.1.0.1": survivor.address,
         }
         page = Procedure(PAGE, "Recover a lost quorum with peers.json", tmp_path, placeholders)
-        with page, Bystander(cluster.clients[0], page) as bystander:
-            bystander.allow(WRITE, "Writes fail until step 3 has a leader", steps=(0, 1, 2, 3))
-            bystander.allow(DNS, "and so does DNS from step 1", steps=(0, 1, 2, 3))
+        with page, Bystander(cluster.clients[0], page, server=survivor) as bystander:
+            bystander.allow([WRITE, CHECK], "Writes and results of checks wait for step 3", steps=(0, 1, 2, 3))
+            bystander.allow(DNS, "DNS fails from step 1", steps=(0, 1, 2, 3))
+            bystander.allow(HEARTBEAT, "as do all requests at the servers", steps=(1, 2, 3), at=survivor)
             bystander.allow(LOCK, "Locks can be lost", steps=(3,))
             for server in cluster.agents:
                 if server is not survivor:
@@ -111,10 +112,14 @@ def test_two_joined_clusters_are_separated_in_both_gossip_pools(tmp_path: Path, 
             cluster.leader().kv_put("whose", cluster.folder.name.encode())
         server, others = kept.agents[0], [*stopped.clients, *stopped.agents]
         page = Procedure(PAGE, "Separate two clusters", tmp_path)
-        with page, Bystander(kept.clients[0], page) as staying, Bystander(stopped.clients[0], page) as stopping:
+        with (
+            page,
+            Bystander(kept.clients[0], page, server=server) as staying,
+            Bystander(stopped.clients[0], page, server=stopped.agents[0]) as stopping,
+        ):
             if pool == "LAN":
-                staying.allow(KINDS, "DNS, writes and locks can fail at both", steps=(0, 1))
-                stopping.allow(KINDS, "DNS, writes and locks can fail at both")
+                staying.allow(KINDS, "DNS, writes, checks and locks can fail at both", steps=(0, 1))
+                stopping.allow(KINDS, "DNS, writes, checks and locks can fail at both")
             stopping.allow(KINDS, "its programs get no answers, and they lose their locks", steps=range(1, 6))
             command_output(stopped.agents[0], "join", *(["-wan"] if pool == "WAN" else []), server.address)
             finding = re.compile(rf"{JOINED}.* in the {pool} gossip pool")

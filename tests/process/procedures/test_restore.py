@@ -20,7 +20,7 @@ from tests.kit.processes import (
     wait_for,
     whole_cluster,
 )
-from tests.process.procedures.bystander import DNS, LOCK, WRITE, Bystander
+from tests.process.procedures.bystander import DNS, KINDS, LOCK, Bystander
 from tests.process.procedures.page import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
@@ -54,7 +54,8 @@ def modify_index(agent: AgentProcess, key: str) -> int:
 
 def test_a_restore_in_place_takes_back_only_what_came_after_the_snapshot(cluster: Cluster, tmp_path: Path) -> None:
     [client] = cluster.clients
-    with Procedure(PAGE, "Restore a snapshot", tmp_path) as page, Bystander(client, page) as bystander:
+    page = Procedure(PAGE, "Restore a snapshot", tmp_path)
+    with page, Bystander(client, page, server=cluster.agents[0]) as bystander:
         client.kv_put("later", b"")
         before = modify_index(client, "later")
         bystander.allow(LOCK, "what was written after the snapshot is gone, including sessions and locks")
@@ -70,9 +71,10 @@ def test_a_restore_in_place_takes_back_only_what_came_after_the_snapshot(cluster
 def test_a_restore_into_a_new_cluster_brings_back_keys_and_tokens(cluster: Cluster, tmp_path: Path) -> None:
     [client] = cluster.clients
     server = cluster.agents[0]
-    with Procedure(PAGE, "Restore into a new cluster", tmp_path) as page, Bystander(client, page) as bystander:
+    page = Procedure(PAGE, "Restore into a new cluster", tmp_path)
+    with page, Bystander(client, page, server=server) as bystander:
         words = "Until the restore, DNS and writes fail or meet an empty store, and locks are lost"
-        bystander.allow([DNS, WRITE, LOCK], words, steps=(1, 2, 3, 4))
+        bystander.allow(KINDS, words, steps=(1, 2, 3, 4))
         bystander.step(1)
         page.says("start new ones with empty data directories")
         for lost in cluster.agents:
@@ -93,6 +95,8 @@ def test_a_restore_into_a_new_cluster_brings_back_keys_and_tokens(cluster: Clust
 
         bystander.step(4)
         page.run("restore", at=server)
+        page.says("Programs at the servers must register their services again")
+        bystander.register(at=server)
         bystander.wait_until_served()
 
         bystander.step(5)
@@ -111,7 +115,7 @@ def test_one_prefix_comes_back_from_a_backup_without_any_interruption(cluster: C
     for key in ("app/new", "other"):
         client.kv_put(key, b"later")
     page = Procedure(PAGE, "Restore only some keys", tmp_path, {"127.0.0.1": client.address})
-    with page, Bystander(client, page):
+    with page, Bystander(client, page, server=cluster.agents[0]):
         _, *arguments = shlex.split(page.command("agent -dev").partition(">")[0])
         addresses = [f"-bind={client.address}", f"-client={client.address}"]
         with running([*PYCONSUL, *arguments, *addresses], tmp_path / "dev.log") as temporary:

@@ -12,13 +12,14 @@ import pytest
 
 from pyconsul.formats import LOG_FORMAT
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, call_api, command_output, wait_for
-from tests.process.procedures.bystander import DNS, LOCK, WRITE, Bystander
+from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, WRITE, Bystander
 from tests.process.procedures.page import Procedure
 from tests.releases.released import RELEASES, Release
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 
 PAGE = "reference/upgrading.md"
+OWN_RESTART = "While an agent restarts, its own host has no DNS and no API"
 LAST = RELEASES[-1]
 OLDEST_READER = next(release for release in RELEASES if release.format >= LOG_FORMAT)
 """The oldest release that reads the data of a new cluster."""
@@ -79,20 +80,23 @@ def restart_servers(program: Sequence[str], cluster: Cluster, page: Procedure, b
     [leader] = [server for server in cluster.agents if server.name == name]
     for follower in (server for server in cluster.agents if server is not leader):
         bystander.step(4)
-        restart_with(program, follower)
+        with bystander.allowing(KINDS, OWN_RESTART, at=follower):
+            restart_with(program, follower)
         bystander.step(5)
         wait_until_healthy(cluster, page, bystander)
     bystander.step(6)
     page.run("transfer-leader", at=client)
-    restart_with(program, leader)
+    with bystander.allowing(KINDS, OWN_RESTART, at=leader):
+        restart_with(program, leader)
     wait_until_healthy(cluster, page, bystander)
 
 
 def restart_client(program: Sequence[str], cluster: Cluster, page: Procedure, bystander: Bystander) -> None:
     bystander.step(7)
-    bystander.allow([DNS, WRITE], "While an agent restarts, its own host has no DNS and no API")
-    bystander.allow([LOCK, DNS], "A client agent's locks are lost, and its services are missing from DNS")
-    restart_with(program, cluster.clients[0])
+    [client] = cluster.clients
+    bystander.allow([DNS, WRITE, HEARTBEAT, CHECK], OWN_RESTART, at=client)
+    bystander.allow([LOCK, DNS], "A client agent's locks are lost, and its services are missing from DNS", at=client)
+    restart_with(program, client)
     wait_until_healthy(cluster, page, bystander)
 
 
@@ -100,7 +104,7 @@ def test_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
     page = Procedure(PAGE, "Steps", tmp_path, {"/etc/pyconsul.d": "config"})
     with cluster_of(LAST.program(tmp_path / "release"), tmp_path) as cluster:
         [client] = cluster.clients
-        with page, Bystander(client, page) as bystander:
+        with page, Bystander(client, page, server=cluster.agents[0]) as bystander:
             bystander.step(2)
             page.run("validate")
             bystander.step(3)
@@ -138,7 +142,7 @@ def roll_back(tmp_path: Path, release: Release, unknown_key: str) -> None:
             assert page.shell(validate).returncode == 0
             page.says("restart each agent, in the order and with the interruptions of an upgrade")
         upgrade = Procedure(PAGE, "Steps", tmp_path)
-        with Bystander(client, upgrade) as bystander:
+        with Bystander(client, upgrade, server=cluster.agents[0]) as bystander:
             restart_servers(older, cluster, upgrade, bystander)
             restart_client(older, cluster, upgrade, bystander)
         wait_for("all have the older version", lambda: versions(client) == {release.version})
@@ -151,9 +155,9 @@ def test_a_rollback_by_snapshot_after_the_format_has_changed(tmp_path: Path) -> 
     with cluster_of(PYCONSUL, tmp_path) as cluster:
         [client] = cluster.clients
         assert re.search("Way Back: +closed", autopilot_state(client))
-        with page, Bystander(client, page) as bystander:
+        with page, Bystander(client, page, server=cluster.agents[0]) as bystander:
             words = "From step 2 until the restore, DNS and writes fail or meet an empty store. Locks are lost"
-            bystander.allow([DNS, WRITE, LOCK], words, steps=(2, 3))
+            bystander.allow(KINDS, words, steps=(2, 3))
             bystander.step(1)
             page.run("snapshot save", at=client)
 
@@ -170,5 +174,7 @@ def test_a_rollback_by_snapshot_after_the_format_has_changed(tmp_path: Path) -> 
             bystander.step(3)
             wait_for("the client agent has joined", lambda: client.name in leader.members(), 180)
             page.run("snapshot restore", at=leader)
+            page.says("Programs at the servers must register their services again")
+            bystander.register(at=cluster.agents[0])
         assert client.kv_get("kept") == b"1"
         cluster.wait_until_whole()
