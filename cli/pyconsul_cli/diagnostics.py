@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
@@ -14,10 +13,13 @@ from pyconsul.gossip.foreign import is_ours
 from pyconsul.model.addresses import TRANSLATES_TAG
 from pyconsul.model.sync import SYNC_ERROR, SYNC_REFUSED_TAG
 from pyconsul_cli import listeners
-from pyconsul_cli.commands.secure import is_host_name
 
 EVERYTHING = ("everything",)
 """What anonymous requests may do when ACLs are disabled."""
+DNS_ACCESS = frozenset({"node:read", "service:read"})
+ENABLE_ACLS = 'follow "Enabling ACLs" in docs/reference/access-control.md'
+ENABLE_TLS = 'Follow "TLS between agents" in docs/reference/tls.md: a running cluster needs its stages.'
+SECURE = '"Secure an existing cluster" in docs/tutorial/secured.md'
 SOON_DAYS = 30
 RPC_PORT, GOSSIP_PORT = 8300, 8301
 _YEAR_1970 = "1970"
@@ -82,6 +84,11 @@ class AgentProbe(NamedTuple):
         return listeners.exposed(self.setting() or {}, listeners.ALL) == [] and not self.anonymous_access
 
     @property
+    def has_dns_token(self) -> bool:
+        """Whether other hosts may do something without a token, but no more than DNS needs."""
+        return set() < {each for found in self.anonymous_access.values() for each in found} <= DNS_ACCESS
+
+    @property
     def allows_everybody(self) -> bool:
         is_off = self.setting("ACLsEnabled") is False
         return is_off or self.setting("ACLResolverSettings", "ACLDefaultPolicy") == "allow"
@@ -134,6 +141,11 @@ def agent_notes(agents: Sequence[AgentProbe], datacenters: Datacenters) -> Itera
     versions = Counter(agent.tags["build"].partition(":")[0] for agent in agents if agent.is_consul)
     if versions:
         yield f"Agents of Consul: {', '.join(f'{count} with {name}' for name, count in sorted(versions.items()))}."
+    if names := _names(agent for agent in agents if agent.has_dns_token):
+        yield (
+            f"Without a token, everybody who reaches the HTTP API of {names} may read the nodes and services that "
+            "DNS finds, with their checks and metadata."
+        )
     if len(datacenters) <= 1:
         yield from (f"{finding.what} {finding.remedy}" for finding in _translation(agents))
 
@@ -158,38 +170,24 @@ def local_note(agents: Sequence[AgentProbe]) -> str:
     names = _names(agent for agent in agents if agent.is_local and agent.allows_everybody)
     return names and (
         f"Only this machine reaches {names}: all ports are on loopback. Its users need no token. Before you open "
-        "a port to the network, see: pyconsul secure -h"
+        f"a port to the network, see {SECURE}."
     )
 
 
-def secured(findings: Sequence[Finding], members: Sequence[Mapping[str, Any]], datacenter: str) -> str:
-    """How ``pyconsul secure`` fixes several findings at once. Empty if it does not, or would reject a name.
-
-    ``members``: as ``/v1/agent/members`` lists them.
-    """
+def secured(findings: Sequence[Finding]) -> str:
+    """The procedure that fixes several findings at once; empty if there is none."""
     numbers = [str(number) for number, finding in enumerate(findings, 1) if finding.secured]
-    hosts: dict[str, list[str]] = {"-host": [], "-client": []}
-    for member in members:
-        flag = "-host" if (member.get("Tags") or {}).get("role") == "consul" else "-client"
-        hosts[flag].append(f" {flag} {member['Name']}={shlex.quote(member['Addr'])}")
-    if len(numbers) < 2 or not hosts["-host"] or len({member["Addr"] for member in members}) < len(members):
+    if len(numbers) < 2:
         return ""
-    if not all(is_host_name(member["Name"]) and not listeners.is_loopback(member["Addr"]) for member in members):
-        return ""
-    where = "" if datacenter in ("", "dc1") else f" -datacenter {shlex.quote(datacenter)}"
-    text = f"To fix problems {', '.join(numbers[:-1])} and {numbers[-1]} at once, generate files for each host:\n"
-    text += f"    pyconsul secure secured{where}{''.join(hosts['-host'])}"
-    if hosts["-client"]:
-        text += f"\nand when the servers run with them:\n    pyconsul secure secured{''.join(hosts['-client'])}"
-    return text
+    return f"To fix problems {', '.join(numbers[:-1])} and {numbers[-1]} at once, with some downtime, follow {SECURE}."
 
 
 def _syncs(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     """Agents that cannot sync. Those that cannot be asked for the cause still have their gossip tag."""
     stale = "may have outdated services and checks in the catalog"
     see = (
-        "Replace a refused token (register the service again, or run pyconsul acl set-agent-token agent TOKEN), give "
-        "the agent a node name of its own, or repair its disk. "
+        "Replace a refused token (register the service again, or run pyconsul acl set-agent-token agent TOKEN and "
+        "keep it in acl.tokens.agent), give the agent a node name of its own, or repair its disk. "
         'More: "An agent cannot sync" in docs/reference/repair.md.'
     )
     tagged = []
@@ -211,7 +209,7 @@ def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
         keys = dict.fromkeys(_address_key(agent, name) for agent in open_ones for name in agent.anonymous_access)
         yield Finding(
             f"Everybody who reaches {names} over the network may read and change everything: access control is off.",
-            f"Set acl {{ enabled = true }}, or {' and '.join(keys)} so that only the host itself can ask.",
+            f"Set {' and '.join(keys)} so that only the host itself can ask, or {ENABLE_ACLS}.",
             secured=True,
         )
     if names := _names(agent for agent in open_ones if agent.setting("EnableRemoteScriptChecks")):
@@ -223,7 +221,7 @@ def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     if names := _names(agent for agent in agents if agent.anonymous_access.get("http", EVERYTHING) != EVERYTHING):
         yield Finding(
             f"{names} can be asked over HTTP without encryption: tokens and data can be read on the way.",
-            "Set ports { http = -1  https = 8501 } and a certificate in tls { https }.",
+            'Move programs to HTTPS, and then disable plain HTTP: see "HTTPS" in docs/reference/tls.md.',
             secured=True,
         )
 
@@ -248,7 +246,7 @@ def _dns_and_grpc(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
         for key, open_ones in found.items():
             yield Finding(
                 f"Everybody who reaches {_names(open_ones)} over the network may look up all services by {kind}.",
-                f'Set acl {{ enabled = true  default_policy = "deny" }}, or {key} so that only the host can ask.',
+                f"Set {key} so that only the host itself can ask, or {ENABLE_ACLS}.",
                 secured=True,
             )
 
@@ -259,28 +257,26 @@ def _addresses(name: str) -> tuple[str]:
 
 
 def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str]) -> Iterator[Finding]:
-    remedy = (
-        'Set acl { default_policy = "deny" }. An agent that needs acl.tokens.default, as for DNS, should serve HTTP '
-        "and HTTPS only on loopback."
-    )
     if anonymous:
         yield Finding(
             f"Everybody has the permissions of the anonymous token, from: {', '.join(anonymous)}.",
-            "Take them from it in the web UI, or change them with pyconsul acl policy update. If DNS relies on them, "
-            "first give the agents that answer DNS a default token: pyconsul acl set-agent-token default TOKEN.",
+            f"First give DNS and all programs tokens of their own: {ENABLE_ACLS}. Then take these from the anonymous "
+            "token, under Access in the web UI.",
         )
-        remedy += " Look at the anonymous token first."
-    names: dict[str, list[str]] = {}
+    names: dict[tuple[str, str], list[str]] = {}
     for agent in agents:
-        allowed = {
-            permission
-            for permissions in agent.anonymous_access.values()
-            if permissions != EVERYTHING
-            for permission in permissions
-        }
-        if allowed:
-            names.setdefault(", ".join(sorted(allowed)), []).append(agent.name)
-    for permissions, who in names.items():
+        allowed = {each for found in agent.anonymous_access.values() if found != EVERYTHING for each in found}
+        if not allowed or agent.has_dns_token:
+            continue
+        if agent.allows_everybody or not agent.self_info:
+            remedy = f"To deny requests without a token, {ENABLE_ACLS} to its end."
+        else:
+            remedy = (
+                "These permissions are those of acl.tokens.default there, or else of the anonymous token. Give "
+                "programs tokens of their own, and leave that one only node:read and service:read, for DNS."
+            )
+        names.setdefault((", ".join(sorted(allowed)), remedy), []).append(agent.name)
+    for (permissions, remedy), who in names.items():
         yield Finding(f"Without a token, everybody may do this at {', '.join(who)}: {permissions}.", remedy)
 
 
@@ -293,7 +289,7 @@ def _between_agents(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
         port = _port(plain, listeners.GOSSIP, GOSSIP_PORT)
         yield Finding(
             f"Gossip is not encrypted at {_names(plain)}: whoever reaches port {port} can join the cluster.",
-            f"Give all agents the same key, made by pyconsul keygen: encrypt = KEY.{alone}",
+            f'Follow "Gossip encryption" in docs/reference/tls.md: a running cluster needs its stages.{alone}',
             secured=True,
         )
     servers = [agent for agent in agents if agent.setting("ServerMode") or _is_server_without_tls(agent)]
@@ -303,15 +299,14 @@ def _between_agents(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
     if names := _names(each for each in servers if each not in verifying):
         yield Finding(
             f"Whoever reaches port {port} of {names} can act as a server: no certificate is asked for.",
-            "Set tls { internal_rpc { verify_incoming, verify_outgoing, verify_server_hostname } } and certificates."
-            + alone,
+            ENABLE_TLS + alone,
             secured=True,
         )
     if names := _names(each for each in verifying if not each.setting("TLS", "InternalRPC", "VerifyServerHostname")):
         yield Finding(
             f"Every agent's certificate can act as a server at port {port} of {names}.",
-            "Set tls { internal_rpc { verify_server_hostname = true } } on all agents. The certificates of servers "
-            "need the name server.<datacenter>.<domain>.",
+            "Check that the certificates of servers have the name server.<datacenter>.<domain>. Then set "
+            'verify_server_hostname on all agents, as in "TLS between agents" in docs/reference/tls.md.',
             secured=True,
         )
 
@@ -337,7 +332,9 @@ def _encrypted(agent: AgentProbe) -> str:
 
 
 def _is_server_without_tls(agent: AgentProbe) -> bool:
-    return agent.tags.get("role") == "consul" and "use_tls" not in agent.tags
+    """A server that got its certificate by a reload lacks the tag, but presents the certificate."""
+    has_certificate = int(agent.tags.get("port", RPC_PORT)) in agent.expiries
+    return agent.tags.get("role") == "consul" and "use_tls" not in agent.tags and not has_certificate
 
 
 def _gossip_keys(pools: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
@@ -347,12 +344,12 @@ def _gossip_keys(pools: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
         if len(keys) > 1:
             yield Finding(
                 f"{name} has {len(keys)} keys. Whoever got hold of an old one can still take part.",
-                "pyconsul keyring -list-primary shows the one in use. Remove the others with keyring -remove=KEY.",
+                'Do all steps of "Rotate the gossip key" in docs/reference/tls.md, with the key that is to stay.',
             )
         if any(count < nodes for count in keys.values()):
             yield Finding(
                 f"Not all agents have the same keys for {name}. They may lose each other.",
-                "pyconsul keyring -list shows how many have each. Give it to all with keyring -install=KEY.",
+                "pyconsul keyring -list shows how many have each. Give one to all with pyconsul keyring -install=KEY.",
             )
 
 
@@ -366,7 +363,8 @@ def _certificates(agents: Sequence[AgentProbe], now: datetime.datetime) -> Itera
         ports = " and ".join(str(port) for port in sorted(soon))
         yield Finding(
             f"The certificate of {agent.name} (port {ports}) {when}: {end:%Y-%m-%d}.",
-            "Make new ones with pyconsul secure DIR -renew, or replace the file and send SIGHUP to the agent.",
+            "Run pyconsul secure DIR -renew, and copy the files as it says. With a CA of your own, follow "
+            '"Rotate certificates or the CA" in docs/reference/tls.md.',
         )
 
 
@@ -391,7 +389,8 @@ def _datacenters(datacenters: Datacenters) -> Iterator[Finding]:
         elif told.get("Enabled") and told["LastSuccess"] < _YEAR_1970:
             yield Finding(
                 f"{name} has no copy of the ACLs of {told['SourceDatacenter']}.",
-                "Set acl.tokens.replication on its servers: pyconsul acl set-agent-token replication TOKEN.",
+                "At each of its servers, run pyconsul acl set-agent-token replication TOKEN, and keep the token in "
+                'acl.tokens.replication. More: "Several datacenters" in docs/reference/access-control.md.',
             )
 
 

@@ -1,4 +1,4 @@
-"""Finds the agents whose DNS can read no service, for ``doctor``.
+"""Finds the agents whose DNS can read no service, and those whose DNS has just what it needs, for ``doctor``.
 
 DNS has the permissions of an HTTP request without a token: those of the agent's default token, or of the anonymous one.
 """
@@ -7,40 +7,51 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pyconsul.acl.rules import readable_rules
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.http.settings import Settings
-from pyconsul_cli.diagnostics import AgentProbe, Finding
+from pyconsul_cli.diagnostics import AgentProbe
 from pyconsul_cli.hint_tools import lookup_client, start_of
 
-SERVICES, NODES, METRICS = "/v1/catalog/services", "/v1/catalog/nodes", "/v1/agent/metrics"
-QUERIES = "dns.domain_query"
+SERVICES, NODES = "/v1/catalog/services", "/v1/catalog/nodes"
+KINDS = ("node", "service", "query", "intention")
+"""What a token for DNS may read. Reading intentions follows from reading their service."""
 REMEDY = (
     "At each agent that answers DNS, run pyconsul acl set-agent-token default TOKEN, with a token that has "
     "service:read and node:read, and keep it in acl.tokens.default. If nobody uses DNS, set ports { dns = -1 }."
 )
 
 
-def examine(
-    client: Client, agents: Sequence[AgentProbe], settings_of: Callable[[AgentProbe], Settings]
-) -> tuple[list[Finding], list[str]]:
-    """Findings and notes. Without a sign that DNS is used it is only a note, since it is on by default.
+def notes(client: Client, agents: Sequence[AgentProbe], settings_of: Callable[[AgentProbe], Settings]) -> list[str]:
+    """No findings: DNS is on by default, and nothing tells whether programs need these names.
 
     ``settings_of``: how an agent whose settings are known is reached with the caller's token.
     """
     serving = [agent for agent in agents if agent.setting("ACLsEnabled") and agent.setting("DNSAddrs")]
     try:
         if not serving or not _sees_services(client):
-            return [], []
-        blind = [agent for agent in serving if not _resolves(settings_of(agent))]
-        is_used = any(agent.exposed_ports(("DNSAddrs",)) or _was_queried(settings_of(agent)) for agent in blind)
+            return []
+        names = ", ".join(agent.name for agent in serving if not _resolves(settings_of(agent)))
     except ClientError as error:
-        return [], [f"Whether DNS can read services could not be checked: {error}"]
-    if not blind:
-        return [], []
-    names = ", ".join(agent.name for agent in blind)
-    what = f"DNS at {names} finds none of the registered services: ACLs hide them from queries without a token."
-    return ([Finding(what, REMEDY)], []) if is_used else ([], [f"{what} {REMEDY}"])
+        return [f"Whether DNS can read services could not be checked: {error}"]
+    what = f"DNS at {names} finds none of the registered services, except by prepared queries that have a token"
+    return [f"{what}: ACLs hide them. {REMEDY}"] if names else []
+
+
+def wider_access(client: Client, without_token: Client) -> list[str]:
+    """What the token that an agent uses for requests without one allows, beyond the needs of DNS. Raises ClientError.
+
+    This reads its rules: they may name any key or service, which no probe would find.
+    """
+    accessor = without_token.get("/v1/acl/token/self").json_object()["AccessorID"]
+    with lookup_client(client) as lookup:
+        token = lookup.get(f"/v1/acl/token/{accessor}", [("expanded", "true")]).json_object()
+    rules = [rule for policy in token["ExpandedPolicies"] or () for rule in readable_rules(policy["Rules"])]
+    granted = {(rule.kind, rule.level) for rule in rules if rule.level != "deny"}
+    for holder in (token, *(token["ExpandedRoles"] or ())):
+        granted |= {(kind, "write") for kind in ("service", "node") if holder.get(f"{kind.title()}Identities")}
+    return [f"{kind}:{level}" for kind, level in granted if kind not in KINDS or level != "read"]
 
 
 def _sees_services(client: Client) -> bool:
@@ -62,10 +73,3 @@ def _resolves(settings: Settings) -> bool:
             if error.code != 403:
                 raise
             return False  # the default token does not exist
-
-
-def _was_queried(settings: Settings) -> bool:
-    """Whether the agent got a DNS query in its last interval of metrics, which lasts 10 s."""
-    with Client(settings) as client, lookup_client(client) as lookup:
-        samples = lookup.get(METRICS).json_object()["Samples"]
-    return any(sample["Name"].endswith(QUERIES) and sample["Count"] for sample in samples)

@@ -21,18 +21,9 @@ from pyconsul_cli.hint_tools import TIMEOUT_SECONDS, lookup_client
 MEMBERS, PEERS = "/v1/agent/members", "/v1/operator/raft/configuration"
 RECHECK_SECONDS = 3.0
 """A server that joins or leaves is in gossip, but not in Raft, for a moment."""
-MORE = 'More: "Separate two clusters" in docs/reference/recovery.md.'
-SEPARATE = (
-    "Stop the other cluster's {}, delete serf/*.snapshot in their data directories, and correct their {}. When "
-    "pyconsul members -wan at a server of this cluster shows none of them alive, run pyconsul force-leave -prune {} "
-    "there for each, and start them again."
-)
-LAN_REMEDY = (
-    f"{SEPARATE.format('agents', 'retry_join', 'NODE')} If there is no other cluster, the leader's log says why it "
-    f"adds no server. {MORE}"
-)
+SEPARATE = 'Follow "Separate two clusters" in docs/reference/recovery.md.'
+LAN_REMEDY = f"{SEPARATE} If there is no other cluster, the leader's log says why it adds no server."
 OPEN_PORT = "Open it between all servers. If it is open, the leader's log says why it does not add this server."
-WAN_REMEDY = f"{SEPARATE.format('servers', 'retry_join_wan', '-wan NODE.DATACENTER')} {MORE}"
 
 
 def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Finding], list[str]]:
@@ -54,7 +45,7 @@ def examine(client: Client, datacenter: str, *, has_wan: bool) -> tuple[list[Fin
             f"are no Raft peers of this cluster: {', '.join(sorted(servers))}.",
             remedy,
         )
-        for pool, servers, remedy in (("LAN", lan, LAN_REMEDY), ("WAN", wan, WAN_REMEDY))
+        for pool, servers, remedy in (("LAN", lan, LAN_REMEDY), ("WAN", wan, SEPARATE))
         if servers
     ], []
 

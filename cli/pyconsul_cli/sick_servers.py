@@ -24,6 +24,10 @@ REPLACE = (
     "Start a server that has not been replaced, or add a new one. For each that is gone for good, run pyconsul "
     f"force-leave -prune NODE. {SEE_FAILED}"
 )
+TWO_SERVERS = Finding(
+    "The cluster has two servers: if one fails, it has no quorum.",
+    'Add a third, as in "Add a server or a client agent" in docs/reference/operator.md.',
+)
 READ_LOG = f"Read its log, and stop no other server meanwhile. {SEE}"
 """For a kind of problem that only a later version knows."""
 SILENT_NS_MAX = 5 * SECOND
@@ -42,11 +46,13 @@ REMEDIES = {
 }
 
 
-def missing(members: Sequence[Mapping[str, Any]], *, has_leader: bool) -> Iterator[Finding]:
-    """Findings from gossip, which needs no leader.
+def missing(
+    members: Sequence[Mapping[str, Any]], *, has_leader: bool, sees_all: bool = True, peers: int = 0
+) -> Iterator[Finding]:
+    """Findings from gossip, which needs no leader. ``sees_all``: ACLs hide no member. ``peers``: the servers in Raft.
 
-    Autopilot soon marks a failed server as left. So those that have left count while the others are fewer than
-    ``bootstrap_expect``; gossip does not tell which of them were replaced. Only a leader can add one again.
+    Autopilot soon marks a failed server as left, and gossip does not tell which of those were replaced. So they count
+    unless the others are an odd number, and at least a known ``bootstrap_expect``. Only a leader can add one again.
     """
     servers = [member for member in members if (member.get("Tags") or {}).get("role") == "consul"]
     alive, failed, left = ([each for each in servers if each["Status"] == status] for status in (ALIVE, FAILED, LEFT))
@@ -54,11 +60,15 @@ def missing(members: Sequence[Mapping[str, Any]], *, has_leader: bool) -> Iterat
     expected = max((int(text) for text in expects if text.isdecimal()), default=0)
     for server in failed:
         yield Finding(f"The server {server['Name']} has failed.", RESTART)
-    if has_leader and left and len(alive) + len(failed) < expected:
+    count = len(alive) + len(failed)
+    is_short = count < expected or (sees_all and (expected < 2 or count % 2 == 0))
+    if has_leader and left and is_short:
         names = ", ".join(server["Name"] for server in left)
         who = f"The server {names}" if len(left) == 1 else f"Each of the servers {names}"
-        what = f"{who} has left, or was removed after it had failed"
-        yield Finding(f"{what}: the cluster has {len(alive)} of its {expected} servers.", REPLACE)
+        size = f"{len(alive)} of its {expected} servers" if count < expected else f"{len(alive)} alive"
+        yield Finding(f"{who} has left, or was removed after it had failed: the cluster has {size}.", REPLACE)
+    elif has_leader and not failed and peers == 2 != expected:
+        yield TWO_SERVERS
 
 
 def examine(client: Client, differing: bool, not_alive: Collection[str]) -> tuple[list[Finding], list[str]]:

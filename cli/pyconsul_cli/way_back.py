@@ -27,14 +27,13 @@ def way_back(stored: Mapping[str, Any]) -> str:
 
 
 def way_back_notes(client: Client) -> list[str]:
-    """None for servers that do not report their data's format: Consul's, and those before 0.4.0."""
+    """None if the data has the newest format, or the servers do not report it: Consul's, and those before 0.4.0."""
     try:
         with lookup_client(client) as lookup:
             response = lookup.request("GET", PATH)
         stored = None if response.status == 404 else response.expect_ok().json_object().get("StoredData")
     except ClientError as error:
         return [f"The format of the data could not be read: {error}"]
-    if not stored:
+    if not stored or stored["State"] == NEWEST:
         return []
-    notes = [f"The data has format {stored['Format']}. The way back is {way_back(stored)}."]
-    return [*notes, f"{PINNED}."] if stored["State"] == HISTORY_DISABLED else notes
+    return [f"{PINNED}." if stored["State"] == HISTORY_DISABLED else f"The way back is {way_back(stored)}."]

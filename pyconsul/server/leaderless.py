@@ -71,8 +71,9 @@ def explain(
     if len(servers) > 1:
         return Leaderless(
             f"The server at {join_address} waits until the others take it into their cluster, which has no leader.",
-            "If they all say this, run pyconsul join here with the address of a server that has a cluster, or start "
-            "them with -bootstrap-expect for a new one. Otherwise, ask one of them for the reason",
+            "If they all say this, run pyconsul join here with the address of a server that has a cluster. Only if "
+            'no server has data, start them with -bootstrap-expect ("Restore into a new cluster" in '
+            "docs/reference/backups.md). Otherwise, ask one of them for the reason",
             "pyconsul doctor",
         )
     return Leaderless(

@@ -15,7 +15,6 @@ from tests.kit.processes import (
     call_api,
     new_token,
     run_command,
-    wait_for,
     whole_cluster,
 )
 
@@ -60,12 +59,3 @@ def test_hidden_services_are_not_reported_if_dns_is_off(tmp_path: Path) -> None:
         register(cluster.agents[0])
         code, said = doctor(cluster.agents[0])
         assert code == 0 and "DNS" not in said
-
-
-@pytest.mark.slow
-@pytest.mark.explore
-def test_hidden_services_are_a_finding_while_dns_is_queried(tmp_path: Path) -> None:
-    with whole_cluster(tmp_path, 1, acl_flags(), MANAGEMENT) as cluster:
-        (server,) = cluster.agents
-        register(server)
-        wait_for("doctor names the cause", lambda: not resolves(server) and f"1. {BLIND}" in doctor(server)[1])

@@ -42,6 +42,11 @@ def test_a_dead_server_is_named_after_its_removal_until_it_is_replaced(browser: 
         watched, _, dead = cluster.agents
         client = cluster.start_client(9)
         cluster.wait_until_whole()
+        for server in cluster.agents:  # like servers that were added later
+            at = server.arguments.index("-bootstrap-expect")
+            del server.arguments[at : at + 2]
+            server.restart()
+            cluster.wait_until_whole()
         dead.kill9()
         wait_for("autopilot has removed it", lambda: watched.members()[dead.name] == LEFT, deadline_s=180)
         with BrowserTab(browser, client.http_url, DESKTOP) as site:

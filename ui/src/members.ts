@@ -127,7 +127,7 @@ export function quorumOf(servers: RaftServer[], members: Member[]): Quorum {
 }
 
 /**
- * A sentence for each dead server that Raft has lost, while fewer than `bootstrap_expect` are alive.
+ * A sentence for each dead server that Raft has lost, unless the living are an odd number, and at least a known `bootstrap_expect`.
  *
  * Autopilot marks a dead server as left in the LAN pool only, so the WAN pool tells it from one that has left on purpose.
  * An agent outside that pool cannot tell.
@@ -135,7 +135,8 @@ export function quorumOf(servers: RaftServer[], members: Member[]): Quorum {
 export function useRemovedServers(servers: RaftServer[], members: Member[]): string[] {
   const all = members.filter(isServer);
   const alive = all.filter(({ Status }) => Status === ALIVE);
-  const isShort = alive.some(({ Tags }) => alive.length < Number(Tags.expect));
+  const expected = Math.max(0, ...alive.map(({ Tags }) => Number(Tags.expect) || 0));
+  const isShort = expected < 2 || alive.length < expected || alive.length % 2 === 0;
   const gone = all.filter(({ Name, Status }) => isShort && [LEFT, FAILED].includes(Status) && !servers.some(({ Node }) => Node === Name));
   const wan = useLive<Member[]>(gone.length > 0 ? "agent/members" : null, { every: POLL_MS, query: WAN }).data.value;
   if (!wan) return [];

@@ -54,7 +54,8 @@ def run(context: Context) -> int:
         members = listing.json_objects()
         anonymous = _anonymous(client) if told["DebugConfig"].get("ACLsEnabled") and not why else []
         pools, notes = _gossip_keys(client, told)
-        warnings = client.request("GET", "/v1/operator/raft/configuration", [("stale", "")] if why else []).warnings
+        raft = client.request("GET", "/v1/operator/raft/configuration", [("stale", "")] if why else [])
+        peers = len(raft.json_object()["Servers"] or ()) if raft.status == 200 else 0
     except StatusError as error:
         hint = "\nThis needs a token that may do everything (-token, CONSUL_HTTP_TOKEN)." if error.code == 403 else ""
         raise CommandError(f"Error querying agent: {error}{hint}") from error
@@ -63,10 +64,10 @@ def run(context: Context) -> int:
     members.sort(key=lambda member: str(member["Name"]))
     alive = [member for member in members if member["Status"] == ALIVE]
     with ThreadPoolExecutor(CONCURRENCY) as threads:
-        agents = list(threads.map(lambda member: _probe(client.settings, member, told), alive))
+        agents = list(threads.map(lambda member: _probe(client, member, told), alive))
     if failed := [member["Name"] for member in members if member["Status"] == FAILED]:
         notes.append(f"These agents have failed, and were not checked: {', '.join(failed)}.")
-    if hidden_results(client, listing):
+    if hidden := hidden_results(client, listing):
         notes.append("Agents for which this token lacks node:read were not checked.")
     if unreachable := [agent.name for agent in agents if agent.self_info is None]:
         names = ", ".join(unreachable)
@@ -78,21 +79,21 @@ def run(context: Context) -> int:
     now = datetime.datetime.now(datetime.UTC)
     differences, replica_notes = _last_verification(client, has_leader=not why)
     not_alive = {member["Name"] for member in members if member["Status"] != ALIVE}
-    findings = [*differences, *sick_servers.missing(members, has_leader=not why)]
+    findings = [*differences, *sick_servers.missing(members, has_leader=not why, sees_all=not hidden, peers=peers)]
     health_notes: list[str] = []
     if not why:
         for found, noted in (
             joined_clusters.examine(client, own, has_wan="serf_wan" in told["Stats"]),
             sick_servers.examine(client, bool(differences), not_alive),
-            dns_access.examine(client, agents, lambda agent: _settings_of(client.settings, agent, told)),
         ):
             findings += found
             health_notes += noted
+        health_notes += dns_access.notes(client, agents, lambda agent: _settings_of(client.settings, agent, told))
     health_notes += critical_checks.notes(client, stale=bool(why))
-    findings += find(agents, pools, anonymous, now, datacenters, warnings)
+    findings += find(agents, pools, anonymous, now, datacenters, raft.warnings)
     for number, finding in enumerate(findings, 1):
         context.explain(f"{number}. {one_line(finding.what)}\n   {one_line(finding.remedy)}\n")
-    if together := secured(findings, members, own):
+    if together := secured(findings):
         context.explain(f"{together}\n")
     format_notes = [] if why else way_back_notes(client)
     for note in (*replica_notes, *health_notes, *agent_notes(agents, datacenters), *format_notes):
@@ -195,12 +196,13 @@ def _anonymous(client: Client) -> list[str]:
     return [str(each.get(name)) for kind, name in kinds.items() for each in token.get(kind) or ()]
 
 
-def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> AgentProbe:
+def _probe(client: Client, member: Mapping[str, Any], local_info: Mapping[str, Any]) -> AgentProbe:
     """Probes one member. ``local_info``: ``/v1/agent/self`` of the agent that the command talks to."""
     from pyconsul.formats import RELEASE_TAG
     from pyconsul_cli import listeners
     from pyconsul_cli.diagnostics import AgentProbe
 
+    settings = client.settings
     name, address, tags = member["Name"], member["Addr"], member.get("Tags") or {}
     is_own = name == local_info["Member"]["Name"]
     told = dict(local_info) if is_own else _self_info_of(settings, address)
@@ -216,13 +218,15 @@ def _probe(settings: Settings, member: Mapping[str, Any], local_info: Mapping[st
         if found is None:
             is_local = listeners.is_loopback(address) and not is_own and not listeners.has_wildcard_listener(port)
             found = [] if is_hidden or is_local else [listeners.ListeningSocket(address, port)]
-        results = (_allowed(scheme, host if each.is_wildcard else each.host, each.port) for each in found)
+        results = (_allowed(client, scheme, host if each.is_wildcard else each.host, each.port) for each in found)
         anonymous_access[scheme] = next((result for result in results if result is not None), None)
-    expiries = {https: _certificate_expiry(address, https)}
-    # Without TLS settings, Consul's servers show a short-lived certificate that they renew themselves.
-    if tags.get("role") == "consul" and ("use_tls" in tags or RELEASE_TAG in tags):
+    expiries = {https: _certificate_expiry(address, https, RELEASE_TAG in tags)}
+    # Without TLS settings, our servers warn of the handshake, and Consul's show a certificate that they renew.
+    tls = ports.get("TLS", {}).get("InternalRPC", {})
+    has_tls = "use_tls" in tags or (RELEASE_TAG in tags and any(map(tls.get, ("CertFile", "CAFile", "CAPath"))))
+    if tags.get("role") == "consul" and has_tls:
         server = int(tags.get("port", SERVER_PORT))
-        expiries[server] = _certificate_expiry(address, server, TLS_FOLLOWS)
+        expiries[server] = _certificate_expiry(address, server, RELEASE_TAG in tags, TLS_FOLLOWS)
     return AgentProbe(
         name,
         tags.get(RELEASE_TAG, ""),
@@ -272,9 +276,10 @@ def _self_info_of(settings: Settings, address: str) -> dict[str, Any] | None:
             return None
 
 
-def _allowed(scheme: str, address: str, port: int) -> Sequence[str] | None:
-    """What this port allows without a token; None if it cannot be reached."""
-    from pyconsul_cli.diagnostics import EVERYTHING
+def _allowed(own: Client, scheme: str, address: str, port: int) -> Sequence[str] | None:
+    """What this port allows without a token; None if it cannot be reached. ``own``: the command's client."""
+    from pyconsul_cli.diagnostics import DNS_ACCESS, EVERYTHING
+    from pyconsul_cli.dns_access import wider_access
     from pyconsul_cli.output import to_json
 
     checks = [
@@ -290,11 +295,20 @@ def _allowed(scheme: str, address: str, port: int) -> Sequence[str] | None:
             return ()
         except ClientError:
             return None
-    return [f"{each['Resource']}:{each['Access']}" for each in allowed if each.get("Allow")]
+        found = [f"{each['Resource']}:{each['Access']}" for each in allowed if each.get("Allow")]
+        if found and set(found) <= DNS_ACCESS:
+            try:
+                found += wider_access(own, client)
+            except (ClientError, KeyError):  # Consul before 1.12 does not expand tokens
+                found.append("perhaps more (the token's rules cannot be read)")
+    return found
 
 
-def _certificate_expiry(address: str, port: int, first: bytes = b"") -> datetime.datetime | None:
-    """``first``: the protocol byte to send before the handshake. None if there is no TLS."""
+def _certificate_expiry(address: str, port: int, is_ours: bool, first: bytes = b"") -> datetime.datetime | None:
+    """``first``: the protocol byte to send before the handshake. None if there is no TLS.
+
+    Our agents do not get the handshake's last message: they would warn that it has no certificate.
+    """
     import ssl
 
     from cryptography import x509
@@ -305,13 +319,24 @@ def _certificate_expiry(address: str, port: int, first: bytes = b"") -> datetime
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    tls = context.wrap_bio(incoming, outgoing)
     try:
         with connect_tcp(address, port, TIMEOUT_SECONDS) as plain:
             plain.sendall(first)
-            with context.wrap_socket(plain) as wrapped:
-                data = wrapped.getpeercert(binary_form=True)
+            while True:
+                try:
+                    tls.do_handshake()
+                    break
+                except ssl.SSLWantReadError:
+                    plain.sendall(outgoing.read())
+                    if not incoming.write(plain.recv(65536)):
+                        return None
+            if not is_ours:
+                plain.sendall(outgoing.read())
     except (Failure, OSError):
         return None
+    data = tls.getpeercert(binary_form=True)
     return x509.load_der_x509_certificate(data).not_valid_after_utc if data else None
 
 
@@ -326,17 +351,17 @@ COMMANDS = {
         "unencrypted traffic, certificates that expire soon, old gossip keys, and permissions of the anonymous "
         "token.\n\n"
         "Health findings are servers that have failed, have a full or stalled disk, lag behind the leader, or had a "
-        "different state in the last verification; agents that cannot sync to the catalog or share a node name; and "
-        "DNS from which ACLs hide all services. That is only a note if DNS listens on loopback and got no query in "
-        "the agent's last 10 s of metrics.\n\n"
+        "different state in the last verification; a cluster that is left with two servers; and agents that cannot "
+        "sync to the catalog or share a node name.\n\n"
         "Capacity findings are servers whose disk, memory or quota is nearly used up, or whose last Raft snapshot has "
         "failed. A note then names the largest table and key prefix. A server that cannot measure its disk is a "
         "finding, too: its data directory may be gone.\n\n"
         "Configuration findings are mixed versions of pyconsul, servers of another cluster or of Consul in the "
         "gossip pools, translate_wan_addrs on the servers only, and a primary_datacenter that is not in effect.\n\n"
         "Notes name the nodes and services with critical checks, what the token may not read, the servers that were "
-        "not compared or were repaired, overdue backups, and Consul's agents. They also say whether the data format "
-        "still allows a downgrade, and who can read former values of keys for how long.\n\n"
+        "not compared or were repaired, overdue backups, and Consul's agents. They also say whether ACLs hide all "
+        "services from DNS, what a default token for DNS exposes, how long a downgrade remains possible after an "
+        "upgrade, and who can read former values of keys for how long.\n\n"
         "It exits with 0 if there are no findings, with 2 if there are findings or there is no leader, and with 1 if "
         "the agent cannot be queried.",
         examples=("doctor", "doctor -http-addr=https://192.168.10.80:8501 -ca-file=secured/ca.pem"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from pyconsul.codec.go_flags import BOOL, STRING, STRINGS, Flag
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing
 
@@ -73,11 +75,11 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
         return 0
     folder.write(_tokens(context, folder, missing))
     for name, former in folder.removed.items():
-        is_primary = former.datacenter == cluster.datacenter  # use.sh names a server of the primary
-        at = "" if is_primary else f" -http-addr={folder.url(next(iter(former.hosts)))}"
+        at = folder.url(next(iter(former.hosts)))  # the shell may still have the removed host's address
         context.out(
             f"Removed {name} from {folder.path}. Its certificate and tokens stay valid, and the files of other hosts "
-            f"may name it in retry_join.\nDisable its old agent, and run: pyconsul force-leave{at} -prune {name}\n"
+            f"may name it in retry_join.\nDisable its old agent, and run: pyconsul force-leave -http-addr={at} -prune "
+            f"{name}\n"
         )
     if missing:
         context.out(f"Made in {folder.path}: {', '.join(missing)}. The other hosts' files are unchanged.\n")
@@ -174,7 +176,7 @@ def _check_free(flag: str, name: str, address: str, hosts: Mapping[str, str], re
 
 def _existing(folder: SecuredFolder | None, path: object) -> SecuredFolder:
     if folder is None:
-        raise CommandError(f"There is no cluster in {path} yet. Make one with: pyconsul secure {path} {EXAMPLE}")
+        raise CommandError(f"There is no cluster in {path}. If yours has a folder from this command, name that one")
     return folder
 
 
@@ -195,7 +197,7 @@ def _rotate(context: Context, folder: SecuredFolder) -> int:
     from pyconsul.client.http.errors import ClientError
     from pyconsul_cli.commands.keygen import new_key
     from pyconsul_cli.commands.keyring import replace_keys
-    from pyconsul_cli.secured_files import GOSSIP_KEY
+    from pyconsul_cli.secured_files import GOSSIP_KEY, https_url
 
     key = new_key()
     with ExitStack() as stack:
@@ -204,11 +206,14 @@ def _rotate(context: Context, folder: SecuredFolder) -> int:
             for client, part in zip(clients, folder.cluster.datacenters, strict=True):
                 members = client.get("/v1/agent/members").json_objects()
                 if lost := lost_hosts(members, part.all):
+                    name, listed = lost[0], {member["Name"] for member in members}
+                    steps = [f"secure {quote(str(folder.path))} -remove {name}"] * (name in part.all)
+                    at = client.settings.host
+                    steps += [f"force-leave -http-addr={https_url(at)} -prune {quote(name)}"] * (name in listed)
                     raise CommandError(
                         f"{', '.join(lost)} does not run, and would be locked out by a new key. Nothing was changed.\n"
-                        f"Start its agent first. If it is gone for good, run pyconsul secure {folder.path} -remove "
-                        f"{lost[0]}\n"
-                        f"and, if pyconsul members still lists it, run: pyconsul force-leave {lost[0]}"
+                        "Start its agent first. If it is gone for good, run:"
+                        + "".join(f"\n    pyconsul {step}" for step in steps)
                     )
             replace_keys(clients, key, lambda: folder.set_gossip_key(key))
         except ClientError as error:
@@ -250,12 +255,18 @@ def _agent(context: Context, folder: SecuredFolder, part: SecuredDatacenter | No
 
 
 def _print_new_cluster(context: Context, folder: SecuredFolder) -> None:
+    from pyconsul_cli.diagnostics import SECURE
+
     hosts = folder.cluster.hosts
     context.out(f"Made {folder.path}, with a folder for each host. It holds the keys of the cluster: keep it secret.\n")
+    context.out(
+        "The servers will use /var/lib/pyconsul, and serve only HTTPS, with tokens. If these hosts run a cluster"
+        f"\nalready, copy nothing yet: follow {SECURE}.\n"
+    )
     _print_copy_steps(context, folder, hosts)
     _print_history(context, folder, hosts)
     context.out(f"\n{token_text(folder)}\n")
-    context.out(f"To use the cluster from here:  . {folder.path}/use.sh")
+    context.out(f"To use the cluster from here:  . {quote(f'{folder.path}/use.sh')}")
     context.out(f"Its web page:  {folder.url(next(iter(hosts)))}/ui/")
 
 
@@ -265,14 +276,14 @@ def _print_history(context: Context, folder: SecuredFolder, made: Iterable[str])
 
     if any(name in folder.cluster.datacenter_of(name).hosts for name in made):
         context.out(
-            "\nFormer and deleted values of keys stay readable for 30 days. These servers show them only to tokens that"
-            "\nmay write the key (key_history.require_write). With this setting, pyconsul 0.2.0 and older do not start."
+            "\nFormer and deleted values of keys stay readable for up to 30 days. These servers show them only to"
+            "\ntokens that may write the key (key_history.require_write)."
         )
     if older := folder.without_require_write():
         context.out(
             f"\nThe files of {', '.join(older)} let every token that may read a key read its former and deleted values."
-            f"\nTo require write access, upgrade these servers, write this into /{CONFIG_FOLDER}/zz-own.hcl on each,"
-            f"\nand restart them one by one:\n\n    {REQUIRE_WRITE}"
+            f"\nTo require write access, upgrade these servers, write this into {CONFIG_FOLDER}/zz-own.hcl of each,"
+            f"\nhere and on its host, and restart them one by one:\n\n    {REQUIRE_WRITE}"
         )
 
 
@@ -295,7 +306,6 @@ def _print_copy_steps(context: Context, folder: SecuredFolder, names: Iterable[s
 def _copies(folder: SecuredFolder, names: Iterable[str], *paths: str) -> str:
     """The scp commands that copy ``paths`` to each host. Only pyconsul's own: scp gives a folder the source's mode."""
     from itertools import product
-    from shlex import quote
 
     lines = []
     for name, what in product(names, paths):
@@ -355,7 +365,7 @@ COMMANDS = {
             "secure secured -host docker1=10.0.0.1 -host docker2=10.0.0.2 -host docker3=10.0.0.3",
             "secure secured -client docker4=10.0.0.4",
             "secure secured -datacenter dc2 -host rome1=10.1.0.1 -host rome2=10.1.0.2 -host rome3=10.1.0.3",
-            "secure secured -remove docker3 -host docker3=10.0.0.5",
+            "secure secured -remove docker3",
             "secure secured -renew",
             "secure secured -rotate",
         ),

@@ -10,16 +10,18 @@ import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
+from pyconsul_cli import secured
 from pyconsul_cli.secured import SecuredFolder
 from tests.kit.processes import AddressBlock, AgentProcess, closing_agents, wait_for
 from tests.process.procedures.bystander import HTTPS_PORT, KINDS, RULES, WRITE, Bystander
 from tests.process.procedures.configured_cluster import SERVER_RESTART
 from tests.process.procedures.page import Procedure
 
-pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(1500)]
 
 PAGE = "tutorial/secured.md"
 DOWNTIME = "requests and DNS fail, and locks can be lost"
@@ -33,7 +35,7 @@ class Site:
         self.agents: list[AgentProcess] = []
         *self.servers, self.client = (self.new_host(f"docker{n}", block.address(n)) for n in (1, 2, 3, 4))
         self.addresses = {f"192.168.10.{80 + n}": agent.address for n, agent in enumerate(self.agents)}
-        self.program_token = ""
+        self.program_token = self.dns_settings = ""
 
     def new_host(self, name: str, address: str) -> AgentProcess:
         agent = AgentProcess(name, address, self.folder / f"host{len(self.agents)}", [])
@@ -45,23 +47,36 @@ class Site:
         return Procedure(PAGE, heading, self.folder, self.addresses)
 
     @contextmanager
-    def watched(self, heading: str) -> Iterator[tuple[Procedure, Bystander]]:
-        with self.page(heading) as page:
-            bystander = Bystander(self.client, page, self.program_token)
+    def watched(self, page: Procedure) -> Iterator[Bystander]:
+        with page:
+            bystander = Bystander(self.client, page, self.program_token, self.servers[-1])
             bystander.use_https(self.secured / "ca.pem")
             with bystander:
-                yield page, bystander
+                yield bystander
 
     def environ(self, agent: AgentProcess) -> dict[str, str]:
         return SecuredFolder.open(self.secured).environ(agent.name)
 
     def pyconsul(self, arguments: str, at: AgentProcess | None = None) -> str:
         """For what the page leaves to the reader."""
-        shell = self.page("Audit the cluster")
-        shell.environment |= self.environ(at or self.servers[-1])
-        done = shell.shell(f"pyconsul {arguments}")
+        done = self.attempt(f"pyconsul {arguments}", at)
         assert done.returncode == 0, done
         return done.stdout
+
+    def attempt(self, script: str, at: AgentProcess | None = None) -> CompletedProcess[str]:
+        shell = self.page("Audit the cluster")
+        shell.environment |= self.environ(at or self.servers[-1])
+        return shell.shell(script)
+
+    def doctor(self, code: int, words: str) -> str:
+        """Waits until it exits with this code, and says these words."""
+
+        def said() -> str:
+            done = self.attempt("pyconsul doctor")
+            assert done.returncode == code and words in done.stdout, done
+            return done.stdout
+
+        return wait_for(f"doctor says {words!r}", said, 180)
 
     def copy(self, text: str) -> None:
         """Does what the scp commands in the text would."""
@@ -75,6 +90,8 @@ class Site:
                 shutil.copytree(path, host.folder / target / path.name, dirs_exist_ok=True)
             else:
                 shutil.copy(path, host.folder / target)
+            if path.name == "pyconsul.d":
+                (settings_of(host) / "zz-own.hcl").write_text(self.dns_settings)
 
     def wait_for_voters(self) -> None:
         def vote(at: AgentProcess) -> bool:
@@ -93,22 +110,70 @@ def test_a_cluster_is_secured_and_maintained_with_only_the_named_interruptions(t
     with AddressBlock() as block, closing_agents((site := Site(tmp_path, block)).agents):
         start_unsecured(site)
         site.client.kv_put("before", b"1")
-        with site.page("Secure an existing cluster") as page, Bystander(site.client, page) as bystander:
+        page = site.page("Secure an existing cluster")
+        with page, Bystander(site.client, page, server=site.servers[-1]) as bystander:
             bystander.allow(KINDS, f"is down from step 2 until step 5: {DOWNTIME}", steps=(2, 3, 4, 5))
             install_new_folder(site, bystander)
             bystander.step(4)
-            connect(site, bystander)
+            connect(site)
+            bystander.token = site.program_token
             bystander.step(5)
             page.says("Register each service again with a token")
             bystander.register()
-        with site.watched("Replace certificates and keys") as (page, bystander):
+        site.doctor(0, "No problems found.")
+        with site.watched(page := site.page("Replace certificates and keys")) as bystander:
             renew_and_rotate(site, page)
             replace_token(site, page, bystander)
             with bystander.allowing(KINDS, DOWNTIME):
                 replace_everything(site, page, bystander)
-        replace_server(site, site.servers[0], "docker1", block.address(5), is_dead=True)
-        replace_server(site, site.servers[1], "docker6", site.servers[1].address, is_dead=False)
+        assert site.pyconsul("catalog datacenters") == "paris\n"
         assert site.pyconsul("kv get before") == "1\n"
+
+
+def test_a_cluster_whose_servers_were_all_replaced_is_watched_and_rebuilt(tmp_path: Path) -> None:
+    with AddressBlock() as block, closing_agents((site := Site(tmp_path, block)).agents):
+        start_secured(site)
+        connect(site)
+        site.pyconsul("kv put before 1")
+        first, second, third = site.servers
+        replace_server(site, first, first.name, first.address, is_dead=True)
+        replace_server(site, second, "docker5", block.address(5), is_dead=False)
+        replace_server(site, third, "docker6", block.address(6), is_dead=False)
+        site.doctor(0, "No problems found.")
+        site.pyconsul("snapshot save backup.snap")
+        dead = site.servers.pop(0)
+        dead.kill9()
+        site.doctor(2, f"1. The server {dead.name} has left, or was removed")
+        refusal = site.attempt("pyconsul secure secured -rotate").stderr
+        assert site.attempt("\n".join(re.findall(r"(?m)^    (pyconsul .*)", refusal))).returncode == 0
+        site.copy(site.pyconsul("secure secured -rotate"))
+        site.doctor(2, "1. The cluster has two servers")
+        add_server(site, "docker7", block.address(7))
+        site.doctor(0, "No problems found.")
+        rebuild(site)
+        assert site.pyconsul("kv get before") == "1\n"
+        site.doctor(0, "No problems found.")
+
+
+def test_doctor_and_secure_say_what_renews_a_certificate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with AddressBlock() as block, closing_agents((site := Site(tmp_path, block)).agents):
+        start_secured(site)
+        site.pyconsul("kv put before 1")
+        site.doctor(0, "No problems found.")
+        monkeypatch.setattr(secured, "CERTIFICATE_DAYS", 5)
+        SecuredFolder.open(site.secured).renew()
+        for agent in site.agents:
+            shutil.copy(site.secured / agent.name / "etc/pyconsul.d/tls/agent.pem", settings_of(agent) / "tls")
+        [command] = set(re.findall(r"Run pyconsul (secure DIR -renew),", site.doctor(2, "4. The certificate of")))
+        site.copy(site.pyconsul(command.replace("DIR", "secured")))
+        site.doctor(0, "No problems found.")
+        assert site.pyconsul("kv get before") == "1\n"
+        assert not any("RPC connection refused" in server.log() for server in site.servers)
+
+
+def start_secured(site: Site) -> None:
+    site.copy(create_folder(site))
+    start_agents(site)
 
 
 def start_unsecured(site: Site) -> None:
@@ -123,15 +188,34 @@ def start_unsecured(site: Site) -> None:
     wait_for("all are registered", lambda: len(site.client.healthy_nodes()) == 4)
 
 
-def install_new_folder(site: Site, bystander: Bystander) -> None:
-    """Steps 1 to 3 for an existing cluster."""
-    bystander.step(1)
+def create_folder(site: Site, datacenter: str = "") -> str:
+    """Returns the commands that copy the files."""
     with site.page("Create the cluster") as create:
         create.leave_out("pyconsul agent", because="the hosts' /etc are folders")
         create.leave_out("ssh", because="there is no systemd")
+        if datacenter:
+            create.placeholders["secure secured"] = f"secure secured -datacenter {datacenter}"
         copies = create.run("pyconsul secure secured")
         for path in ("etc/pyconsul.d root", "pyconsul.service.d", "pyconsul.sh"):
             assert create.command(path) in copies
+    return copies
+
+
+def start_agents(site: Site) -> None:
+    """The servers have their files."""
+    for server in site.servers:
+        server.start(wait=False)
+    site.wait_for_voters()
+    with site.page("Add a host") as add:
+        site.copy(add.run("pyconsul secure"))
+    site.client.start(wait=False)
+    wait_for("the client agent is served", lambda: site.client.name in site.pyconsul("catalog nodes", site.client))
+
+
+def install_new_folder(site: Site, bystander: Bystander, datacenter: str = "") -> None:
+    """Steps 1 to 3 for an existing cluster."""
+    bystander.step(1)
+    copies = create_folder(site, datacenter)
     bystander.step(2)
     for agent in site.agents:
         agent.signal(signal.SIGTERM)
@@ -139,18 +223,12 @@ def install_new_folder(site: Site, bystander: Bystander) -> None:
         agent.wait_exit()
         shutil.rmtree(settings_of(agent))
     site.copy(copies)
-    for server in site.servers:
-        server.start(wait=False)
-    site.wait_for_voters()
     bystander.step(3)
-    with site.page("Add a host") as add:
-        site.copy(add.run("pyconsul secure"))
-    site.client.start(wait=False)
-    wait_for("the client agent is served", lambda: site.client.name in site.pyconsul("catalog nodes", site.client))
+    start_agents(site)
     bystander.use_https(site.secured / "ca.pem")
 
 
-def connect(site: Site, bystander: Bystander) -> None:
+def connect(site: Site) -> None:
     with site.page("Connect to the cluster") as page:
         page.run("use.sh")
         page.placeholders["1c4d5bd7-…"] = (site.secured / "operator.token").read_text().strip()
@@ -159,15 +237,15 @@ def connect(site: Site, bystander: Bystander) -> None:
         assert site.client.name in page.run("members")
         page.run("policy create")
         [site.program_token] = re.findall(r"SecretID: +(\S+)", page.run("token create"))
-        bystander.token = site.program_token
-        page.says("let everybody read nodes and services")
+        page.says("give it a default token")
     acls = Procedure("reference/access-control.md", "Enabling ACLs", site.folder)
     acls.environment |= site.environ(site.client)
-    acls.step = 5
-    acls.run("policy create")
-    with Procedure("reference/dns.md", "With ACLs", site.folder) as dns:
-        dns.environment = acls.environment
-        dns.run("token update")
+    acls.run("policy create -name dns")
+    [acls.placeholders["5e0a9b14-…"]] = re.findall(r"SecretID: +(\S+)", acls.run("token create -policy-name dns"))
+    site.dns_settings = acls.span("tokens { default")
+    for agent in (*site.servers, site.client):
+        (settings_of(agent) / "zz-own.hcl").write_text(site.dns_settings)
+        site.pyconsul("reload", agent)
 
 
 def renew_and_rotate(site: Site, page: Procedure) -> None:
@@ -195,7 +273,7 @@ def replace_token(site: Site, page: Procedure, bystander: Bystander) -> None:
     for file in site.folder.rglob(page.span("secured.hcl")):
         file.write_text(re.sub(f".*{page.span('initial_management')}.*", "", file.read_text()))
     for server in site.servers:
-        with bystander.allowing([WRITE], SERVER_RESTART):
+        with bystander.allowing([WRITE], SERVER_RESTART), bystander.allowing(KINDS, "its own programs", at=server):
             server.terminate()
             server.start(wait=False)
             site.wait_for_voters()
@@ -203,33 +281,74 @@ def replace_token(site: Site, page: Procedure, bystander: Bystander) -> None:
 
 
 def replace_everything(site: Site, page: Procedure, bystander: Bystander) -> None:
+    """The new folder also renames the datacenter."""
     page.says("Follow steps 1 to 3 for an existing cluster with a new folder")
     old = json.loads(site.pyconsul("acl token read -self -format=json"))["AccessorID"]
     shutil.rmtree(site.secured)
-    install_new_folder(site, bystander)
+    install_new_folder(site, bystander, "paris")
     rotate(site, page)
     site.pyconsul(f"acl token delete -accessor-id {old}")
 
 
+def add_server(site: Site, name: str, address: str) -> None:
+    site.servers.append(new := site.new_host(name, address))
+    site.copy(site.pyconsul(f"secure secured -host {name}={address}", site.client))
+    assert "bootstrap_expect" not in (settings_of(new) / "secured.hcl").read_text()
+    new.start(wait=False)
+    site.wait_for_voters()
+
+
 def replace_server(site: Site, old: AgentProcess, name: str, address: str, is_dead: bool) -> None:
-    with site.watched("Replace a host") as (page, bystander):
-        page.placeholders |= {"docker3": old.name, "docker3=192.168.10.90": f"{name}={address}"}
-        bystander.step(1)
-        with bystander.allowing([WRITE], SERVER_RESTART):
-            if is_dead:
-                page.leave_out("pyconsul leave", because="the host is dead")
-                old.kill9()
-            else:
-                site.pyconsul(page.command("pyconsul leave").removeprefix("pyconsul "), old)
-                old.wait_exit()
+    page = Procedure("reference/operator.md", "Replace a server", site.folder, {"NODE": old.name})
+    page.environment |= site.environ(site.client)
+    page.leave_out("list-peers", because="add_server runs it")
+
+    def remove() -> None:
         site.servers.remove(old)
+        with site.page("Replace a host") as folder:
+            folder.placeholders["docker3"] = old.name
+            printed = re.findall(r"run: (pyconsul force-leave .*)", folder.run("-remove"))[0]
+            folder.run("use.sh")
+            done = folder.shell(printed if is_dead else page.command("force-leave"))
+            assert done.returncode == 0, done
+
+    if is_dead:
+        old.kill9()
+        wait_for("the client agent is served", lambda: site.pyconsul("kv put served 1", site.client))
+    with site.watched(page) as bystander:
+        bystander.step(1)
+        page.leave_out("force-leave", because="remove runs it")
+        if is_dead:
+            remove()
         bystander.step(2)
-        copies = page.run("-remove")
+        add_server(site, name, address)
         bystander.step(3)
-        page.run("use.sh")
-        page.run("force-leave")
-        bystander.step(4)
-        site.servers.append(new := site.new_host(name, address))
-        site.copy(copies)
-        new.start(wait=False)
+        page.leave_out("force-leave", because="remove runs it")
+        leave = page.command("pyconsul leave")
+        if not is_dead:
+            assert site.attempt(leave, old).returncode == old.wait_exit() == 0
+            remove()
         site.wait_for_voters()
+
+
+def rebuild(site: Site) -> None:
+    """All servers lose their data."""
+    for server in site.servers:
+        server.kill9()
+    for server in site.servers:
+        shutil.rmtree(server.data_dir)
+        server.start(wait=False)
+    said = wait_for("doctor says why", lambda: re.search("waits until.*", site.attempt("pyconsul doctor").stdout))[0]
+    [(heading, file)] = re.findall(r'"([^"]+)" in docs/(\S+\.md)', said)
+    with Procedure(file, heading, site.folder) as page:
+        page.environment |= site.environ(site.servers[0])
+        for server in site.servers:
+            server.terminate()
+            (settings_of(server) / "found.hcl").write_text(f"{page.span('bootstrap_expect')} = 3")
+            server.start(wait=False)
+        bootstrap = f"{page.command('acl bootstrap')} {page.span('operator.token')}"
+        wait_for("ACLs are bootstrapped", lambda: page.shell(bootstrap).returncode == 0, 120)
+        is_alive = re.compile(rf"{site.client.name} +\S+ +alive")
+        wait_for("the client agent has joined", lambda: is_alive.search(page.run("members")), 180)
+        page.run("restore")
+        page.run("save")

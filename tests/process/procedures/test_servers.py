@@ -1,17 +1,30 @@
-"""Replacing, renaming and moving a server, as docs/reference/operator.md describes them."""
+"""Replacing, removing, renaming and moving servers, as docs/reference/operator.md describes them."""
 
 from __future__ import annotations
 
 import re
 import shlex
 import shutil
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.kit.processes import AgentProcess, Cluster, run_command, wait_for, whole_cluster
-from tests.process.procedures.bystander import DNS, WRITE, Bystander
+from tests.kit.processes import (
+    MANAGEMENT,
+    AgentProcess,
+    Cluster,
+    acl_flags,
+    call_api,
+    command_output,
+    create_certificates,
+    new_token,
+    run_command,
+    wait_for,
+    whole_cluster,
+)
+from tests.process.procedures.bystander import DNS, KINDS, WRITE, Bystander
 from tests.process.procedures.page import Procedure
 
 pytestmark = [pytest.mark.consensus, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
@@ -58,7 +71,7 @@ def wait_until_doctor_is_content(server: AgentProcess) -> None:
 def test_the_running_leader_is_replaced_without_an_interruption(cluster: Cluster) -> None:
     old, (other, third) = cluster.leader(), cluster.followers()
     page = Procedure(PAGE, "Replace a server", cluster.folder, {"NODE": old.name})
-    with page, Bystander(cluster.clients[0], page) as bystander:
+    with page, Bystander(cluster.clients[0], page, server=other) as bystander:
         page.says("Programs at other agents notice nothing")
         bystander.step(1)
         page.leave_out("force-leave", because="the old server runs")
@@ -80,7 +93,7 @@ def test_a_dead_server_is_replaced_under_its_name_and_address_without_an_interru
     shutil.rmtree(old.data_dir)
     page = Procedure(PAGE, "Replace a server", cluster.folder, {"NODE": old.name})
     wait_for("the client agent is served", lambda: cluster.clients[0].request("PUT", "/v1/kv/a").status == 200)
-    with page, Bystander(cluster.clients[0], page) as bystander:
+    with page, Bystander(cluster.clients[0], page, server=other) as bystander:
         bystander.step(1)
         page.run("force-leave", at=other)
         bystander.step(2)
@@ -95,7 +108,7 @@ def test_a_dead_server_is_replaced_under_its_name_and_address_without_an_interru
 def test_a_server_gets_another_name_and_then_another_address(cluster: Cluster) -> None:
     server, (other, third) = cluster.leader(), cluster.followers()
     page = Procedure(PAGE, "Change an address or a node name", cluster.folder, {"OLD_NAME": server.name})
-    with page, Bystander(cluster.clients[0], page) as bystander:
+    with page, Bystander(cluster.clients[0], page, server=other) as bystander:
         bystander.step(1)
         page.says("Only programs at that agent notice")
         page.run("pyconsul leave", at=server)
@@ -125,3 +138,77 @@ def test_a_server_gets_another_name_and_then_another_address(cluster: Cluster) -
         wait_for("it votes at its new address", lambda: has_moved() and other.voters() == voters, DEADLINE_SECONDS)
         wait_until_doctor_is_content(other)
         assert other.catalog() == {*voters, cluster.clients[0].name}
+
+
+def test_five_servers_become_three_without_an_interruption(tmp_path: Path) -> None:
+    with whole_cluster(tmp_path, 5, failover=True) as cluster:
+        client = cluster.start_client(9)
+        client.kv_put("before", b"1")
+        command_output(client, "operator", "autopilot", "set-config", "-min-quorum=5")
+        leader, (follower, *kept) = cluster.leader(), cluster.followers()
+        page = Procedure(PAGE, "Shrink from five servers to three", tmp_path)
+        with page, Bystander(client, page, server=kept[0]) as bystander:
+            bystander.step(1)
+            for old in (follower, leader):
+                page.placeholders["NODE"] = old.name
+                page.run("pyconsul leave", at=old)
+                assert old.wait_exit() == 0
+                page.run("force-leave", at=kept[0])
+            bystander.step(2)
+            page.run("set-config", at=kept[0])
+            page.says("Neither needs a restart now")
+            wait_until_doctor_is_content(kept[0])
+            assert client.voters() == {server.name for server in kept}
+        for server in kept[1:]:
+            server.arguments[server.arguments.index("-bootstrap-expect") + 1] = page.span("expect = 3")[-1]
+            server.restart()
+            cluster.wait_until_whole()
+        assert client.kv_get("before") == b"1"
+
+
+def tls_flags(folder: Path, name: str) -> list[str]:
+    files = f'ca_file = "{folder}/consul-agent-ca.pem" cert_file = "{folder}/{name}.pem"'
+    files += f' key_file = "{folder}/{name}-key.pem"'
+    verify = "verify_incoming = true verify_outgoing = true verify_server_hostname = true"
+    return ["-hcl", f"tls {{ internal_rpc {{ {files} {verify} }} }}"]
+
+
+def test_a_datacenter_with_tls_acls_and_a_mesh_is_renamed(tmp_path: Path) -> None:
+    create_certificates(tmp_path)
+    flags = [*acl_flags(), *tls_flags(tmp_path, "dc1-server-consul-0"), "-hcl", 'primary_datacenter = "dc1"']
+    with whole_cluster(tmp_path, 3, flags, MANAGEMENT) as cluster:
+        server, client = cluster.agents[0], cluster.start_client(9, tls_flags(tmp_path, "dc1-client-consul-0"))
+        everyone = [*cluster.agents, client]
+        dns = new_token(server, "dns", 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }')
+        limited = new_token(server, "limited", 'key_prefix "" { policy = "read" }', Datacenters=["dc1"])
+        own = call_api(server, "PUT", "/v1/acl/token", {"NodeIdentities": [{"NodeName": "db", "Datacenter": "dc1"}]})
+        call_api(server, "PUT", "/v1/catalog/register", external := {"Node": "db", "Address": "192.0.2.1"})
+        server.kv_put("before", b"1")
+        root = call_api(server, "GET", "/v1/connect/ca/roots")["ActiveRootID"]
+        for agent in everyone:
+            call_api(agent, "PUT", "/v1/agent/token/default", {"Token": dns})
+            agent.arguments += ["-hcl", f'acl {{ tokens {{ default = "{dns}" }} }}']
+        page = Procedure(PAGE, "Rename a datacenter", tmp_path, {"ID": own["AccessorID"], "NODE": "db"})
+        with page, Bystander(client, page, server=server) as bystander:
+            bystander.allow(KINDS, "requests and DNS fail, and locks can be lost", steps=(2, 3))
+            bystander.step(1)
+            page.run("token update", at=server)
+            bystander.step(2)
+            for agent in everyone:
+                agent.signal(signal.SIGTERM)
+            for agent in everyone:
+                agent.wait_exit()
+            page.run("cert create")
+            bystander.step(3)
+            for agent in everyone:
+                agent.arguments += ["-datacenter=paris", "-hcl", f'{page.span("primary_datacenter")} = "paris"']
+                agent.arguments += [] if agent is client else tls_flags(tmp_path, "paris-server-consul-0")
+                agent.start()
+            bystander.wait_until_served()
+            bystander.step(4)
+        assert (client.kv_get("before"), call_api(client, "GET", "/v1/catalog/datacenters")) == (b"1", ["paris"])
+        assert client.request("GET", "/v1/kv/before", token=limited).status == 403
+        assert call_api(client, "GET", "/v1/catalog/node/db")["Node"]["Datacenter"] == "dc1"
+        call_api(client, "PUT", "/v1/catalog/register", external, own["SecretID"])
+        assert call_api(client, "GET", "/v1/connect/ca/roots")["ActiveRootID"] == root
+        assert "/dc/paris/" in call_api(client, "GET", "/v1/agent/connect/ca/leaf/web")["ServiceURI"]

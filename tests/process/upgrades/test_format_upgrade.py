@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -77,7 +78,9 @@ def test_commands_and_the_log_show_the_way_back_at_each_step_of_an_upgrade(tmp_p
         for server in cluster.agents:
             server.arguments += NO_DELAY
             server.restart()
-        wait_for("format 5", lambda: shown("closed to versions before 0.4.0", first))
+        state = partial(run_command, "operator", "autopilot", "state", address=first.address)
+        wait_for("format 5", lambda: "closed to versions before 0.4.0" in state().stdout)
+        assert "way back" not in run_command("doctor", address=first.address).stdout
         wait_for_log(first, closed)
         wait_for_log(second, closed)
     cluster.assert_no_tracebacks()

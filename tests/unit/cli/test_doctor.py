@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyconsul_cli.commands import doctor
-from pyconsul_cli.diagnostics import EVERYTHING, AgentProbe, agent_notes, find, secured
+from pyconsul_cli.diagnostics import DNS_ACCESS, EVERYTHING, SECURE, AgentProbe, agent_notes, find, secured
 from pyconsul_cli.listeners import has_wildcard_listener
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
@@ -117,32 +117,27 @@ def test_gossip_keys_and_the_anonymous_token_are_checked_without_showing_secrets
     assert "SECRET" not in str(found)
 
 
-def test_several_findings_are_mended_at_once() -> None:
-    def member(name: str, role: str) -> dict[str, Any]:
-        return {"Name": name, "Addr": f"10.0.0.{ord(name)}", "Tags": {"role": role}}
-
+def test_a_running_cluster_is_sent_to_the_procedure_that_keeps_its_data() -> None:
     everything: dict[str, Any] = {"anonymous_access": {"http": EVERYTHING}, "encrypted": "false", "certificates": False}
     findings = list(find([agent("a", **everything), agent("b", version="")], [], [], NOW))
     assert len(findings) == 4
-    members = [member("a", "consul"), member("b", "consul"), member("c", "node")]
-    assert secured(findings, members, "dc1").splitlines() == [
-        "To fix problems 1, 2 and 3 at once, generate files for each host:",
-        "    pyconsul secure secured -host a=10.0.0.97 -host b=10.0.0.98",
-        "and when the servers run with them:",
-        "    pyconsul secure secured -client c=10.0.0.99",
-    ]
-    assert secured(findings, members[:1], "eu").endswith("secured -datacenter eu -host a=10.0.0.97")
-    assert secured(findings[2:], members, "dc1") == ""
-    assert secured(findings, [members[0], {**members[1], "Addr": "10.0.0.97"}], "dc1") == ""
+    assert secured(findings) == f"To fix problems 1, 2 and 3 at once, with some downtime, follow {SECURE}."
+    assert secured(findings[2:]) == ""
 
 
-@pytest.mark.parametrize("name", ["web1.example.com", "web;date", "a b", "$(date)", "-renew", "a=b", "a\nb"])
-def test_no_command_that_would_refuse_a_name(name: str) -> None:
-    findings = list(find([agent(encrypted="false", certificates=False)], [], [], NOW))
-    server = {"Name": "a", "Addr": "10.0.0.1", "Tags": {"role": "consul"}}
-    assert secured(findings, [server], "dc1")
-    assert secured(findings, [{**server, "Name": name}], "dc1") == ""
-    assert secured(findings, [server, {"Name": name, "Addr": "10.0.0.2"}], "dc1") == ""
+@pytest.mark.access_control
+def test_the_permissions_of_dns_are_a_note_and_wider_ones_a_finding() -> None:
+    dns = agent(anonymous_access={"https": [*DNS_ACCESS]})
+    assert not list(find([dns], [], [], NOW)) and "may read the nodes and services" in next(agent_notes([dns], {}))
+    wider = agent(anonymous_access={"https": [*DNS_ACCESS, "key:read"]})
+    (finding,) = find([wider], [], [], NOW)
+    assert "acl.tokens.default" in finding.remedy and not list(agent_notes([wider], {}))
+
+
+def test_a_server_that_got_its_certificate_by_a_reload_is_not_told_to_get_one() -> None:
+    server = agent(self_info=None, member={"Addr": "192.0.2.1", "Tags": {"role": "consul"}})
+    assert "no certificate is asked for" in next(find([server], [], [], NOW)).what
+    assert not list(find([server._replace(expiries={8300: NOW + datetime.timedelta(days=99)})], [], [], NOW))
 
 
 def test_names_cannot_inject_lines_into_the_output(run: Run, agent: CannedAgent) -> None:
@@ -250,7 +245,7 @@ def on_loopback(**changed: Any) -> dict[str, Any]:
 def test_only_listeners_that_the_network_reaches_are_open(
     run: Run, agent: CannedAgent, monkeypatch: pytest.MonkeyPatch, changed: dict[str, Any], other: str, expected: Any
 ) -> None:
-    monkeypatch.setattr(doctor, "_allowed", lambda scheme, address, port: None if address == other else EVERYTHING)
+    monkeypatch.setattr(doctor, "_allowed", lambda _, scheme, address, port: None if address == other else EVERYTHING)
     monkeypatch.setattr(doctor, "_certificate_expiry", lambda *_: None)
     monkeypatch.setattr(doctor, "_self_info_of", lambda *_: None)
     members = [{"Name": "a", "Addr": "127.0.0.1", "Status": 1, "Tags": {"role": "consul"}}]

@@ -49,6 +49,7 @@ def test_secure_writes_a_folder_for_each_of_three_hosts(
         assert copied == [(path, path.rpartition("/")[0]) for path in OWN_PATHS]
     token = (folder / "operator.token").read_text().strip()
     assert said.count(token) == 1
+    assert "Secure an existing cluster" in said and not re.search(r"pyconsul 0\.\d", said)
     assert folder.stat().st_mode & 0o777 == 0o700
     for path in folder.rglob("*"):
         if path.is_file():
@@ -83,6 +84,10 @@ def test_former_values_need_write_access(run: Run, tmp_path: Path) -> None:
     assert contents(folder) == before
     assert "The files of docker1, docker3 let every token" in secured(run, folder, "-host=docker4=192.0.2.4")
     assert requires_write("docker4") and not requires_write("docker1")
+    [(file, setting)] = re.findall(r"(?s)write this into (\S+) of each.*\n    (.+)", secured(run, folder))
+    for name in ("docker1", "docker3"):
+        (folder / name / file).write_text(setting)
+    assert "let every token" not in secured(run, folder) and requires_write("docker1")
 
 
 def test_a_second_run_keeps_the_existing_files(run: Run, tmp_path: Path) -> None:
@@ -152,7 +157,7 @@ def test_certificates_are_renewed_with_instructions_to_copy_them(run: Run, tmp_p
     ("words", "error"),
     [
         ([], "Name the hosts of the cluster, each as -host docker1=192.168.10.80"),
-        (["-renew"], "There is no cluster in DIR yet. Make one with: pyconsul secure DIR -host docker1=192.168.10.80"),
+        (["-renew"], "There is no cluster in DIR. If yours has a folder from this command, name that one"),
         (["-host", "a"], "-host a: there is no IP address after the name. Example: -host docker1=192.168.10.80"),
         (["-host", "../a=192.0.2.1"], "-host ../a=192.0.2.1: a name has letters, digits and dashes, 63 at most"),
         (["-host", "a=192.0.2.1", "-host", "b=192.0.2.1"], "-host b=192.0.2.1: a has this address"),
@@ -249,7 +254,7 @@ def test_a_removed_host_gets_no_certificates_and_keeps_only_the_files_of_the_use
     folder = tmp_path / "secured"
     secured(run, folder, *THREE)
     (folder / "docker3/etc/pyconsul.d/own.hcl").write_text("# mine\n")
-    assert "pyconsul force-leave -prune docker3" in secured(run, folder, "-remove=docker3")
+    assert "force-leave -http-addr=https://192.0.2.1:8501 -prune docker3" in secured(run, folder, "-remove=docker3")
     assert "docker3" not in secured(run, folder, "-renew")
     assert contents(folder / "docker3") == {"etc/pyconsul.d/own.hcl": b"# mine\n"}
 

@@ -125,8 +125,31 @@ def test_doctor_fails_for_a_server_that_the_leader_does_not_hear(
     assert code == 2 and stdout.startswith("1. The server b at 127.0.0.2:8300 has not responded to the leader")
 
 
-def member(status: int, role: str = "consul") -> dict[str, Any]:
-    return {"Name": "b", "Addr": "127.0.0.2", "Status": status, "Tags": {"role": role, "expect": "3"}}
+def member(status: int, role: str = "consul", expect: str = "3") -> dict[str, Any]:
+    return {"Name": "b", "Addr": "127.0.0.2", "Status": status, "Tags": {"role": role, "expect": expect}}
+
+
+@pytest.mark.parametrize(
+    ("expect", "alive", "left", "said"),
+    [
+        ("", 2, 1, "b has left"),
+        ("", 4, 1, "b has left"),
+        ("", 3, 2, "b, b has left"),
+        ("3", 4, 1, "b has left"),
+        ("2", 2, 1, "b has left"),
+        ("", 2, 0, "has two servers"),
+        ("3", 2, 0, "has two servers"),
+        ("2", 2, 0, ""),
+        ("3", 5, 1, ""),
+        ("", 3, 0, ""),
+        ("", 1, 0, ""),
+    ],
+)
+def test_a_lost_server_is_a_finding_whatever_bootstrap_expect_is(expect: str, alive: int, left: int, said: str) -> None:
+    members = [member(status, expect=expect) for status in [ALIVE] * alive + [LEFT] * left]
+    found = missing(members, has_leader=True, peers=alive)
+    assert [said in finding.what for finding in found] == [True] * bool(said)
+    assert not list(missing(members, has_leader=True, sees_all=False))
 
 
 def test_doctor_reports_a_failed_server_once(run: Run, agent: CannedAgent) -> None:

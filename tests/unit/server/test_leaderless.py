@@ -126,8 +126,9 @@ NO_VOTE = "than Raft knows, and so no vote."
             0,
             (
                 "The server at 10.0.0.97 waits until the others take it into their cluster, which has no leader. "
-                "If they all say this, run pyconsul join here with the address of a server that has a cluster, or "
-                "start them with -bootstrap-expect for a new one. Otherwise, ask one of them for the reason: "
+                "If they all say this, run pyconsul join here with the address of a server that has a cluster. Only "
+                'if no server has data, start them with -bootstrap-expect ("Restore into a new cluster" in '
+                "docs/reference/backups.md). Otherwise, ask one of them for the reason: "
                 "pyconsul doctor"
             ),
         ),
