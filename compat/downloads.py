@@ -22,6 +22,7 @@ from unittest import SkipTest
 from compat import fetching
 from compat.fetching import QUICK_BUILD, BuildError
 from compat.real_consul import consul_release
+from tests.releases.released import RELEASES
 from tests.support import packages
 
 HERE = Path(__file__).parent
@@ -36,6 +37,8 @@ ENGINES = {
     "current": (os.environ.get("PYCONSUL_TEST_DOCKER_SUITE") or "trixie", "docker.io", "docker-cli", "docker-compose"),
 }
 """Docker Engines of three ages: Debian's release, and its packages."""
+BOOTED_SUITES = ("bookworm", "trixie")
+"""They have systemd 252 and 257. Only the latter maps the owner of a dynamic user's data."""
 SMALL_DEBIAN = (
     *("base-passwd", "coreutils", "dash", "passwd", "libacl1", "libattr1", "libaudit1", "libbz2-1.0", "libc6"),
     *("libcap-ng0", "libpcre2-8-0", "libselinux1", "libsemanage2", "libsepol2", "login"),
@@ -54,8 +57,16 @@ def small_debian() -> Path:
     return fetching.debian_packages("bookworm", "bin/true", *SMALL_DEBIAN)
 
 
-def debian_with_systemd() -> Path:
-    return fetching.debian_system("bookworm", "systemd", "systemd-sysv", "dbus")
+def debian_with_systemd(suite: str) -> Path:
+    return fetching.debian_system(suite, "systemd", "systemd-sysv", "dbus", "libnss-systemd", "openssh-server")
+
+
+def released_deb() -> Path:
+    """A folder with the Debian package of the last release, built by that release's own scripts."""
+    script = """git -c 'safe.directory=*' -C "$1" archive "$2" | tar -x --one-top-level=source
+        PYTHONPATH=$PWD/source "$3" source/packaging/deb.py deb; rm -r source"""
+    command = ["sh", "-ec", script, "sh", str(HERE.parent), RELEASES[-1].name, sys.executable]
+    return fetching.cached("deb", [RELEASES[-1].name], lambda folder: fetching.download(folder, *command)) / "deb"
 
 
 def nginx() -> Path:
@@ -211,13 +222,17 @@ GO_BUILDS: Jobs = {
 """They run one after another: each uses all cores, and the packages that earlier ones have compiled."""
 OTHERS: Jobs = {
     **{f"the {age} Docker Engine": partial(docker_engine, age) for age in ENGINES},
-    **_by_name(debian_with_systemd, small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
+    **_by_name(small_debian, nginx, kube_apiserver, etcd, seaweedfs, envoy),
     **_by_name(py_consul, python_consul2, python_servers, npm_consul, strict_node),
     "Consul's source": consul_release.source,
 }
 PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name in packages.SCRIPTS}
 """Each change of a source outdates them."""
-ONLY_FOR_THE_FULL_SUITE: Jobs = {**PACKAGES, **_by_name(windows_python)}
+ONLY_FOR_THE_FULL_SUITE: Jobs = {
+    **PACKAGES,
+    **{f"Debian {suite} with systemd": partial(debian_with_systemd, suite) for suite in BOOTED_SUITES},
+    **_by_name(released_deb, windows_python),
+}
 ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)
