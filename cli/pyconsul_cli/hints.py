@@ -10,7 +10,7 @@ from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.codec.go_flags import DURATION, UINT, FlagError, FlagValueError, UnknownFlagError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError
-from pyconsul_cli.hint_tools import lookup_client
+from pyconsul_cli.hint_tools import command_line, lookup_client
 from pyconsul_cli.terminal import INDENT, one_line
 
 TYPE_CHECKING = False
@@ -21,17 +21,18 @@ if TYPE_CHECKING:
     from pyconsul.client.http.settings import Settings
 
 NOBODY_LISTENS = (
-    "No agent listens at this address. Start one (pyconsul agent -dev), or name another by -http-addr=HOST:PORT or the "
-    "variable CONSUL_HTTP_ADDR."
+    "No agent listens at this address. Start yours, or name another by -http-addr=HOST:PORT or the variable "
+    "CONSUL_HTTP_ADDR. If you have no cluster yet, try an empty one: pyconsul agent -dev"
+)
+ONLY_LOOPBACK = (
+    "No agent listens at this address. One that runs there serves only 127.0.0.1, unless client_addr is set."
 )
 UNKNOWN_CA = "Name the CA that signed the agent's certificate: -ca-file=ca.pem, or CONSUL_CACERT."
 NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-token, CONSUL_HTTP_TOKEN)."
 LEFT_OUT = "There is more than your token may see."
 NO_SERVER = f"This agent knows no server. Let it join the cluster:\n{INDENT}pyconsul join ADDRESS"
-ACLS_ARE_OFF = (
-    "Access control is off. To switch it on, set acl { enabled = true } on all agents, and restart them. For a new "
-    "cluster with access control and TLS, see: pyconsul secure -h"
-)
+ACLS_ARE_OFF = 'Access control is off. To switch it on, follow "Enabling ACLs" in docs/reference/access-control.md.'
+TWO_TOKENS = "The cluster of -from or -to takes its token from -remote-token, and that of -http-addr from -token."
 HISTORY_COMMANDS = ("kv get", "kv history", "kv undo")
 DATACENTERS_MAX = 20
 NAMES_MAX = 5
@@ -70,12 +71,18 @@ def _of_error(context: Context, error: CommandError, words: Sequence[str]) -> st
     cause, client, text = error.__cause__, context.last_client, str(error)
     if isinstance(error, TooManyArgumentsError):
         return _misplaced(context, words)
-    if error_texts.UNKNOWN_CONFIG_KEY.matches(text):
+    if error_texts.UNKNOWN_CONFIG_KEY.matches(text) or error_texts.INVALID_GOSSIP_KEY.matches(text):
         from pyconsul.config.key_hints import key_hints
 
         return key_hints(text)
     if client is None or "CONSUL_HTTP_TOKEN" in text:  # the message already explains it
         return ""
+    if "\n" in client.settings.token:
+        return f"The token in {_token_source(context)} has several lines. Give only the value of its SecretID."
+    if context.command.name == "migrate" and error_texts.CALLERS_FAULT.matches(text):
+        return TWO_TOKENS
+    if context.command.name.startswith("acl policy ") and "parse ACL rules" in text:
+        return _of_rules(context)
     if isinstance(cause, RequestError):
         return _of_request_error(client.settings, cause)
     refusal = str(cause) if isinstance(cause, StatusError) else text.partition("Unexpected response code: ")[2]
@@ -112,6 +119,14 @@ def _misplaced(context: Context, words: Sequence[str]) -> str:
     return ""
 
 
+def _of_rules(context: Context) -> str:
+    from os.path import isfile
+
+    if not isfile(rules := context.flags.string("rules")):
+        return ""
+    return f"To read a file:\n{command_line(context, [f'-rules=@{rules}'], [], without=('rules',))}"
+
+
 def _of_request_error(settings: Settings, error: RequestError) -> str:
     from pyconsul.client.remedies import unused_proxy
 
@@ -127,7 +142,9 @@ def _of_request_error(settings: Settings, error: RequestError) -> str:
             return f"The port is missing: {settings.with_usual_port}"
         from pyconsul_cli.secured_hints import of_secured_cluster
 
-        return _guarded(lambda: of_secured_cluster(settings, NOBODY_LISTENS)) or NOBODY_LISTENS
+        is_local = settings.socket_path or settings.authority.startswith(("127.0.0.1:", "localhost:", "[::1]:"))
+        usual = NOBODY_LISTENS if is_local else ONLY_LOOPBACK
+        return _guarded(lambda: of_secured_cluster(settings, usual)) or usual
     if error_texts.UNKNOWN_CA.matches(text):
         return UNKNOWN_CA
     if error_texts.NEEDS_HTTP.matches(text):

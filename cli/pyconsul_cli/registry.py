@@ -127,8 +127,8 @@ GROUPS: dict[str, tuple[str, str]] = {
         (
             "Manages access control (ACLs): tokens, policies, roles, auth methods and binding rules. ACLs need "
             "acl { enabled = true } in the configuration of all agents; pyconsul acl bootstrap then creates the first "
-            "token. For a new cluster, pyconsul secure writes all of that. In a running one, give the agents and DNS "
-            "their tokens before you deny by default: see docs/reference/access-control.md."
+            "token. For a new cluster, pyconsul secure writes all of that. In a running one, the order of the steps "
+            "matters: see docs/reference/access-control.md."
         ),
     ),
     "acl auth-method": (

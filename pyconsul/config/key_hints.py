@@ -1,4 +1,4 @@
-"""What was probably meant by a configuration key that does not exist.
+"""What was probably meant by a configuration key that does not exist, and by an invalid gossip key.
 
 The hints are derived from the error's text, so they also work for a reload, whose error comes over HTTP.
 """
@@ -25,6 +25,8 @@ KeyPath = tuple[str, ...]
 
 def key_hints(error: str) -> str:
     """A line for each unknown key of a ConfigError that resembles a known one; empty if there is none."""
+    if "encrypt has invalid key" in error or "key size must be" in error:
+        return "encrypt is no password, but the key that all agents share. For a new cluster, make one: pyconsul keygen"
     file, paths = _FILE.search(error), _UNKNOWN.findall(error)
     if file is None:
         return ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import stat
 from collections.abc import Callable
 from pathlib import Path
@@ -134,7 +135,8 @@ def key_permission_warnings(tls: TlsConfig) -> list[str]:
         part.key_file for part in (tls.internal_rpc, tls.https) if part.key_file and path_exists(Path(part.key_file))
     }
     return [
-        f"every user of this host can read the private key {name}: run chmod 600 {name}"
+        f"every user of this host can read the private key {name}: make the agent's user its owner, and only then "
+        f"run chmod 600 {shlex.quote(name)}"
         for name in sorted(names)
         if Path(name).stat().st_mode & stat.S_IROTH
     ]

@@ -35,11 +35,7 @@ RECHECK_PROBES = 10
 """Probe intervals between two reads while the pool is mixed, and between two claims that are relayed."""
 LOG_SECONDS = 60.0
 NAMED_MAX, NAMED_CHARACTERS_MAX = 5, 60
-REMEDY = (
-    "Stop all agents that belong to this cluster, run consul force-leave -prune for each at a server of Consul, delete "
-    'their files serf/*.snapshot, and start them again. More: "When two clusters were joined by mistake" in '
-    "docs/reference/repair.md"
-)
+REMEDY = 'To part them, follow "Separate two clusters" in docs/reference/recovery.md'
 
 
 class Mixing:

@@ -36,10 +36,8 @@ TOO_OLD = "a server cannot join: its version is too old for the cluster's data"
 TWO_CLUSTERS = "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer."
 OTHER_CLUSTER = (
     "A server of another cluster has joined this one. It is not added to Raft, and while its cluster can elect a "
-    "leader, no new server is. Stop it, delete serf/*.snapshot in its data directory, and correct its retry_join. "
-    "Before you start it again, wait until it has failed in members -wan, and remove it here with force-leave -prune. "
-    "If it is meant to belong to this cluster, delete its whole data directory instead, and start it with retry_join "
-    "and without -bootstrap"
+    'leader, no new server is. Follow "Separate two clusters" in docs/reference/recovery.md. If it is meant to belong '
+    "to this cluster, move its whole data directory away instead, and start it with retry_join and without -bootstrap"
 )
 CLAIMED = (
     "A server of another cluster counts this one as a member: this one may have bootstrapped after it had lost its "

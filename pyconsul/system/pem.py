@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import ssl
 import stat
 import sys
@@ -174,7 +175,7 @@ def use_certificate(context: ssl.SSLContext, cert_file: str, key_file: str) -> N
     if not keys:
         raise ConfigError(_missing_text("key", key_file, any(block.is_certificate for block in key)))
     if keys[0].is_encrypted:
-        remedy = REMOVE_PASSPHRASE.format(key_file)
+        remedy = REMOVE_PASSPHRASE.format(shlex.quote(key_file))
         raise ConfigError(f"tls: failed to parse private key: {key_file} has a passphrase; {remedy}")
     errors = []
     for at, leaf in enumerate(certificates):  # the leaf should be the first
@@ -201,7 +202,7 @@ def _binary_hint(what: str, path: str) -> str:
     if begin is None:
         return ""
     tool = "pkcs12 -nodes" if begin[1] == b"\x03" else "pkey" if what == "key" else "x509"
-    return f": it is binary, so make PEM of it: openssl {tool} -in {path} -out NEW_FILE"
+    return f": it is binary, so make PEM of it: openssl {tool} -in {shlex.quote(path)} -out NEW_FILE"
 
 
 def _load_error_text(error: ssl.SSLError, cert_file: str, key_file: str) -> str:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 CANNOT_ERASE = (
     "Error! This agent, Consul or an older pyconsul, cannot delete and forget in one step. Nothing was deleted. Delete "
-    "without -forget; at pyconsul, then run: pyconsul kv history -forget"
+    "without -forget; at pyconsul, then run pyconsul kv history -forget with the same key and -recurse, if any."
 )
 
 

@@ -11,6 +11,7 @@ from pyconsul.codec.go_flags import STRING, Flag
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing, to_bytes
 from pyconsul_cli.commands.kv_get import one_key_argument
+from pyconsul_cli.hint_tools import command_line
 from pyconsul_cli.inputs import path_to_write, read_text
 from pyconsul_cli.progress import ProgressLine
 
@@ -80,7 +81,7 @@ def import_(context: Context) -> int:
         entries = _entries(read_text(context, context.args[0], "Error! Failed to read file"))
     except CommandError as error:
         if os.path.isfile(context.args[0]):
-            error.hint = f"To read a file:\n    pyconsul kv import @{context.args[0]}"
+            error.hint = f"To read a file:\n{command_line(context, [], [f'@{context.args[0]}'])}"
         raise
     for key, text in _plain_texts(entries):
         context.err(f'Warning: the value of {key}, "{text}", was read as base64. If it is plain text, encode it first')

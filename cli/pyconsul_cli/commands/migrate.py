@@ -127,7 +127,7 @@ COMMANDS = {
             Flag(
                 "check",
                 BOOL,
-                "Dry run: exit with 0 if the migration would work, with 2 if it would lose something, and with 1 if "
+                "Dry run: exit with 0 if the migration would work, with 2 if it might lose something, and with 1 if "
                 "it would be refused.",
             ),
             Flag("print-config", BOOL, "Only print a configuration for new servers, based on the source's."),

@@ -29,9 +29,9 @@ def compare_servers(source: Settings, target: Settings, old: ClusterView, new: C
     verdict = compare(*found)
     for cluster, asked in zip((old, new), found, strict=True):
         if unasked := sorted(cluster.servers.keys() - asked.keys()):
-            verdict.losses.append(
+            verdict.unchecked.append(
                 f"the settings of {names(unasked)} are unknown, because their HTTP API cannot be asked from here: see "
-                f"that they are those of {cluster.name}"
+                f"that they are those of {cluster.name}, or set their client_addr"
             )
     return verdict
 

@@ -53,6 +53,7 @@ CALLERS_FAULT = ErrorText("Session TTL", *PERMISSION_DENIED.words, *UNKNOWN_TOKE
 UNKNOWN_CHECK = ErrorText("Unknown check", "does not have associated TTL")
 UNKNOWN_SERVICE = ErrorText("Unknown service ID")
 UNKNOWN_CONFIG_KEY = ErrorText("invalid config key")
+INVALID_GOSSIP_KEY = ErrorText("encrypt has invalid key", "key size must be")
 UNKNOWN_ENTRY_KIND = ErrorText("invalid config entry kind")
 
 NOTHING_TO_UNDO = ErrorText("no change in the history")

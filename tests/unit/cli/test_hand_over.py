@@ -111,14 +111,15 @@ def test_features_that_would_stop_working_are_named_before_the_hand_over(
         f"Target: http://{new.address}, 3 servers, 0 client agents",
         "This will not work afterwards:",
         "  limits.kv_max_value_size is 1000000 at the old servers, and 524288 at new1",
-        f"  the settings of old2, old3 {UNASKED} old1",
-        f"  the settings of new2, new3 {UNASKED} new1",
         "  datacenter 'dc2' cannot be asked until the new servers join it: see the command join -wan",
         "  peering 'east' does not work",
         "  failed members do not follow, until you join them later: web3",
         "  agents of version 1.15.4 are untested, unlike 1.7, 1.8, 1.16: web2",
         "  service 'billing' on old2 ends with that server: register it at a client agent",
         "  the sessions of old3 end with that server, and so do their locks: old3-id",
+        "This could not be checked:",
+        f"  the settings of old2, old3 {UNASKED} old1, or set their client_addr",
+        f"  the settings of new2, new3 {UNASKED} new1, or set their client_addr",
         "",
     ]
     code, checked, _ = run(*words, "-check", "-overwrite", environ=new.environ)
