@@ -1,5 +1,4 @@
-# Three servers: set "image" below, then kubectl apply -f kubernetes.yaml
-# See docs/use-with/kubernetes.md.
+# Three servers. Set "image" below, and follow docs/use-with/kubernetes.md: a new cluster first needs a gossip key.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -17,6 +16,9 @@ data:
     # A stopped server keeps its vote, so that restarts never change the quorum.
     leave_on_terminate = false
     autopilot { min_quorum = 3 }
+
+    # 64 MiB, a sixteenth of the memory limit below: a leak is refused before it kills all servers. Raise both together.
+    limits { quota_bytes = 67108864 }
 ---
 # Servers find each other by this name. None is ready before they have, so it also lists those that are not.
 apiVersion: v1
@@ -66,7 +68,8 @@ spec:
   serviceName: pyconsul-servers
   # One server alone never becomes ready, so all start together. Updates still replace one at a time.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # Without the partition, kubectl rollout status does not wait for pods that a recreated StatefulSet restarts.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: pyconsul}
   template:
@@ -127,7 +130,7 @@ spec:
               exec: {command: [sleep, "3"]}
           resources:
             requests: {cpu: 100m, memory: 128Mi}
-            limits: {memory: 1Gi}
+            limits: {memory: 1Gi} # 16 times quota_bytes above
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

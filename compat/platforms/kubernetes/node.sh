@@ -1,5 +1,5 @@
 #!/bin/sh
-# node.sh CNI_PLUGINS CGROUP IMAGE...: starts a Kubernetes cluster of one node in the background, with three local volumes.
+# node.sh CNI_PLUGINS CGROUP IMAGE...: starts a Kubernetes cluster of one node in the background, with local volumes.
 # It is meant for a Machine (compat/platforms/docker_engine/machine.py), whose /run, /etc, /var/lib and network are its own.
 set -eu
 plugins=$1 cgroup=$2
@@ -73,13 +73,14 @@ start kube-scheduler $config --leader-elect=false
 start kube-proxy $config --bind-address=10.244.0.1 --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0
 start kubelet $config --config=kubelet.yaml --node-ip=10.244.0.1
 
-for number in 0 1 2; do
+# Five of the manifest's size, and three larger ones.
+for number in 0 1 2 3 4 5 6 7; do
   mkdir volume$number
   kubectl create --filename=- <<EOF
 apiVersion: v1
 kind: PersistentVolume
 metadata: {name: volume$number}
-spec: {capacity: {storage: 10Gi}, accessModes: [ReadWriteOnce], local: {path: $PWD/volume$number}, nodeAffinity: {required:
+spec: {capacity: {storage: $((number < 5 ? 10 : 20))Gi}, accessModes: [ReadWriteOnce], local: {path: $PWD/volume$number}, nodeAffinity: {required:
   {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [node]}]}]}}}
 EOF
 done

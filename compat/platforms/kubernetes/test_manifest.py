@@ -1,11 +1,15 @@
-"""``packaging/kubernetes.yaml``: an API server accepts it, and it runs on a real node."""
+"""``packaging/kubernetes.yaml``: an API server accepts it, it runs on a real node, and its page's steps work."""
 
 from __future__ import annotations
 
 import json
+import re
 import threading
+import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +19,7 @@ from compat.platforms.docker_engine.conftest import image
 from compat.platforms.kubernetes.api_server import ApiServer
 from compat.platforms.kubernetes.node import Node, one_node
 from tests.kit.processes import wait_for, wait_for_log
+from tests.process.procedures.page import Procedure
 from tests.support.paths import ROOT
 
 yaml = pytest.importorskip("yaml", reason="PyYAML is not installed (extra compat-test)")
@@ -24,6 +29,9 @@ __all__ = ["image"]
 MANIFEST = ROOT / "packaging/kubernetes.yaml"
 RESTRICTED = {"pod-security.kubernetes.io/enforce": "restricted"}
 ROLLOUT_S = 280
+PAGE = "use-with/kubernetes.md"
+CURL = ("curl", "--silent", "--show-error", "--fail-with-body", "--max-time", "20")
+WITHOUT_QUOTA = re.sub(r".*limits \{ quota_bytes.*\n", "", MANIFEST.read_text())
 
 
 @pytest.mark.slow
@@ -65,6 +73,48 @@ def evict(node: Node, pod: str) -> str:
     return node.attempt("kubectl", "create", f"--raw={path}", "--filename=-", stdin=eviction).stderr
 
 
+def keys_url(node: Node) -> str:
+    return f"http://{node.get('service', 'pyconsul')['spec']['clusterIP']}:8500/v1/kv"
+
+
+def stored_keys(node: Node) -> set[str]:
+    url = keys_url(node)
+    wait_for("the Service leads to a server", lambda: node.run(*CURL, "-XPUT", f"{url}/first"))
+    return set(json.loads(wait_for("the keys are listed", lambda: node.run(*CURL, f"{url}/?keys"))))
+
+
+@dataclass
+class Writes:
+    stored: set[str] = field(default_factory=set)
+    failed: list[str] = field(default_factory=list)
+
+
+@contextmanager
+def writing(node: Node) -> Iterator[Writes]:
+    """Writes through the Service during the block. No acknowledged write may be lost."""
+    writes, ended, url = Writes(), threading.Event(), keys_url(node)
+    stored_keys(node)
+
+    def keep_writing() -> None:
+        while not ended.wait(0.2):
+            key = uuid.uuid4().hex
+            done = node.attempt(*CURL, "-XPUT", f"{url}/{key}")
+            if done.stdout == "true":
+                writes.stored.add(key)
+            else:
+                writes.failed.append(done.stdout + done.stderr)
+
+    with ThreadPoolExecutor() as threads:
+        writer = threads.submit(keep_writing)
+        try:
+            yield writes
+        finally:
+            ended.set()
+        writer.result()
+    print(f"{len(writes.stored)} writes succeeded, {len(writes.failed)} failed", *set(writes.failed))
+    assert stored_keys(node) >= writes.stored
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_the_manifest_runs_on_a_real_node(node: Node) -> None:
@@ -72,34 +122,15 @@ def test_the_manifest_runs_on_a_real_node(node: Node) -> None:
     node.run("kubectl", "apply", f"--filename={MANIFEST}")
     wait_until_ready(node, 3)
     service = node.get("service", "pyconsul")["spec"]["clusterIP"]
-    curl = ("curl", "--silent", "--show-error", "--fail", "--max-time", "20")
-    keys_url = f"http://{service}:8500/v1/kv"
-    wait_for("the Service leads to a server", lambda: node.attempt(*curl, "-XPUT", f"{keys_url}/first").stdout)
+    stored_keys(node)
     found = node.run("busybox", "nslookup", "-type=a", "consul.service.consul", service)
     assert all(address in found for address in addresses(node))
 
-    stored, failed, updated = {"first"}, [], threading.Event()
-
-    def keep_writing() -> None:
-        while not updated.wait(0.2):
-            key = f"key{len(stored) + len(failed)}"
-            done = node.attempt(*curl, "-XPUT", f"{keys_url}/{key}")
-            if done.stdout == "true":
-                stored.add(key)
-            else:
-                failed.append(done.stderr)
-
     before = addresses(node)
-    with ThreadPoolExecutor() as threads:
-        writing = threads.submit(keep_writing)
-        try:
-            node.run("kubectl", "rollout", "restart", "statefulset/pyconsul")
-            node.run("kubectl", "rollout", "status", "statefulset/pyconsul")
-        finally:
-            updated.set()
-        writing.result()
-    print(f"rolling update: {len(stored)} writes succeeded, {len(failed)} failed", *failed)
-    assert len(failed) <= 3, "only a write that is on its way when a leader stops may fail"
+    with writing(node) as writes:
+        node.run("kubectl", "rollout", "restart", "statefulset/pyconsul")
+        node.run("kubectl", "rollout", "status", "statefulset/pyconsul")
+    assert len(writes.failed) <= 3, "only a write that is on its way when a leader stops may fail"
     assert before.isdisjoint(addresses(node))
     wait_for_log(lambda: node.run("kubectl", "logs", "pyconsul-2"), "pyconsul-0 has moved")
 
@@ -112,13 +143,131 @@ def test_the_manifest_runs_on_a_real_node(node: Node) -> None:
     wait_until_ready(node, 0)
     (container,) = pods(node)["pyconsul-0"]["spec"]["containers"]
     probe = f"http://{pods(node)['pyconsul-0']['status']['podIP']}:8500{container['livenessProbe']['httpGet']['path']}"
-    assert node.run(*curl, probe) == '""', "the liveness probe passes without a quorum"
+    assert node.run(*CURL, probe) == '""', "the liveness probe passes without a quorum"
 
     before = addresses(node)
     node.run("kubectl", "delete", "pods", "--all")
     node.run("kubectl", "scale", "statefulset/pyconsul", "--replicas=3")
     wait_until_ready(node, 3)
     assert before.isdisjoint(addresses(node))
-    keys = wait_for("the Service leads to a server", lambda: node.attempt(*curl, f"{keys_url}/?keys").stdout)
-    assert set(json.loads(keys)) >= stored
+    assert stored_keys(node) >= writes.stored
+    assert [each["status"]["containerStatuses"][0]["restartCount"] for each in pods(node).values()] == [0, 0, 0]
+
+
+class Operator:
+    """Follows the page, with a copy of the manifest."""
+
+    def __init__(self, node: Node, folder: Path) -> None:
+        self.node, self.file = node, folder / "disk/kubernetes.yaml"
+        self.file.write_text(MANIFEST.read_text())
+        self.placeholders: dict[str, object] = {"packaging/kubernetes.yaml": "/var/lib/kubernetes.yaml"}
+
+    def page(self, heading: str) -> Procedure:
+        return Procedure(PAGE, heading, self.file.parent, self.placeholders)
+
+    def run(self, page: Procedure, words: str) -> str:
+        return self.node.run("sh", "-ec", page.command(words))
+
+    def edit(self, pattern: str, new: str) -> None:
+        text, count = re.subn(pattern, new, self.file.read_text())
+        assert count
+        self.file.write_text(text)
+
+    def apply(self) -> None:
+        self.run(self.page("Updates and restarts"), "apply")
+
+    def update(self) -> float:
+        """Returns the state's size in MiB."""
+        with self.page("Updates and restarts") as page, writing(self.node) as writes:
+            size = float(self.run(page, "metrics"))
+            self.run(page, "apply")
+            self.run(page, "restart")
+            self.run(page, "rollout status")
+        assert len(writes.failed) <= 3
+        return size
+
+    def scale(self, count: int) -> None:
+        self.placeholders["N"] = count
+        with self.page("Change the number of servers") as page, writing(self.node) as writes:
+            self.run(page, "set-config")
+            self.run(page, "scale")
+
+            def all_vote() -> bool:
+                peers = self.run(page, "list-peers").splitlines()[1:]
+                return len(peers) == count and all(" true " in each for each in peers)
+
+            wait_for(f"{count} servers vote", all_vote, ROLLOUT_S)
+        assert len(writes.failed) <= 3
+        self.edit(r"(replicas:|bootstrap_expect =|min_quorum =) \d", rf"\1 {count}")
+        self.update()
+
+    def replace_volumes(self) -> None:
+        self.edit("storage: 10Gi", "storage: 20Gi")
+        with self.page("New volumes") as page, writing(self.node) as writes:
+            for words in ("orphan", "apply", "rollout status"):
+                self.run(page, words)
+            for page.placeholders["POD"] in pods(self.node):
+                wait_for("one may fail", lambda: re.search("Tolerance: +1", self.run(page, "autopilot")), ROLLOUT_S)
+                self.run(page, "delete pvc")
+                self.run(page, "rollout status")
+        assert len(writes.failed) <= 3
+        for pod in pods(self.node):
+            assert self.node.get("pvc", f"data-{pod}")["status"]["capacity"]["storage"] == "20Gi"
+
+    def is_encrypted(self) -> bool:
+        infos = [self.node.run("kubectl", "exec", pod, "--", "pyconsul", "info") for pod in pods(self.node)]
+        return all("encrypted = true" in each for each in infos)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(3600)
+def test_a_new_cluster_is_scaled_gets_new_volumes_and_is_updated_without_a_quorum(node: Node, tmp_path: Path) -> None:
+    operator = Operator(node, tmp_path)
+    with operator.page("Start a new cluster") as page:
+        for words in ("create secret", "apply", "rollout status"):
+            operator.run(page, words)
+        page.leave_out("port-forward", because="it does not end")
+    assert operator.is_encrypted()
+    operator.scale(5)
+    operator.scale(3)
+    operator.replace_volumes()
+
+    keys = stored_keys(node)
+    operator.edit(r"memory: \w+", "memory: 24Mi")
+    operator.apply()
+    node.run("kubectl", "delete", "pods", "--all")
+    wait_for("all are killed", lambda: node.run("kubectl", "get", "pods").count("CrashLoopBackOff") == 3, ROLLOUT_S)
+    operator.edit("memory: 24Mi", "memory: 1Gi")
+    with operator.page("An update without a quorum") as page:
+        for words in ("apply", "delete pods", "rollout status"):
+            operator.run(page, words)
+    assert stored_keys(node) >= keys
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(3600)
+def test_a_running_cluster_gets_a_quota_and_a_gossip_key(node: Node, tmp_path: Path) -> None:
+    operator = Operator(node, tmp_path)
+    node.run("kubectl", "apply", "--filename=-", stdin=WITHOUT_QUOTA)
+    wait_until_ready(node, 3)
+    stored_keys(node)
+    url = keys_url(node)
+
+    def leak(first: int, count: int) -> list[str]:
+        """Keys of half a MiB each. Returns the responses."""
+        put = (*CURL, "-XPUT", "--data-binary", "@-")
+        return [node.attempt(*put, f"{url}/leak/{first + n}", stdin="x" * (1 << 19)).stdout for n in range(count)]
+
+    assert leak(0, 20) == ["true"] * 20
+    assert 10 < operator.update() < 11
+
+    key = node.run("openssl", "rand", "-base64", "32")
+    for outgoing, incoming in (("false", "false"), ("true", "false"), ("true", "true")):
+        text = f'encrypt = "{key}" encrypt_verify_outgoing = {outgoing} encrypt_verify_incoming = {incoming}'
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "pyconsul"}, "stringData": {"a.hcl": text}}
+        node.run("kubectl", "apply", "--filename=-", stdin=json.dumps(secret))
+        operator.update()
+    assert operator.is_encrypted()
+
+    assert "quota_bytes" in leak(20, 120)[-1]
     assert [each["status"]["containerStatuses"][0]["restartCount"] for each in pods(node).values()] == [0, 0, 0]
