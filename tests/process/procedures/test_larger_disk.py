@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.processes import Cluster, call_api, running, wait_for
-from tests.process.procedures.bystander import KINDS, LOCK, WRITE, Bystander
+from tests.process.procedures.bystander import KINDS, WRITE, Bystander
 from tests.process.procedures.page import Procedure
 from tests.support import netns
 
@@ -45,8 +45,7 @@ def test_a_server_keeps_its_data_and_its_identity_on_a_new_disk(tmp_path: Path) 
 
         with page, Bystander(client, page, server=server) as bystander:
             bystander.allow(WRITE, "writes in flight can fail", steps=(1, 2))
-            bystander.allow(set(KINDS) - {LOCK}, "while the agent is stopped", [2], at=server)
-            bystander.allow(LOCK, "the server's own sessions can end", [2], at=server)
+            bystander.allow(KINDS, "Programs at this server get no answers, and can lose their locks", [2], at=server)
             bystander.step(1)
             page.run("transfer-leader", at=server)
 
