@@ -176,15 +176,13 @@ class Operator:
     def apply(self) -> None:
         self.run(self.page("Updates and restarts"), "apply")
 
-    def update(self) -> float:
-        """Returns the state's size in MiB."""
+    def update(self) -> None:
         with self.page("Updates and restarts") as page, writing(self.node) as writes:
-            size = float(self.run(page, "metrics"))
+            self.run(page, "metrics")
             self.run(page, "apply")
             self.run(page, "restart")
             self.run(page, "rollout status")
         assert len(writes.failed) <= 3
-        return size
 
     def scale(self, count: int) -> None:
         self.placeholders["N"] = count
@@ -259,7 +257,9 @@ def test_a_running_cluster_gets_a_quota_and_a_gossip_key(node: Node, tmp_path: P
         return [node.attempt(*put, f"{url}/leak/{first + n}", stdin="x" * (1 << 19)).stdout for n in range(count)]
 
     assert leak(0, 20) == ["true"] * 20
-    assert 10 < operator.update() < 11
+    page = operator.page("Updates and restarts")
+    wait_for("the metrics show 10 MiB", lambda: 10 < float(operator.run(page, "metrics")) < 11)
+    operator.update()
 
     key = node.run("openssl", "rand", "-base64", "32")
     for outgoing, incoming in (("false", "false"), ("true", "false"), ("true", "true")):
