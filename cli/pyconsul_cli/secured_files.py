@@ -66,8 +66,7 @@ acl {{
 
 REQUIRE_WRITE = "key_history { require_write = true }"
 _HISTORY = f"""
-# Former and deleted values of keys stay readable, but only for tokens that may write the key. pyconsul 0.2.0 and older
-# do not know this setting, and do not start with it.
+# Former and deleted values of keys stay readable, but only for tokens that may write the key.
 {REQUIRE_WRITE}
 """
 

@@ -124,7 +124,7 @@ These config entries and registrations are stored, but do not work. The server's
 - The client address `0.0.0.0` serves IPv4 and `::1`. In Consul, it also serves all other IPv6 addresses.
 - If a server is unreachable from `bind_addr`, the agent warns and connects from another address. Consul fails.
 - A join address without a port is tried at the configured port, and then at 8301 or 8302.
-- An address template [keeps the result that pyconsul 0.3.0 gave](reference/addresses.md#templates) where a change would
+- An address template [keeps an earlier result](design/releases.md#address-templates-of-030) where a change would
   expose or disconnect the agent.
 - Requests to a cloud's metadata service never use a [proxy](reference/outbound-http.md).
 - Certificates with [some unusual extensions](reference/tls.md#extensions-of-certificates) are refused.

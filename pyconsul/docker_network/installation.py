@@ -57,6 +57,8 @@ ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 TimeoutStartSec=150s
 Restart=always
 RestartSec=1s
+# StartLimitIntervalSec, for systemd before version 230.
+StartLimitInterval=0
 # What encrypts packets may be a process, which goes on.
 KillMode=process
 StateDirectory=pyconsul-docker-network

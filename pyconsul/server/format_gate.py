@@ -140,7 +140,9 @@ class FormatGate:
         """Recomputes ``plain``. Call it also when the role or the format of the state has changed."""
         raft = self._raft
         before, self.format = self.format, raft.machine.store.format
-        if self.format > max(before, FORMAT_2):  # an empty state has the second format, whatever the log has
+        if self.format > FORMAT_2 >= before:  # an empty state has the second format, whatever the log has
+            log.info("data format in use", extra=pairs(format=self.format))
+        elif self.format > max(before, FORMAT_2):
             log.info(
                 "data format in use, with no way back to versions before oldest_version",
                 extra=pairs(format=self.format, oldest_version=RELEASES[self.format]),

@@ -232,9 +232,7 @@ def _advice(error: OSError) -> str:
         return "raise the limit of open files"
     if error.errno not in FORBIDDEN:
         return "check the disk"
-    return (
-        f"{_current_user()} may not do that: run it as root, or as the owner of the folder, or choose another -data-dir"
-    )
+    return f"{_current_user()} may not do that: run it as the owner of the folder, or give its files to this user"
 
 
 def _current_user() -> str:

@@ -16,7 +16,7 @@ DIFFERENT = {
         "Raft shares its thread with all requests, so these count too. Time spent waiting for a processor does not."
     ),
     "raft.peers members.*": "Every server reports `raft.peers`, and every agent `members.*`.",
-    "autopilot.*": "A follower reports the leader's values, or none if the leader is older than 0.4.0.",
+    "autopilot.*": "A follower reports the leader's values, or none if the leader is too old to send them.",
     "runtime.alloc_bytes runtime.sys_bytes runtime.num_goroutines": (
         "Python has neither Go's heap nor goroutines. They show resident memory and threads, and need other thresholds."
     ),

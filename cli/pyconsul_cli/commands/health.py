@@ -205,7 +205,7 @@ COMMANDS = {
         ),
         about="Lists the services that have no passing instance, and since when, followed by degraded services and "
         "flapping checks. This summary goes to stderr unless stdout is a terminal. It is missing with Consul, and "
-        "with pyconsul before 0.4.0.\n\n"
+        "with older versions of pyconsul.\n\n"
         "It then lists the datacenter's failing health checks with their service, node and output: critical ones "
         "first, then warnings, then maintenance with its reason. It warns on stderr if ACLs hide some checks from the "
         "token, or if an agent cannot sync.\n\n"

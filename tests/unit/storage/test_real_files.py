@@ -108,7 +108,7 @@ def test_a_real_full_disk_is_reported_as_full() -> None:
 
 @pytest.mark.parametrize(
     ("number", "advice"),
-    [(errno.EACCES, "run it as root, or as the owner of the folder, or choose another -data-dir"), (errno.EIO, "disk")],
+    [(errno.EACCES, "run it as the owner of the folder, or give its files to this user"), (errno.EIO, "disk")],
 )
 def test_a_permission_is_not_taken_for_a_broken_disk(number: int, advice: str) -> None:
     guard, path = Guard(), Path("/var/lib/x")
