@@ -30,6 +30,7 @@ from pyconsul.docker_network.overlay.interfaces import EngineUnreachableError
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from pyconsul.docker_network.overlay.records import BrokenPath, Host
+from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.plugin import Plugin
 from pyconsul.docker_network.registration import HostRegistration
 from pyconsul.docker_network.report import Findings
@@ -107,6 +108,7 @@ class Daemon:
         self._published: Host | None = None
         pinger, segments = ping.Pinger(clock), Segments("", ADDRESS)
         self._directory = Directory(pinger.answers)
+        self._directory.priorities = self._engine.priorities
         pinger.on_holders = self._directory.correct
         self._directory.view = self._saved_view = load_view(options.data_dir)
         resolver = HostResolver(random, ADDRESS) if options.resolves else None
@@ -155,6 +157,7 @@ class Daemon:
 
     async def _work(self) -> None:
         await self._data_plane.resume()
+        self._background.start(self._learn_priorities())
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._ping())
@@ -168,6 +171,11 @@ class Daemon:
                 tasks.create_task(self._free_unused())
         except* ConfigError as errors:
             raise errors.exceptions[0] from None
+
+    async def _learn_priorities(self) -> None:
+        """Lookups need them also while no store lets a reconciliation begin. That reports the engine's errors."""
+        with suppress(PyconsulError):
+            await self._engine.networks(View(()))
 
     def _engine_started(self) -> None:
         self._controller.engine_started()
@@ -326,7 +334,6 @@ class Daemon:
                 self._findings.problem("Cannot reconcile this host's networks", error)
                 await asyncio.sleep(RETRY.delay())
                 failures += 1  # an engine may keep rejecting the same request
-            self._directory.priorities = self._controller.priorities
             if kept != self._controller.kept_subnets:
                 self._data_plane.changed.set()
 

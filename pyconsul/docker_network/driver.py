@@ -7,6 +7,8 @@ naming the network. No call includes a network's name.
 from __future__ import annotations
 
 import asyncio
+import time
+from functools import partial
 from ipaddress import IPv4Interface, ip_network
 from typing import Any
 
@@ -150,7 +152,8 @@ class Driver:
         if network is not None:
             await asyncio.to_thread(self._known.remove, body["NetworkID"])
             await self._data_plane.remove(network.vni)
-            await self._controller.network_removed(network.vni)
+            is_being_replaced = partial(self._engine.is_being_replaced, body["NetworkID"], network, time.time())
+            await self._controller.network_removed(network.vni, is_being_replaced)
         return {}
 
     async def _create_endpoint(self, body: Body) -> Body:

@@ -28,6 +28,11 @@ MAC_ADDRESS = "pyconsul.mac-address"
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
 LOCKS_NAMES = "1.44"
 """The API of Engine 25."""
+COMPOSE = "com.docker.compose"
+CONFIG_HASH = f"{COMPOSE}.config-hash"
+"""The label by which Compose, since 2.31, notices that a network's declaration has changed."""
+DOWN_SECONDS = 15.0
+"""A removal is part of ``compose down`` if all containers that have left the network within this time are gone."""
 FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
 CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority")
@@ -42,6 +47,8 @@ class DockerEngine(EngineApi):
         self._known = known
         self.presumed: set[str] = set()
         """The new networks that were taken for shared ones, and whose names ``identify`` has yet to confirm."""
+        self.priorities: dict[tuple[str, str], int] = {}
+        """The ``gw-priority`` of the running containers, by network and short ID."""
         self._reconnected: set[str] = set()
         """The networks that no container of a predecessor waits for."""
         self._containers: dict[tuple[str, str], dict[str, Container]] = {}
@@ -64,6 +71,9 @@ class DockerEngine(EngineApi):
                     endpoints[endpoint[family].partition("/")[0]] = containers[key].get(family, Container("", []))
             found.append(LocalNetwork(network, endpoints))
         self._containers = containers
+        running = {(one.network.name, container.id) for one in found for container in one.endpoints.values()}
+        for key in self.priorities.keys() - running:
+            del self.priorities[key]
         return found
 
     async def _identify(self, inspected: dict[str, Any], view: View) -> Network | None:
@@ -93,8 +103,19 @@ class DockerEngine(EngineApi):
             await self.identify(network_id)
         return self._known.named(vni)
 
-    async def locks_names(self) -> bool:
-        return (await self.versions()).is_at_least(LOCKS_NAMES)
+    async def is_being_replaced(self, network_id: str, network: Network, now: float) -> bool:
+        """Whether Compose may have removed the network in order to create it with other settings, and the engine locks
+        names, by which that creation is recognized. Compose disconnects its containers first, and keeps them.
+        """
+        if CONFIG_HASH not in network.labels or not (await self.versions()).is_at_least(LOCKS_NAMES):
+            return False
+        services = [f"{COMPOSE}.project={network.labels.get(f'{COMPOSE}.project')}", f"{COMPOSE}.oneoff=False"]
+        if await self._containers_in(network.name, label=services):  # a prune
+            return False
+        left = filters({"type": ["network"], "event": ["disconnect"], "network": [network_id]})
+        events = await self.request_text("GET", f"/events?since={now - DOWN_SECONDS:f}&until={now:f}&filters={left}")
+        ids = [json.loads(line)["Actor"]["Attributes"]["container"] for line in events.splitlines()]
+        return not ids or bool(await self.request("GET", f"/containers/json?all=1&filters={filters({'id': ids})}"))
 
     async def _inspect_container(self, container: str, network: str) -> dict[str, Container]:
         """For each address family, a container with the names that Docker's embedded DNS has for it in this network.
@@ -108,8 +129,8 @@ class DockerEngine(EngineApi):
         name = inspected["Name"].removeprefix("/").lower()
         aliases = {alias.lower() for field in ("Aliases", "DNSNames") for alias in endpoint.get(field) or ()}
         names, fixed = [name, *sorted(aliases - {name})], endpoint.get("IPAMConfig") or {}
-        priority = endpoint.get("GwPriority") or 0
-        return {family: Container(container[:12], names, not fixed.get(family), priority) for family in FAMILIES}
+        self.priorities[network, container[:12]] = endpoint.get("GwPriority") or 0
+        return {family: Container(container[:12], names, not fixed.get(family)) for family in FAMILIES}
 
     async def make(self, network: Network) -> None:
         config = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.part}]
@@ -173,9 +194,10 @@ class DockerEngine(EngineApi):
         except EngineError as error:
             logger.warning("Cannot reconnect a stopped container", extra=pairs(**about, error=error))
 
-    async def _containers_in(self, network: str) -> list[dict[str, Any]]:
+    async def _containers_in(self, network: str, **wanted: list[str]) -> list[dict[str, Any]]:
         """The running and the stopped ones."""
-        return list(await self.request("GET", f"/containers/json?all=1&filters={filters({'network': [network]})}"))
+        query = filters({"network": [network], **wanted})
+        return list(await self.request("GET", f"/containers/json?all=1&filters={query}"))
 
     def events(self) -> AsyncIterator[None]:
         """Yields once when subscribed, then for each event that may change what ``networks`` returns.

@@ -11,8 +11,10 @@ networks, to other hosts of the LAN, and to all containers if the administrator 
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable
+from functools import partial
 from ipaddress import ip_address
 
 from pyconsul.dns import wire
@@ -29,6 +31,9 @@ TTL_SECONDS = 5
 ANSWERS_MAX = 15
 """What fits into the 512 bytes that every client accepts, unless the name is long."""
 
+PAUSES, PAUSE_SECONDS = 50, 0.02
+"""How long an undecided question waits."""
+
 Find = Callable[[str, str], list[str] | None]
 """Looks up addresses, by the client's address and the name."""
 FindName = Callable[[str, str], str | None]
@@ -38,7 +43,10 @@ logger = logging.getLogger("docker-network")
 
 
 class NameServer:
-    """Answers for one network. ``resolver``: for other names, if ``may_recurse`` allows it for the client."""
+    """Answers for one network. ``resolver``: for other names, if ``may_recurse`` allows it for the client.
+
+    ``is_undecided``: whether the answer for a client and a name is worth a short wait.
+    """
 
     def __init__(
         self,
@@ -47,7 +55,9 @@ class NameServer:
         random: Random,
         resolver: HostResolver | None,
         may_recurse: Callable[[str], bool],
+        is_undecided: Callable[[str, str], bool] = lambda client, name: False,
     ) -> None:
+        self._is_undecided = is_undecided
         self._find = find
         self._find_name = find_name
         self._random = random
@@ -64,6 +74,20 @@ class NameServer:
         except wire.RcodeError as error:
             send(wire.write_rcode(error.question, error.code))
             return
+        answer = partial(self._answer, message, question, over_tcp, send, client)
+        if self._is_undecided(client, question.name):
+            self._tasks.start(self._answer_later(answer, client, question.name))
+        else:
+            answer()
+
+    async def _answer_later(self, answer: Callable[[], None], client: str, name: str) -> None:
+        for _ in range(PAUSES):
+            await asyncio.sleep(PAUSE_SECONDS)
+            if not self._is_undecided(client, name):
+                break
+        answer()
+
+    def _answer(self, message: bytes, question: wire.Question, over_tcp: bool, send: Send, client: str) -> None:
         records = self._pointers(client, question.name) or self._addresses(client, question.name)
         if records:
             send(self._authoritative_answer(question, records, over_tcp))

@@ -68,7 +68,8 @@ class NameServers:
             )
         directory = self._directory
         find, find_name = partial(directory.find_addresses, vni), partial(directory.find_name, vni)
-        return NameServer(find, find_name, self._random, self._resolver, partial(directory.may_resolve_external, vni))
+        may_recurse, is_undecided = partial(directory.may_resolve_external, vni), partial(directory.is_undecided, vni)
+        return NameServer(find, find_name, self._random, self._resolver, may_recurse, is_undecided)
 
     async def end(self, vni: int | None) -> None:
         port = self._ports.pop(vni, None)

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from ipaddress import IPv4Network
 from itertools import count
 from typing import Any, TypeVar
@@ -286,12 +287,18 @@ class Host:
             self.networks.append(EngineNetwork(await self._alive(self.controller.join_network(network.vni))))
         self.notice()
 
-    async def remove(self, network: EngineNetwork) -> None:
+    async def remove(self, network: EngineNetwork, is_being_replaced: bool = False) -> None:
         """``docker network rm``; the engine does not care whether the plugin succeeds."""
+
+        async def ask_engine() -> bool:
+            await Turn()
+            return is_being_replaced
+
+        removed = partial(self.controller.network_removed, is_being_replaced=ask_engine)
         if network.users or network.deleting:
             raise EngineError("has active endpoints")
         network.deleting = True
-        for tell in (self.controller.release_network, self.controller.network_removed)[: 1 + network.is_known]:
+        for tell in (self.controller.release_network, removed)[: 1 + network.is_known]:
             try:
                 await self._alive(tell(network.shared.vni))
             except RetryError:
@@ -388,9 +395,6 @@ class _EngineApi:
     async def make(self, network: Network) -> None:
         await self._travel()
         await self.host.make(network)
-
-    async def locks_names(self) -> bool:
-        return True
 
     async def remove(self, vni: int) -> None:
         await self._travel()

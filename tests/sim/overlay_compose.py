@@ -6,8 +6,8 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import NamedTuple
 
+from pyconsul.docker_network.engine import CONFIG_HASH
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
-from pyconsul.docker_network.overlay.vacancy import CONFIG_HASH
 from pyconsul.errors import PyconsulError
 from tests.sim.overlay_cluster import TURNS_PER_SECOND, NameConflictError
 from tests.sim.overlay_machine import LocalContainer, Machine
@@ -123,12 +123,14 @@ class ComposeLife(Maintenance):
 
     async def down_and_up(self, host: Machine, file: File) -> None:
         await self.down_project(host)
-        await self.runtime.sleep(self.random.choice((0.01, 0.2, 0.9, 1.9, 2.0, 2.1, 3)))
+        await self.runtime.sleep(self.random.choice((0.01, 0.2, 0.9, 1.0, 1.1, 3)))
         await self.up(host, file)
 
     async def down_project(self, host: Machine) -> None:
+        """The plugin cannot tell that from a replacement if the containers have stopped long ago."""
         await self.remove_containers(host)
-        await host.together(host.remove(one) for name in self.file(host) if (one := host.named(name)))
+        is_unclear = self.version != VERSIONS[0] and self.random.random() < 0.7
+        await host.together(host.remove(one, is_unclear) for name in self.file(host) if (one := host.named(name)))
 
     async def remove_containers(self, host: Machine) -> None:
         await host.together(map(host.stop_container, host.containers))
@@ -151,7 +153,7 @@ class ComposeLife(Maintenance):
     async def ensure(self, host: Machine, name: str, wanted: Declaration) -> None:
         labels = {} if self.version == VERSIONS[0] else {CONFIG_HASH: repr(wanted)}
         if (found := host.named(name)) and found.shared.labels != labels:
-            await host.remove(found)
+            await host.remove(found, is_being_replaced=True)
         await self.runtime.sleep(0.02)
         if host.named(name):
             self.not_compared |= set() if found else {name}

@@ -16,6 +16,7 @@ from pyconsul.docker_network.overlay.interfaces import EngineError
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.view import HOSTS
 from pyconsul.errors import PyconsulError, RetryError
+from pyconsul.formats import FORMAT
 from tests.sim.overlay_cluster import EngineNetwork, Host, Runtime, Turn
 
 Work = Coroutine[None, None, None]
@@ -65,7 +66,7 @@ class Machine(Host):
     def exchange(self) -> None:
         """The plugin renews its record and session, and its watch returns."""
         if self.has_plugin and self.reaches_store():
-            record = records.Host(self.address, kept_subnets=self.controller.kept_subnets)
+            record = records.Host(self.address, format=FORMAT, kept_subnets=self.controller.kept_subnets)
             self._change_record(value=msgspec.json.encode(record), session="session")
             self.directory.view = self.runtime.view()
 
@@ -116,10 +117,10 @@ class Machine(Host):
         self.stop_plugin()
         self.stop_agent()
 
-    async def remove(self, network: EngineNetwork) -> None:
+    async def remove(self, network: EngineNetwork, is_being_replaced: bool = False) -> None:
         """Stopped containers do not prevent it."""
         network.users = sum(one.state != "stopped" and network.shared.name in one.networks for one in self.containers)
-        await super().remove(network)
+        await super().remove(network, is_being_replaced)
 
     async def prune(self) -> None:
         await self.together(map(self.remove, self.networks))

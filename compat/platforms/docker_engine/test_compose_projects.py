@@ -90,9 +90,18 @@ class Project:
         self.deploy(host, "down", networks=external)
         self.deploy(host, "down")
 
+    def use_a_network_right_after_down(self, chance):
+        host = chance.choice(self.hosts[1:])
+        self.deploy(host, "down; docker run --rm --network=shop_front busybox sleep 0")
+
+    def prune_beside_stopped_containers(self, chance):
+        self.deploy(chance.choice(self.hosts[1:]), "stop; docker network prune --force")
+
     def change_a_setting(self, chance):
         host, (setting, change) = chance.choice(self.hosts[1:]), chance.choice(list(CHANGES.items()))
-        done = self.compose(host, "up -d", networks=SHARED | {"front": DRIVERS | change})
+        done = self.compose(
+            host, *chance.choice(([], ["down"])), "up -d", networks=SHARED | {"front": DRIVERS | change}
+        )
         assert done.returncode != 0 and f"{setting}, but keeps" in done.stderr, done.stderr
         wait_for("status on another host says why", lambda: f"{setting}, but keeps" in self.hosts[0].status())
         self.deploy(host, "down")
@@ -119,7 +128,8 @@ class Project:
 def test_a_project_is_redeployed_on_any_host_while_another_one_uses_its_networks(hosts, is_current):
     project = Project(hosts, downloads.current_compose() if is_current else "docker-compose")
     chance = random.Random(first_seed())
-    actions = [project.redeploy] * 3 + [project.use_external_networks, project.restore]
+    actions = [project.redeploy] * 2 + [project.use_external_networks, project.restore]
+    actions += [project.use_a_network_right_after_down, project.prune_beside_stopped_containers]
     actions += [project.change_a_setting] * 2 * is_current
     project.deploy_all()
     for action in chance.sample(actions, len(actions)):

@@ -69,14 +69,11 @@ class PluginRestartedError(RetryError):
 
 
 class Container(NamedTuple):
-    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one.
-    ``priority``: its ``gw-priority`` in that network.
-    """
+    """``id``: the short ID. ``names``: its DNS names in one network. ``is_dynamic``: its address is not a fixed one."""
 
     id: str
     names: list[str]
     is_dynamic: bool = False
-    priority: int = 0
 
 
 def network(view: View, vni: int) -> Network:

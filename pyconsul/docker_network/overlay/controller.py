@@ -31,7 +31,7 @@ from pyconsul.docker_network.overlay.interfaces import Attached, Engine, LocalNe
 from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
 from pyconsul.docker_network.overlay.pools import free_vni
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Network
-from pyconsul.docker_network.overlay.vacancy import CONFIG_HASH, Phase, Vacancy, wait_until
+from pyconsul.docker_network.overlay.vacancy import Phase, Vacancy, wait_until
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import PyconsulError, RetryError
 
@@ -74,8 +74,6 @@ class Controller:
         """Messages about what contradicts the store. Another host may be about to correct it."""
         self.refusals: dict[int, str] = {}
         """Messages about declarations that differ from the shared network, by VNI, until it is removed here."""
-        self.priorities: dict[tuple[int, str], int] = {}
-        """The gateway priorities that this host's containers have, by VNI and ID."""
         self.allocations = Allocations()
         self.dynamic: dict[Address, None] = {}
         """The dynamic addresses that this host has or had, in the order of their release. The engine does not say whom
@@ -251,8 +249,9 @@ class Controller:
         if found is not None and not found.name:
             await self.network_removed(vni)
 
-    async def network_removed(self, vni: int) -> None:
-        """The user has removed it here. If other hosts' containers use it, it stays, and is created here again.
+    async def network_removed(self, vni: int, is_being_replaced: Callable[[], Awaitable[bool]] | None = None) -> None:
+        """The user has removed it here. If other hosts' containers use it, it stays, and is created here again: at
+        once, unless Compose may be about to declare it anew.
 
         The engine ignores errors of a removal. The containers of a host that is rebooting do not count, but they share
         the network again when they start.
@@ -266,7 +265,7 @@ class Controller:
             await self._change(lambda view: (changes.remove_network(view, vni), None))
         except NetworkInUseError as reason:
             self._warn(str(reason))
-            if CONFIG_HASH in reason.network.labels and await self._engine.locks_names():
+            if is_being_replaced is not None and await is_being_replaced():
                 is_vacant = await self._vacancy.open(reason.network)
             if is_vacant:
                 self._scheduler.start(self._fill_vacancy(vni))
@@ -330,8 +329,7 @@ class Controller:
             self.kept_subnets, self.conflicts = sorted(kept), conflicts
 
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
-        """Updates ``dynamic`` and ``priorities``, and returns the conflicts."""
-        self.priorities = {(vni, one.id): one.priority for vni in local for one in local[vni].endpoints.values()}
+        """Updates ``dynamic``, and returns the conflicts."""
         for vni, address in self.dynamic.keys() - self.allocations.pending():
             owner = view.addresses(vni).get(address)
             if (vni not in local and vni not in view.networks) or (owner is not None and owner.host != self.host):
@@ -376,6 +374,9 @@ class Controller:
                 self._is_refused(self._declared[network.vni], shared)
             self._warn(f"removing the network {network.name} from this host: {reason}")
             await self._engine.remove(network.vni)
+            if shared is not None:  # before Compose creates a third one
+                await self._create_or_release(shared.vni)
+                self._handled.add(shared.vni)
 
     async def _create_or_release(self, vni: int) -> None:
         network = (await self._read()).networks.get(vni)  # it may have been removed meanwhile

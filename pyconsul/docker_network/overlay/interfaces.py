@@ -51,9 +51,6 @@ class Engine(Protocol):
 
     async def make(self, network: Network) -> None: ...
 
-    async def locks_names(self) -> bool:
-        """Whether the creation of a network waits for that of another one with the same name."""
-
     async def remove(self, vni: int) -> None: ...
 
     async def has_stopped_containers(self, vni: int) -> bool: ...

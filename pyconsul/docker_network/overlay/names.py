@@ -29,14 +29,14 @@ class Directory:
 
     ``answers_pings``: whether the host at an address does. ``view``: the last known state, which may be old.
     ``sandboxes``: of this host's containers, by VNI and address. They tell which endpoints belong to one container
-    before it starts; the store does so only afterwards. ``priorities``: by VNI and container.
+    before it starts; the store does so only afterwards. ``priorities``: by network and container.
     """
 
     def __init__(self, answers_pings: Callable[[str], bool]) -> None:
         self._answers_pings = answers_pings
         self.view = View(())
         self.sandboxes: dict[tuple[int, str], str] = {}
-        self.priorities: Mapping[tuple[int, str], int] = {}
+        self.priorities: Mapping[tuple[str, str], int] = {}
         self._corrected = self.view
         self._holders: dict[tuple[int, str], list[int]] = {}
 
@@ -68,6 +68,18 @@ class Directory:
             if found := [at for at, one in endpoints if short in one.names and self._holds(network, at, one, short)]:
                 return found
         return None
+
+    def is_undecided(self, vni: int, client: str, name: str) -> bool:
+        """Whether the name has other containers in each of two networks, and the client is too new for its priorities
+        to be known.
+        """
+        if (own := self.view.addresses(vni).get(client)) and own.container:
+            return False
+        holders = {
+            frozenset(one.container for one in self.view.addresses(network.vni).values() if name.lower() in one.names)
+            for network in self._networks_of(vni, client)
+        }
+        return len(holders - {frozenset()}) > 1
 
     def find_name(self, vni: int, client: str, address: str) -> str | None:
         """A reverse lookup: ``CONTAINER.NETWORK``. None: unknown address."""
@@ -104,7 +116,7 @@ class Directory:
             for number, all_ in endpoints.items()
             if number in joined or (own and own.container and any(_same(own, one) for one in all_.by_address.values()))
         ]
-        return in_lookup_order(networks, lambda one: self.priorities.get((one.vni, own.container if own else ""), 0))
+        return in_lookup_order(networks, lambda one: self.priorities.get((one.name, own.container if own else ""), 0))
 
 
 def _checksum(name: str) -> int:

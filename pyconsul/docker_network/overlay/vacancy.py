@@ -13,10 +13,8 @@ from enum import Enum, auto
 from pyconsul.docker_network.overlay.interfaces import Scheduler
 from pyconsul.docker_network.overlay.records import Network
 
-CONFIG_HASH = "com.docker.compose.config-hash"
-"""The label by which Compose, since 2.31, notices that a network's declaration has changed."""
 TICK_SECONDS = 0.025
-OPEN_SECONDS = 2.0
+OPEN_SECONDS = 1.0
 OPEN_SECONDS_MIN = 0.3
 """How long a network stays absent, and how long if the next one, or a creation, is waiting."""
 TURN_SECONDS = 4.0

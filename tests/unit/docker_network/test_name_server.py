@@ -17,7 +17,7 @@ from pyconsul.dns import wire
 from pyconsul.dns.server import DnsListener
 from pyconsul.docker_network import host_resolver
 from pyconsul.docker_network.host_resolver import HostResolver
-from pyconsul.docker_network.name_server import ANSWERS_MAX, NameServer
+from pyconsul.docker_network.name_server import ANSWERS_MAX, PAUSES, NameServer
 from pyconsul.system.clock import SystemClock, seeded_random
 
 pytestmark = pytest.mark.loopback_addresses
@@ -195,3 +195,21 @@ def test_the_answer_for_a_long_name_fits_into_512_bytes():
     server.respond(wire.write_question(f"{'c' * 63}.{'n' * 63}", wire.AAAA), False, answers.append)
     assert len(answers[0]) <= 512
     assert len(wire.read_records(answers[0])) == 13
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("waits", [3, 1000], ids=["decided-soon", "never-decided"])
+async def test_an_undecided_question_gets_the_answer_as_of_the_end_of_a_bounded_wait(waits):
+    asked, answers = [], asyncio.Queue()
+
+    def is_undecided(client, name):
+        asked.append(name)
+        return len(asked) < waits
+
+    def find(client, name):
+        return [f"10.77.0.{len(asked)}"]
+
+    server = NameServer(find, lambda *_: None, seeded_random(1), None, bool, is_undecided)
+    server.respond(dns.message.make_query("api", "A").to_wire(), False, answers.put_nowait)
+    (record,) = dns.message.from_wire(await answers.get()).answer[0]
+    assert record.address == f"10.77.0.{min(waits, PAUSES + 1)}"

@@ -64,7 +64,7 @@ def test_a_higher_gateway_priority_comes_first_and_then_a_network_that_is_not_in
     found = directory()
     found.view = view(replace(NETWORK, internal=True))
     assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.1.3"]
-    found.priorities = {(1, "bbb"): 1}
+    found.priorities = {("Prod_net", "bbb"): 1}
     assert found.find_addresses(1, "10.77.0.3", "web") == ["10.77.0.2"]
 
 
@@ -101,6 +101,9 @@ def test_a_starting_container_finds_the_names_of_all_networks_that_its_sandbox_h
     found.sandboxes = {(1, "10.77.0.5"): "starting", (2, "10.77.1.9"): "starting", (1, "10.77.0.6"): "other"}
     assert found.find_addresses(1, "10.77.0.5", "web.test") == ["10.77.1.3"]
     assert found.find_addresses(1, "10.77.0.6", "web.test") is None
+    assert found.is_undecided(1, "10.77.0.5", "Web")
+    for client, name in (("10.77.0.5", "db"), ("10.77.0.5", "www"), ("10.77.0.6", "web"), ("10.77.0.3", "web")):
+        assert not found.is_undecided(1, client, name)
 
 
 def test_a_reverse_lookup_gives_name_and_network_of_a_live_container_in_the_networks_of_the_client() -> None:
