@@ -268,8 +268,10 @@ def _anonymous_permissions(agents: Sequence[AgentProbe], anonymous: Sequence[str
         allowed = {each for found in agent.anonymous_access.values() if found != EVERYTHING for each in found}
         if not allowed or agent.has_dns_token:
             continue
-        if agent.allows_everybody or not agent.self_info:
+        if agent.allows_everybody:
             remedy = f"To deny requests without a token, {ENABLE_ACLS} to its end."
+        elif not agent.self_info:
+            remedy = "Run pyconsul doctor on that host: the remedy depends on its settings."
         else:
             remedy = (
                 "These permissions are those of acl.tokens.default there, or else of the anonymous token. Give "

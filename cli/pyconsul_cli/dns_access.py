@@ -11,7 +11,7 @@ from pyconsul.acl.rules import readable_rules
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.http.settings import Settings
-from pyconsul_cli.diagnostics import AgentProbe
+from pyconsul_cli.diagnostics import AgentProbe, Finding
 from pyconsul_cli.hint_tools import lookup_client, start_of
 
 SERVICES, NODES = "/v1/catalog/services", "/v1/catalog/nodes"
@@ -23,20 +23,24 @@ REMEDY = (
 )
 
 
-def notes(client: Client, agents: Sequence[AgentProbe], settings_of: Callable[[AgentProbe], Settings]) -> list[str]:
-    """No findings: DNS is on by default, and nothing tells whether programs need these names.
+def examine(
+    client: Client, agents: Sequence[AgentProbe], settings_of: Callable[[AgentProbe], Settings]
+) -> tuple[list[Finding], list[str]]:
+    """Findings and notes. Hidden services are a note: DNS is on by default, and nothing tells whether programs need it.
 
     ``settings_of``: how an agent whose settings are known is reached with the caller's token.
     """
     serving = [agent for agent in agents if agent.setting("ACLsEnabled") and agent.setting("DNSAddrs")]
     try:
         if not serving or not _sees_services(client):
-            return []
-        names = ", ".join(agent.name for agent in serving if not _resolves(settings_of(agent)))
+            return [], []
+        results = {agent.name: _resolves(settings_of(agent)) for agent in serving}
     except ClientError as error:
-        return [f"Whether DNS can read services could not be checked: {error}"]
-    what = f"DNS at {names} finds none of the registered services, except by prepared queries that have a token"
-    return [f"{what}: ACLs hide them. {REMEDY}"] if names else []
+        return [], [f"Whether DNS can read services could not be checked: {error}"]
+    refused, blind = (", ".join(name for name in results if results[name] is kind) for kind in (None, False))
+    finding = Finding(f"DNS at {refused} finds none of the registered services: its default token is gone.", REMEDY)
+    note = f"DNS at {blind} finds none of the registered services, except by prepared queries that have a token"
+    return [finding] if refused else [], [f"{note}: ACLs hide them. {REMEDY}"] if blind else []
 
 
 def wider_access(client: Client, without_token: Client) -> list[str]:
@@ -60,8 +64,8 @@ def _sees_services(client: Client) -> bool:
         return bool(lookup.get(SERVICES).json_object().keys() - {"consul"})
 
 
-def _resolves(settings: Settings) -> bool:
-    """Whether a request without a token sees a service and a node."""
+def _resolves(settings: Settings) -> bool | None:
+    """Whether a request without a token sees a service and a node. None: the default token does not exist."""
     from copy import copy
 
     without_token = copy(settings)
@@ -72,4 +76,4 @@ def _resolves(settings: Settings) -> bool:
         except StatusError as error:
             if error.code != 403:
                 raise
-            return False  # the default token does not exist
+            return None

@@ -25,7 +25,7 @@ NOBODY_LISTENS = (
     "CONSUL_HTTP_ADDR. If you have no cluster yet, try an empty one: pyconsul agent -dev"
 )
 ONLY_LOOPBACK = (
-    "No agent listens at this address. One that runs there serves only 127.0.0.1, unless client_addr is set."
+    "No agent listens at this address. Start it, or check its client_addr: by default, it serves only 127.0.0.1."
 )
 UNKNOWN_CA = "Name the CA that signed the agent's certificate: -ca-file=ca.pem, or CONSUL_CACERT."
 NO_TOKEN = "You gave no token, so you see and may do only what everybody may (-token, CONSUL_HTTP_TOKEN)."

@@ -332,8 +332,9 @@ class Daemon:
                 self._findings.clear("Cannot reconcile this host's networks")
             except PyconsulError as error:
                 self._findings.problem("Cannot reconcile this host's networks", error)
-                await asyncio.sleep(RETRY.delay())
-                failures += 1  # an engine may keep rejecting the same request
+                if failures:  # the first may be a race with a user, but an engine may keep rejecting the same request
+                    await asyncio.sleep(RETRY.delay())
+                failures += 1
             if kept != self._controller.kept_subnets:
                 self._data_plane.changed.set()
 

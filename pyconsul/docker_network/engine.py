@@ -71,8 +71,8 @@ class DockerEngine(EngineApi):
                     endpoints[endpoint[family].partition("/")[0]] = containers[key].get(family, Container("", []))
             found.append(LocalNetwork(network, endpoints))
         self._containers = containers
-        running = {(one.network.name, container.id) for one in found for container in one.endpoints.values()}
-        for key in self.priorities.keys() - running:
+        running = {container.id for one in found for container in one.endpoints.values()}
+        for key in [key for key in self.priorities if key[1] not in running]:
             del self.priorities[key]
         return found
 
@@ -129,7 +129,8 @@ class DockerEngine(EngineApi):
         name = inspected["Name"].removeprefix("/").lower()
         aliases = {alias.lower() for field in ("Aliases", "DNSNames") for alias in endpoint.get(field) or ()}
         names, fixed = [name, *sorted(aliases - {name})], endpoint.get("IPAMConfig") or {}
-        self.priorities[network, container[:12]] = endpoint.get("GwPriority") or 0
+        for other, settings in inspected["NetworkSettings"]["Networks"].items():  # it may have joined them just now
+            self.priorities[other, container[:12]] = settings.get("GwPriority") or 0
         return {family: Container(container[:12], names, not fixed.get(family)) for family in FAMILIES}
 
     async def make(self, network: Network) -> None:

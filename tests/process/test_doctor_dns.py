@@ -45,13 +45,14 @@ def test_hidden_services_are_a_note_until_dns_has_a_token_for_services_and_nodes
         register(server)
         code, said = doctor(server)
         assert code == 0 and f"Note: {BLIND}" in said
-        for token, works in (
-            ("99999999-2222-3333-4444-555555555555", False),
-            (new_token(server, "services", SERVICES), False),
-            (new_token(server, "both", f"{SERVICES} {NODES}"), True),
+        for token, works, is_problem in (
+            ("99999999-2222-3333-4444-555555555555", False, True),
+            (new_token(server, "services", SERVICES), False, False),
+            (new_token(server, "both", f"{SERVICES} {NODES}"), True, False),
         ):
             call_api(server, "PUT", "/v1/agent/token/default", {"Token": token})
-            assert (resolves(server), BLIND not in doctor(server)[1]) == (works, works)
+            code, said = doctor(server)
+            assert (resolves(server), BLIND not in said, code == 2) == (works, works, is_problem)
 
 
 def test_hidden_services_are_not_reported_if_dns_is_off(tmp_path: Path) -> None:

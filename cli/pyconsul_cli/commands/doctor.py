@@ -85,10 +85,10 @@ def run(context: Context) -> int:
         for found, noted in (
             joined_clusters.examine(client, own, has_wan="serf_wan" in told["Stats"]),
             sick_servers.examine(client, bool(differences), not_alive),
+            dns_access.examine(client, agents, lambda agent: _settings_of(client.settings, agent, told)),
         ):
             findings += found
             health_notes += noted
-        health_notes += dns_access.notes(client, agents, lambda agent: _settings_of(client.settings, agent, told))
     health_notes += critical_checks.notes(client, stale=bool(why))
     findings += find(agents, pools, anonymous, now, datacenters, raft.warnings)
     for number, finding in enumerate(findings, 1):
@@ -352,7 +352,7 @@ COMMANDS = {
         "token.\n\n"
         "Health findings are servers that have failed, have a full or stalled disk, lag behind the leader, or had a "
         "different state in the last verification; a cluster that is left with two servers; and agents that cannot "
-        "sync to the catalog or share a node name.\n\n"
+        "sync to the catalog, share a node name, or answer DNS with a deleted default token.\n\n"
         "Capacity findings are servers whose disk, memory or quota is nearly used up, or whose last Raft snapshot has "
         "failed. A note then names the largest table and key prefix. A server that cannot measure its disk is a "
         "finding, too: its data directory may be gone.\n\n"

@@ -81,6 +81,8 @@ def _add(context: Context, folder: SecuredFolder, hosts: dict[str, str], clients
             f"may name it in retry_join.\nDisable its old agent, and run: pyconsul force-leave -http-addr={at} -prune "
             f"{name}\n"
         )
+        if not missing and former.datacenter != cluster.datacenter:
+            context.out(f"To add its successor, pass -datacenter {former.datacenter}.\n")
     if missing:
         context.out(f"Made in {folder.path}: {', '.join(missing)}. The other hosts' files are unchanged.\n")
         _print_copy_steps(context, folder, missing)

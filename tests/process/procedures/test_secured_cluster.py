@@ -114,6 +114,8 @@ def test_a_cluster_is_secured_and_maintained_with_only_the_named_interruptions(t
         with page, Bystander(site.client, page, server=site.servers[-1]) as bystander:
             bystander.allow(KINDS, f"is down from step 2 until step 5: {DOWNTIME}", steps=(2, 3, 4, 5))
             install_new_folder(site, bystander)
+        page.leave_out("chown", because="the agents have no user of their own")
+        rotate(site, page)
             bystander.step(4)
             connect(site)
             bystander.token = site.program_token
@@ -309,7 +311,7 @@ def replace_server(site: Site, old: AgentProcess, name: str, address: str, is_de
             folder.placeholders["docker3"] = old.name
             printed = re.findall(r"run: (pyconsul force-leave .*)", folder.run("-remove"))[0]
             folder.run("use.sh")
-            done = folder.shell(printed if is_dead else page.command("force-leave"))
+            done = folder.shell(printed)
             assert done.returncode == 0, done
 
     if is_dead:
@@ -346,7 +348,8 @@ def rebuild(site: Site) -> None:
             server.terminate()
             (settings_of(server) / "found.hcl").write_text(f"{page.span('bootstrap_expect')} = 3")
             server.start(wait=False)
-        bootstrap = f"{page.command('acl bootstrap')} {page.span('operator.token')}"
+        bootstrap = page.command("acl bootstrap secured/")
+        page.leave_out("pyconsul acl bootstrap", because="that is for a cluster without a folder")
         wait_for("ACLs are bootstrapped", lambda: page.shell(bootstrap).returncode == 0, 120)
         is_alive = re.compile(rf"{site.client.name} +\S+ +alive")
         wait_for("the client agent has joined", lambda: is_alive.search(page.run("members")), 180)

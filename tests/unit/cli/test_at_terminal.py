@@ -106,7 +106,7 @@ def test_a_flag_that_stands_behind_its_argument_is_shown_in_front(at_terminal: A
     ("address", "hint"),
     [
         ("{}", "If you have no cluster yet, try an empty one: pyconsul agent -dev"),
-        pytest.param("127.0.35.9:8500", "unless client_addr is set", marks=pytest.mark.loopback_addresses),
+        pytest.param("127.0.35.9:8500", "Start it, or check its client_addr", marks=pytest.mark.loopback_addresses),
         pytest.param("127.0.35.9", "The port is missing: 127.0.35.9:8500", marks=pytest.mark.loopback_addresses),
         pytest.param(
             "https://127.0.35.9", "The port is missing: 127.0.35.9:8501", marks=pytest.mark.loopback_addresses
