@@ -59,6 +59,8 @@ power cut, the other servers may boot later than this host. The unit's ``Timeout
 RECONCILE_SECONDS = 60.0
 """The interval of a full reconciliation, which catches missed events."""
 RETRY = RetryPolicy(1.0, RECONCILE_SECONDS)
+PAUSE = RetryPolicy(0.02, 1.0)
+"""After a failed reconciliation. It may have raced with a user, or the engine may keep rejecting the same request."""
 UNUSED_SECONDS = 120.0
 """Longer than an engine takes from requesting an address until its container has it."""
 
@@ -332,9 +334,8 @@ class Daemon:
                 self._findings.clear("Cannot reconcile this host's networks")
             except PyconsulError as error:
                 self._findings.problem("Cannot reconcile this host's networks", error)
-                if failures:  # the first may be a race with a user, but an engine may keep rejecting the same request
-                    await asyncio.sleep(RETRY.delay())
                 failures += 1
+                await asyncio.sleep(PAUSE.delay(failures))
             if kept != self._controller.kept_subnets:
                 self._data_plane.changed.set()
 

@@ -114,8 +114,8 @@ def test_a_cluster_is_secured_and_maintained_with_only_the_named_interruptions(t
         with page, Bystander(site.client, page, server=site.servers[-1]) as bystander:
             bystander.allow(KINDS, f"is down from step 2 until step 5: {DOWNTIME}", steps=(2, 3, 4, 5))
             install_new_folder(site, bystander)
-        page.leave_out("chown", because="the agents have no user of their own")
-        rotate(site, page)
+            page.leave_out("chown", because="the agents have no user of their own")
+            rotate(site, page)
             bystander.step(4)
             connect(site)
             bystander.token = site.program_token
