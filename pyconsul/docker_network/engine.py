@@ -110,12 +110,16 @@ class DockerEngine(EngineApi):
         if CONFIG_HASH not in network.labels or not (await self.versions()).is_at_least(LOCKS_NAMES):
             return False
         services = [f"{COMPOSE}.project={network.labels.get(f'{COMPOSE}.project')}", f"{COMPOSE}.oneoff=False"]
-        if await self._containers_in(network.name, label=services):  # a prune
+        project = await self._list_containers(label=services)
+        attached = [one for one in project if network.name in one["NetworkSettings"]["Networks"]]
+        if any(one["HostConfig"]["NetworkMode"] == network.name and one not in attached for one in project):
+            return True
+        if attached:  # a prune
             return False
         left = filters({"type": ["network"], "event": ["disconnect"], "network": [network_id]})
         events = await self.request_text("GET", f"/events?since={now - DOWN_SECONDS:f}&until={now:f}&filters={left}")
         ids = [json.loads(line)["Actor"]["Attributes"]["container"] for line in events.splitlines()]
-        return not ids or bool(await self.request("GET", f"/containers/json?all=1&filters={filters({'id': ids})}"))
+        return not ids or bool(await self._list_containers(id=ids))
 
     async def _inspect_container(self, container: str, network: str) -> dict[str, Container]:
         """For each address family, a container with the names that Docker's embedded DNS has for it in this network.
@@ -155,7 +159,7 @@ class DockerEngine(EngineApi):
 
     async def has_stopped_containers(self, vni: int) -> bool:
         network = self._known.named(vni)
-        return network is not None and bool(await self._containers_in(network.name))
+        return network is not None and bool(await self._list_containers(network=[network.name]))
 
     async def reconnect(self, vni: int) -> None:
         """A container remembers its network's ID. Connecting it again replaces that in one step."""
@@ -163,7 +167,7 @@ class DockerEngine(EngineApi):
         if network is None or self._reconnected.issuperset(ids):
             return
         is_done = True
-        for listed in await self._containers_in(network.name):
+        for listed in await self._list_containers(network=[network.name]):
             endpoint = listed["NetworkSettings"]["Networks"].get(network.name) or {}
             if endpoint.get("NetworkID", "") in ("", *ids):
                 continue
@@ -195,10 +199,9 @@ class DockerEngine(EngineApi):
         except EngineError as error:
             logger.warning("Cannot reconnect a stopped container", extra=pairs(**about, error=error))
 
-    async def _containers_in(self, network: str, **wanted: list[str]) -> list[dict[str, Any]]:
+    async def _list_containers(self, **wanted: list[str]) -> list[dict[str, Any]]:
         """The running and the stopped ones."""
-        query = filters({"network": [network], **wanted})
-        return list(await self.request("GET", f"/containers/json?all=1&filters={query}"))
+        return list(await self.request("GET", f"/containers/json?all=1&filters={filters(wanted)}"))
 
     def events(self) -> AsyncIterator[None]:
         """Yields once when subscribed, then for each event that may change what ``networks`` returns.

@@ -297,11 +297,13 @@ class Host:
         removed = partial(self.controller.network_removed, is_being_replaced=ask_engine)
         if network.users or network.deleting:
             raise EngineError("has active endpoints")
-        network.deleting = True
+        network.deleting, life = True, self.life
         for tell in (self.controller.release_network, removed)[: 1 + network.is_known]:
             try:
                 await self._alive(tell(network.shared.vni))
-            except RetryError:
+            except PyconsulError:
+                if life != self.life:
+                    raise
                 self.runtime.seen["removal unheard"] += 1
         if network in self.networks:
             self.networks.remove(network)

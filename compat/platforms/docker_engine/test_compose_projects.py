@@ -95,7 +95,9 @@ class Project:
         self.deploy(host, "down; docker run --rm --network=shop_front busybox sleep 0")
 
     def prune_beside_stopped_containers(self, chance):
-        self.deploy(chance.choice(self.hosts[1:]), "stop; docker network prune --force")
+        """Not the host's own network: as with Docker's bridge, a container would then miss it."""
+        shared = "--filter=label=com.docker.compose.network=front"
+        self.deploy(chance.choice(self.hosts[1:]), f"stop; docker network prune --force {shared}")
 
     def change_a_setting(self, chance):
         host, (setting, change) = chance.choice(self.hosts[1:]), chance.choice(list(CHANGES.items()))
