@@ -41,7 +41,10 @@ class ComposeLife(Maintenance):
         for number, name in enumerate(
             self.random.sample(("back", "data", "front", "tools"), self.random.randint(1, 4))
         ):
-            subnet, subnet6 = self.random.choice(("", f"10.9.{number}.0/24")), self.random.choice(("", "", "::/64"))
+            subnet, subnet6 = (
+                self.random.choice(("", f"10.9.{number}.0/24")),
+                self.random.choice(("", "::/64", f"fd00:{number + 1}::/64")),
+            )
             self.shared[name] = Declaration(subnet, subnet6, internal=self.random.random() < 0.3)
         self.deploy_all()
         for _ in range(ROUNDS):

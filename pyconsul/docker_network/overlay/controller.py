@@ -168,7 +168,7 @@ class Controller:
         subnet and gateway.
         """
         if ipv6[0]:
-            await self._change(lambda view: (changes.set_ipv6(view, vni, *ipv6), None))
+            await self._change(lambda view: (changes.set_ipv6(view, vni, *ipv6, self._vacancy.network), None))
         view = await self._read()
         network = changes.network(view, vni)
         declared = replace(network, options={**self._options, **chosen}, internal=internal, subnet6=ipv6[0])
