@@ -129,6 +129,7 @@ def test_the_executable_contains_every_imported_module(host: BareHost) -> None:
             elif isinstance(node, ast.ImportFrom) and node.module:
                 found.add(node.module)
     found -= {"pytest", "pyconsul.testing.isolation", "pyconsul.testing.outside_server"}  # for programs that have it
+    found -= {"pyconsul_cli.windows_job"}  # only on Windows
     assert host.run("pyconsul", "version").returncode == 0
     [folder] = unpacked(host)
     python = f"/{folder.relative_to(host.root)}/bin/python"
