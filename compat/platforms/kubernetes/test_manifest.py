@@ -19,8 +19,8 @@ from compat.platforms.docker_engine.conftest import image
 from compat.platforms.kubernetes.api_server import ApiServer
 from compat.platforms.kubernetes.node import Node, one_node
 from tests.kit.processes import wait_for, wait_for_log
-from tests.process.procedures.page import Procedure
 from tests.support.paths import ROOT
+from tests.support.procedure import Procedure
 
 yaml = pytest.importorskip("yaml", reason="PyYAML is not installed (extra compat-test)")
 

@@ -20,9 +20,9 @@ import pytest
 
 from compat import downloads
 from tests.kit.processes import wait_for
-from tests.process.procedures.page import Procedure
 from tests.support import netns
 from tests.support.packages import built
+from tests.support.procedure import Procedure
 
 PAGE = "reference/systemd.md"
 FIRST_STEPS = "An agent as a systemd service"

@@ -10,8 +10,8 @@ import pytest
 from compat.downloads import BOOTED_SUITES
 from compat.platforms.systemd.hosts import FIRST_STEPS, PAGE, Host, booted_hosts, install_one_file
 from tests.kit.processes import wait_for
-from tests.process.procedures.page import Procedure, code_in
 from tests.support.packages import built
+from tests.support.procedure import Procedure, code_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -10,9 +10,9 @@ from compat import downloads
 from compat.platforms.systemd.hosts import Host, booted_hosts, install_one_file
 from pyconsul.docker_network.installation import SERVICE
 from pyconsul.version import VERSION
-from tests.process.procedures.page import Procedure
 from tests.releases.released import RELEASES
 from tests.support.packages import built
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.storage, pytest.mark.timeout(900)]
 

@@ -10,7 +10,7 @@ Address = tuple[int, str]
 """With its network's VNI."""
 
 
-class State(Enum):
+class AllocationState(Enum):
     """All but the last are pending: the engine may not list their container yet, so they do not count as leaked."""
 
     REQUESTED = auto()
@@ -25,40 +25,40 @@ class State(Enum):
 
 class Allocations:
     def __init__(self) -> None:
-        self._states: dict[Address, State] = {}
+        self._states: dict[Address, AllocationState] = {}
         self._old: set[Address] = set()
 
     def add(self, address: Address) -> None:
-        self._states[address] = State.REQUESTED
+        self._states[address] = AllocationState.REQUESTED
         self._old.discard(address)
 
     def discard(self, address: Address) -> None:
         self._states.pop(address, None)
 
     def commit(self, address: Address) -> None:
-        if self._states.get(address) is State.REQUESTED:
-            self._states[address] = State.ALLOCATED
+        if self._states.get(address) is AllocationState.REQUESTED:
+            self._states[address] = AllocationState.ALLOCATED
 
     def attach(self, address: Address) -> None:
         """Call it just before an interface gets the address. Each allocation of this process serves one interface:
         what an earlier process allocated may have been freed and allocated again.
         """
-        if self._states.get(address) is not State.ALLOCATED:
+        if self._states.get(address) is not AllocationState.ALLOCATED:
             raise PluginRestartedError
-        self._states[address] = State.ATTACHED
+        self._states[address] = AllocationState.ATTACHED
 
     def detach(self, address: Address) -> None:
         """The interface is gone, or could not be made."""
-        if self._states.get(address) is State.ATTACHED:
-            self._states[address] = State.ALLOCATED
-        elif self._states.get(address) is State.SETTLED:
+        if self._states.get(address) is AllocationState.ATTACHED:
+            self._states[address] = AllocationState.ALLOCATED
+        elif self._states.get(address) is AllocationState.SETTLED:
             del self._states[address]
 
     def is_attached(self, address: Address) -> bool:
-        return self._states.get(address) in (State.ATTACHED, State.SETTLED)
+        return self._states.get(address) in (AllocationState.ATTACHED, AllocationState.SETTLED)
 
     def is_pending(self, address: Address) -> bool:
-        return self._states.get(address, State.SETTLED) is not State.SETTLED
+        return self._states.get(address, AllocationState.SETTLED) is not AllocationState.SETTLED
 
     def pending(self) -> set[Address]:
         return set(filter(self.is_pending, self._states))
@@ -70,7 +70,7 @@ class Allocations:
         """
         for address in self._old:
             if self.is_attached(address):
-                self._states[address] = State.SETTLED
+                self._states[address] = AllocationState.SETTLED
             else:
                 self.discard(address)
         self._old = self.pending()

@@ -28,9 +28,9 @@ from tests.kit.processes import (
     wait_for,
     whole_cluster,
 )
-from tests.process.procedures.page import Procedure
 from tests.process.servers import key_dropping_agent
 from tests.support import netns
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

@@ -1,1 +1,1 @@
-"""The manual's procedures for a live cluster, run from their pages (page.py) while a program uses it (bystander.py)."""
+"""The manual's procedures for a live cluster, run from their pages while a program uses it (bystander.py)."""

@@ -29,7 +29,7 @@ import dns.query
 import dns.rcode
 
 from tests.kit.processes import HTTP_PORT, AgentProcess, wait_for
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 DNS, WRITE, LOCK, HEARTBEAT, CHECK = KINDS = ("DNS", "write", "lock", "heartbeat", "check")
 AT_SERVER = " at the server"

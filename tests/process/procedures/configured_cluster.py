@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.kit.processes import AgentProcess, Cluster, call_api, wait_for
 from tests.process.procedures.bystander import KINDS, WRITE, Bystander
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 SERVER_RESTART = "When a server stops, writes in flight may fail"
 OWN_RESTART = (

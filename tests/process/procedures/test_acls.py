@@ -11,7 +11,7 @@ import pyconsul
 from tests.kit.processes import MANAGEMENT, acl_flags, call_api, new_token, wait_for, whole_cluster
 from tests.process.procedures.bystander import RULES, Bystander
 from tests.process.procedures.configured_cluster import ConfiguredCluster, configured_cluster
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = pytest.mark.access_control
 

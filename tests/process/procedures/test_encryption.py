@@ -13,7 +13,7 @@ import pytest
 from tests.kit.processes import AgentProcess, call_api, create_certificates, wait_for, wait_for_log
 from tests.process.procedures.bystander import Bystander
 from tests.process.procedures.configured_cluster import ConfiguredCluster, configured_cluster
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -28,7 +28,7 @@ from tests.kit.processes import (
     wan_members,
     whole_cluster,
 )
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore]
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.kit.processes import MANAGEMENT, acl_flags, call_api, new_token, wait_for, whole_cluster
 from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, RULES, Bystander
-from tests.process.procedures.page import Code, Procedure, code_in, section
+from tests.support.procedure import Code, Procedure, code_in, section
 
 PAGE = """# Title
 

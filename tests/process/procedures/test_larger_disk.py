@@ -10,8 +10,8 @@ import pytest
 
 from tests.kit.processes import Cluster, call_api, running, wait_for
 from tests.process.procedures.bystander import KINDS, WRITE, Bystander
-from tests.process.procedures.page import Procedure
 from tests.support import netns
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 

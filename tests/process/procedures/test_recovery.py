@@ -23,7 +23,7 @@ from tests.kit.processes import (
     whole_cluster,
 )
 from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, WRITE, Bystander
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = pytest.mark.consensus
 

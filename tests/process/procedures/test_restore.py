@@ -21,7 +21,7 @@ from tests.kit.processes import (
     whole_cluster,
 )
 from tests.process.procedures.bystander import DNS, KINDS, LOCK, Bystander
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 

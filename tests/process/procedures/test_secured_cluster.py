@@ -19,7 +19,7 @@ from pyconsul_cli.secured import SecuredFolder
 from tests.kit.processes import AddressBlock, AgentProcess, closing_agents, wait_for
 from tests.process.procedures.bystander import HTTPS_PORT, KINDS, RULES, WRITE, Bystander
 from tests.process.procedures.configured_cluster import SERVER_RESTART
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.access_control, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(1500)]
 

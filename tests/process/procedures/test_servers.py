@@ -25,7 +25,7 @@ from tests.kit.processes import (
     whole_cluster,
 )
 from tests.process.procedures.bystander import DNS, KINDS, WRITE, Bystander
-from tests.process.procedures.page import Procedure
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.consensus, pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 

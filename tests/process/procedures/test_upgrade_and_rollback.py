@@ -13,8 +13,8 @@ import pytest
 from pyconsul.formats import LOG_FORMAT
 from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, call_api, command_output, wait_for
 from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, WRITE, Bystander
-from tests.process.procedures.page import Procedure
 from tests.releases.released import RELEASES, Release
+from tests.support.procedure import Procedure
 
 pytestmark = [pytest.mark.slow, pytest.mark.explore, pytest.mark.timeout(900)]
 

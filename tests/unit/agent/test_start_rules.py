@@ -172,7 +172,8 @@ def test_a_server_does_not_begin_anew_on_the_data_of_a_consul(folder: Path, addr
     path.parent.mkdir(parents=True)
     path.touch()
     told = validate(file)
-    assert told.startswith("data holds the data of a Consul server") and "pyconsul migrate -from=" in told
+    assert told.startswith("data holds the data of a Consul server")
+    assert "pyconsul migrate: see docs/tutorial/replace-consul.md" in told
     assert validate_files([file]).warnings == ("bootstrap = true: do not enable unless necessary",)
     (folder / "data" / "raft" / "0000000001-1-a.wal").touch()  # ours has been there, too
     assert validate(file) == ""
