@@ -30,7 +30,8 @@ def settings(network: Network) -> Declared:
 def of_driver_call(declared: Network, chosen: Mapping[str, str]) -> Declared:
     """Without the option in ``chosen``, a host's ``-encrypt`` may have decided about encryption."""
     names = (IPV6, INTERNAL, MTU, *([ENCRYPTED] if ENCRYPTED in chosen else []))
-    return {name: settings(declared)[name] for name in names}
+    values = settings(declared)
+    return {name: values[name] for name in names}
 
 
 def refusal(declared: Declared, shared: Network, host: str) -> str:

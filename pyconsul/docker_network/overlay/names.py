@@ -61,11 +61,11 @@ class Directory:
         """From the first network that has the name; None if none has. It may end with a dot and a network's name."""
         wanted, networks = name.lower(), self._networks_of(vni, client)
         qualified = sorted(networks, key=lambda network: len(network.name))
-        candidates = [(wanted, network) for network in networks]
-        candidates += [(wanted.removesuffix(f".{network.name.lower()}"), network) for network in qualified]
-        for short, network in dict.fromkeys((short, network.vni) for short, network in candidates):
-            endpoints = self.view.addresses(network).items()
-            if found := [at for at, one in endpoints if short in one.names and self._holds(network, at, one, short)]:
+        candidates = [(wanted, network.vni) for network in networks]
+        candidates += [(wanted.removesuffix(f".{network.name.lower()}"), network.vni) for network in qualified]
+        for short, number in dict.fromkeys(candidates):
+            endpoints = self.view.addresses(number).items()
+            if found := [at for at, one in endpoints if short in one.names and self._holds(number, at, one, short)]:
                 return found
         return None
 

@@ -78,7 +78,7 @@ class Vacancy:
         return True
 
     async def expire(self) -> None:
-        await wait_until(self._scheduler, bool, OPEN_SECONDS_MIN)
+        await wait_until(self._scheduler, lambda: False, OPEN_SECONDS_MIN)
         await wait_until(self._scheduler, lambda: self._queue or self.creations, OPEN_SECONDS - OPEN_SECONDS_MIN)
 
     def advance(self, vni: int, phase: Phase) -> None:
