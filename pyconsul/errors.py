@@ -165,6 +165,13 @@ class NotLeaderError(RetryError):
         super().__init__(text)
 
 
+class PreconditionError(RetryError):
+    """An optimistic write was not carried out. The follower has to catch up, and to authorize it again."""
+
+    def __init__(self, text: str = "the write was authorized by an outdated state") -> None:
+        super().__init__(text)
+
+
 class LeadershipLostError(RetryError):
     """Leadership was lost while the entry was in the log and not yet committed: its outcome is unknown."""
 

@@ -24,7 +24,7 @@ from pyconsul.codec.utf8 import to_text
 from pyconsul.errors import PyconsulError
 from pyconsul.net.http.response import Response
 from pyconsul.net.http.response_info import NO_INFO
-from pyconsul.server.backend import ReadMeta, ReadMode
+from pyconsul.server.backend import Precondition, ReadMeta, ReadMode, result_of
 from pyconsul.state.fsm.commands import Command, R
 
 T = TypeVar("T")
@@ -108,6 +108,8 @@ class Call(msgspec.Struct, eq=False):
     forwarded: bool = False
     """Another server took part in the call, which changes the text of errors."""
     body_format: BodyFormat = JSON
+    precondition: Precondition | None = None
+    """Of its write, while it is authorized by a state that may be outdated."""
 
     # The request
 
@@ -181,7 +183,8 @@ class Call(msgspec.Struct, eq=False):
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
         """Replicates a command, and returns its result. ``by``: its author, for the key history."""
-        return await self.at_server(self.api.consensus.write(command, by))
+        submit = self.api.consensus.submit
+        return await self.at_server(result_of(lambda done: submit(command, done, by, self.precondition)))
 
     async def at_server(self, operation: Awaitable[T]) -> T:
         """Awaits an operation of the consensus. Its errors pass through ``Caller.from_server``."""

@@ -12,13 +12,13 @@ from inspect import iscoroutinefunction
 from typing import Any, Union, cast
 
 from pyconsul.acl.rules import UNNAMED
-from pyconsul.api.blocking import BeforeHandler, in_task, respond_after
+from pyconsul.api.blocking import BeforeHandler, OptimisticAnswer, in_task, respond_after
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
 from pyconsul.api.caller import Caller
 from pyconsul.api.errors import error_response
-from pyconsul.api.forwarding import ALWAYS_SERVED, ORDINARY, Forwarding
+from pyconsul.api.forwarding import ALWAYS_SERVED, OPTIMISTIC, ORDINARY, Forwarding
 from pyconsul.api.guards import ResourceName, guard_for
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
@@ -28,10 +28,10 @@ from pyconsul.api.state_query import FAILED_READ, StateQuery, run_query
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import CallerError, DecodeError
+from pyconsul.errors import CallerError, DecodeError, PyconsulError
 from pyconsul.model.top import KEY, NODE, SERVICE
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Answer, Response, text_response
+from pyconsul.net.http.response import Answer, Deferred, Response, text_response
 from pyconsul.server.backend import ReadMode
 
 Handler = Callable[[Call], Answer]
@@ -274,16 +274,34 @@ class Endpoint(AccessRules):
 
     def _prepare_and_authorize(self, call: Call) -> Answer:
         """Resolves the token against a state as fresh as the call, which a follower has to wait for."""
-        prepare = call.caller.prepare_token_resolution(call.token, self.mode(call))
+        mode = self.mode(call)
+        prepare = call.caller.prepare_token_resolution(call.token, mode)
         if prepare is None:
             return self._authorize_and_respond(call)
-        return respond_after(
-            prepare,
-            call.caller.time_slices,
-            lambda _: self._authorize_and_respond(call),
-            self.error_info,
-            BeforeHandler,
-        )
+        pessimistic = partial(
+            respond_after, prepare, call.caller.time_slices, lambda _: self._authorize_and_respond(call),
+            self.error_info, BeforeHandler,
+        )  # fmt: skip
+        if mode is ReadMode.DEFAULT and self.is_optimistic(call) and (answer := self._respond_optimistically(call)):
+            return OptimisticAnswer(call, answer, pessimistic)
+        call.precondition = None
+        return pessimistic()
+
+    def _respond_optimistically(self, call: Call) -> Deferred | None:
+        """Runs guard and handler on the state as it is. None if they start no write: a refusal may be outdated."""
+        api = call.api
+        call.precondition = None if api.is_primary_unknown else api.consensus.precondition(call.effective_token)
+        if call.precondition is None:
+            return None
+        try:
+            self.authorize(call)
+            answer = None if call.access.index is None else self.respond(call)  # the token is not from the state
+        except PyconsulError:
+            return None
+        return answer if isinstance(answer, Deferred) else None
+
+    def is_optimistic(self, call: Call) -> bool:
+        return self.forwarding.optimistic
 
     def _respond_once_fetched(self, call: Call) -> Answer:
         """Fetches the token first, so that it can be resolved at any later time without waiting."""
@@ -373,6 +391,7 @@ class KeyWrite(Write):
     """A write that also validates the read options, as Consul does."""
 
     consistency = True
+    forwarding = OPTIMISTIC
 
     def mode(self, call: Call) -> ReadMode | None:
         return ReadMode.DEFAULT

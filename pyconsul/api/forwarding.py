@@ -11,6 +11,9 @@ class Forwarding(msgspec.Struct, frozen=True, kw_only=True):
     repeatable: bool = False
     """It may be sent again although a server may have executed it. GET and HEAD need not declare that."""
 
+    optimistic: bool = False
+    """A follower does not catch up before it authorizes it. The leader checks its one write again (optimistic.py)."""
+
     may_wait_long: bool = False
     """It takes as long as the state is large, so it has no timeout. Blocking queries need not declare that."""
 
@@ -25,6 +28,7 @@ class Forwarding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 ORDINARY = Forwarding()
+OPTIMISTIC = Forwarding(optimistic=True)
 UNLIMITED = Forwarding(exempt_from_limits=True)
 ALWAYS_SERVED = Forwarding(needs_leader=False, exempt_from_limits=True)
 OPERATOR = Forwarding(for_operators=True, exempt_from_limits=True)

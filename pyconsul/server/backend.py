@@ -58,6 +58,18 @@ class ReadMeta(msgspec.Struct, frozen=True, gc=False):
     forwarded: bool
 
 
+class Precondition(msgspec.Struct, gc=False):
+    """Of an optimistic write: a follower has authorized it by its state at ``index``, without catching up first.
+
+    The leader carries it out only if its own state leads to the same decision. While ``may_have_held`` is False, it has
+    certainly not done so, and whatever the follower has concluded is void.
+    """
+
+    secret: str
+    index: int
+    may_have_held: bool = False
+
+
 class RaftPeer(msgspec.Struct, frozen=True):
     """A server in the Raft configuration, as ``operator/raft/configuration`` returns it."""
 
@@ -184,7 +196,13 @@ class ConsensusApi(Protocol):
         timeout.
         """
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+    def precondition(self, secret: str) -> Precondition | None:
+        """For a write that is authorized by ``store`` as it is now. None: wait for ``read`` instead."""
+
+    def submit(
+        self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"",
+        only_if: Precondition | None = None,
+    ) -> None:  # fmt: skip
         """Replicates a command. ``by``: its author, for the key history (``model.history.Author`` in msgpack).
 
         ``done`` is called exactly once on the event loop, never before this call returns. It gets the result
@@ -201,7 +219,7 @@ class ConsensusApi(Protocol):
     def renew_now(self, session_id: str) -> Session | None:
         """Like ``renew_session``, but returns at once. None: call ``renew_session``, which may go to the leader."""
 
-    async def renew_session(self, session_id: str) -> Session | None:
+    async def renew_session(self, session_id: str, only_if: Precondition | None = None) -> Session | None:
         """Restarts the session's TTL. Returns None for an unknown session. Raises RetryError, or ApplyError (bad
         ID).
         """

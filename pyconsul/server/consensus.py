@@ -19,19 +19,20 @@ from pyconsul.errors import (
     NoLeaderError,
     NotLeaderError,
     NotYetError,
+    PreconditionError,
     PyconsulError,
     RpcError,
 )
 from pyconsul.model.session import Session
 from pyconsul.net.method import Method
-from pyconsul.net.rpc import RpcFailure
+from pyconsul.net.rpc import UNKNOWN, RpcFailure
 from pyconsul.raft.role import LEADER
 from pyconsul.server import rpc_methods
-from pyconsul.server.backend import RaftPeer, ReadMeta, ReadMode, result_of
+from pyconsul.server.backend import Precondition, RaftPeer, ReadMeta, ReadMode, result_of
 from pyconsul.server.callbacks import call_back
 from pyconsul.server.command_checks import KEY_WRITES, as_logged
 from pyconsul.server.format_gate import FormatGate
-from pyconsul.server.health import ServerHealth
+from pyconsul.server.health import HEARD_TICKS, ServerHealth
 from pyconsul.server.held_requests import HeldRequests
 from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.replication.raft_loop import RaftLoop
@@ -75,6 +76,7 @@ class Consensus:
         self.pool = pool
         self.format_gate = FormatGate(raft, pool)
         self.check_quota: Callable[[Command[Any]], PyconsulError | None] = lambda command: None
+        self.precondition_holds: Callable[[str, int, Command[Any]], bool] = lambda secret, index, command: False
         self.expect_restore: Callable[[tuple[str, int, int]], None] = lambda sizes: None
         self._expiry = expiry
         self.held_requests = HeldRequests(clock, random, hold_seconds, lambda: bool(raft.core.leader_id))
@@ -177,7 +179,23 @@ class Consensus:
             for done in reads.waiting:
                 self.hold_read(reads.mode, done)
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+    def precondition(self, secret: str) -> Precondition | None:
+        """None also while the leader is silent: a write that is sent to a dead one has an unknown outcome."""
+        raft = self.raft
+        if (
+            raft.core.role is LEADER
+            or self.health.reads is not None
+            or not (raft.heard_from_leader and raft.has_state)
+            or self._clock.monotonic() - raft.last_contact > HEARD_TICKS * raft.tick_seconds
+            or self.format_gate.format_of(raft.core.leader_id) < rpc_methods.APPLY_IF.since
+        ):
+            return None
+        return Precondition(secret, raft.machine.store.state_index)
+
+    def submit(
+        self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"",
+        only_if: Precondition | None = None,
+    ) -> None:  # fmt: skip
         data = self._encoded(command, by)
         if type(command) not in KEY_WRITES:
             try:
@@ -185,7 +203,7 @@ class Consensus:
             except CallerError as error:
                 self._loop.call_soon(done, error)
                 return
-        _Write(self, command, data, done).route()
+        _Write(self, command, data, done, only_if).route()
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
         """The encoded command, with an audit header if the key history or the status history needs one."""
@@ -210,7 +228,15 @@ class Consensus:
     def renew_now(self, session_id: str) -> Session | None:
         return self._expiry.renew(session_id) if self.raft.lease_is_valid else None
 
-    async def renew_session(self, session_id: str) -> Session | None:
+    async def renew_session(self, session_id: str, only_if: Precondition | None = None) -> Session | None:
+        if only_if is not None:
+            if not (address := self.leader_address()):
+                raise PreconditionError
+            argument = only_if.secret, only_if.index, session_id
+            session = await self._call(address, rpc_methods.RENEW_SESSION_IF, argument)
+            only_if.may_have_held = True  # after any error, a renewal can be repeated
+            return session
+
         async def here() -> Session | None:
             return await result_of(lambda done: self.renew_here(session_id, done))
 
@@ -394,20 +420,21 @@ class _HeldRead:
 
 
 class _Write(msgspec.Struct, Generic[R], eq=False):
-    """A write in progress: proposed here, forwarded to the leader, or held."""
+    """A write in progress: proposed here, forwarded to the leader, or held. An optimistic one is only forwarded."""
 
     _consensus: Consensus
     _command: Command[R]
     _data: bytes
     _done: Callable[[R | PyconsulError], None]
+    _only_if: Precondition | None
     _deadline: float = 0.0
     """Set when it is first held."""
     _refusals: int = 0
 
     def route(self) -> None:
         consensus = self._consensus
-        raft = consensus.raft
-        if raft.core.role is LEADER:
+        raft, only_if = consensus.raft, self._only_if
+        if raft.core.role is LEADER and only_if is None:
             consensus.propose(self._command, self._data, self._proposed)
             return
         address = consensus.leader_address()
@@ -421,7 +448,12 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             except NotYetError as error:
                 asyncio.get_running_loop().call_soon(self._done, error)
                 return
-        consensus.pool.client(address, len(data)).call(rpc_methods.APPLY, data, self._forwarded)
+        client = consensus.pool.client(address, len(data))
+        if only_if is None:
+            client.call(rpc_methods.APPLY, data, self._forwarded)
+        else:
+            only_if.may_have_held = True
+            client.call(rpc_methods.APPLY_IF, (only_if.secret, only_if.index, data), self._forwarded)
 
     def _proposed(self, result: R | PyconsulError) -> None:
         """Called with the result if this server is the leader."""
@@ -440,7 +472,8 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
                 self._hold()
         else:
             error = rpc_methods.error_of(failure)
-            if isinstance(error, NotLeaderError | NoLeaderError):
+            is_declined = self._only_if is not None and failure.kind == UNKNOWN  # a leader that was downgraded
+            if is_declined or isinstance(error, NotLeaderError | NoLeaderError | PreconditionError):
                 self._hold()
             elif isinstance(error, LeaderRateLimitError):
                 self._refusals += 1
@@ -449,6 +482,11 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
                 self._done(error)
 
     def _hold(self, expired: Callable[[], None] | None = None, refusals: int = 0) -> None:
+        """For a write that has certainly not been carried out."""
+        if self._only_if is not None:
+            self._only_if.may_have_held = False
+            asyncio.get_running_loop().call_soon(self._done, PreconditionError())
+            return
         if self._deadline == 0.0:
             self._deadline = self._consensus.held_requests.deadline()
         self._consensus.held_requests.hold(self._deadline, self.route, expired or self._expired, refusals)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import TypeVarTuple
 
-from pyconsul.errors import CallerError, DecodeError, NotLeaderError
+from pyconsul.errors import CallerError, DecodeError, NotLeaderError, PreconditionError
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.command_checks import KEY_WRITES, check_command
@@ -14,6 +15,8 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
+
+Values = TypeVarTuple("Values")
 
 
 class ConsensusHandlers:
@@ -26,13 +29,15 @@ class ConsensusHandlers:
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.APPLY, self._on_apply)
         server.register(rpc_methods.RENEW_SESSION, self._on_renew)
+        server.register(rpc_methods.APPLY_IF, self._on_apply_if)
+        server.register(rpc_methods.RENEW_SESSION_IF, self._on_renew_if)
         server.register(rpc_methods.SESSION_TIMES, self._on_session_times)
         server.register(rpc_methods.STATUS_PEERS, self._on_status_peers)
         server.register(rpc_methods.PEER_IDS, self._on_peer_ids)
         server.register(rpc_methods.RAFT_CONFIGURATION, self._on_raft_configuration)
         server.register_for_clients(rpc_methods.SERVER_HEALTH, self._on_health)
 
-    def _on_apply(self, argument: bytes, reply: Reply) -> None:
+    def _on_apply(self, argument: bytes, reply: Reply, only_if: tuple[str, int] | None = None) -> None:
         consensus, done = self._consensus, partial(send_reply, reply)
         try:
             command = commands.decode(argument)
@@ -47,7 +52,28 @@ class ConsensusHandlers:
                 return
         # An older server that is not a Raft peer may encode it in another layout.
         data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
-        consensus.propose_for(command, data, done)
+        if only_if is None or consensus.precondition_holds(*only_if, command):
+            consensus.propose_for(command, data, done)
+        else:
+            done(PreconditionError())
+
+    def _on_apply_if(self, argument: tuple[str, int, bytes], reply: Reply) -> None:
+        self._when_current(reply, self._on_apply, argument[2], reply, argument[:2])
+
+    def _on_renew_if(self, argument: tuple[str, int, str], reply: Reply) -> None:
+        secret, index, session_id = argument
+
+        def renew() -> None:
+            holds = self._consensus.precondition_holds(secret, index, commands.SessionDestroy(session_id))
+            send_reply(reply, self._expiry.renew(session_id) if holds else PreconditionError())
+
+        self._when_current(reply, renew)
+
+    def _when_current(self, reply: Reply, then: Callable[[*Values], None], *arguments: *Values) -> None:
+        """Calls ``then`` when this server is confirmed as the leader, and has applied all acknowledged writes."""
+        self._consensus.raft.confirm_leadership(
+            lambda leads: then(*arguments) if leads else send_reply(reply, NotLeaderError())
+        )
 
     def _on_renew(self, session_id: bytes, reply: Reply) -> None:
         self._consensus.renew_here(session_id.decode(errors="replace"), partial(send_reply, reply))

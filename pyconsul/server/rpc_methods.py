@@ -17,6 +17,7 @@ from pyconsul.errors import (
     NotLeaderError,
     NotYetError,
     OverloadedError,
+    PreconditionError,
     PyconsulError,
     RpcError,
 )
@@ -49,6 +50,10 @@ APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
 """Argument: the session's id."""
+
+APPLY_IF = Method[tuple[str, int, bytes], bytes]("apply-if", FORMAT_7)
+RENEW_SESSION_IF = Method[tuple[str, int, str], Session | None]("session.renew-if", FORMAT_7, repeatable=True)
+"""As the two above, after the secret and the index of a ``Precondition``. They may fail with PreconditionError."""
 
 STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
 """Result: the RPC addresses of the server's Raft peers, [] before bootstrap."""
@@ -122,6 +127,7 @@ _KINDS: dict[str, type[PyconsulError]] = {
     "leadership-lost": LeadershipLostError,
     "overloaded": OverloadedError,
     "not-yet": NotYetError,
+    "precondition": PreconditionError,
 }
 _KIND_OF = {error: kind for kind, error in _KINDS.items()}
 

@@ -128,7 +128,12 @@ class LocalConsensus:
             raise NoLeaderError
         return meta
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+    def precondition(self, secret: str) -> None:
+        """Only a follower writes optimistically."""
+
+    def submit(
+        self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"", only_if: object = None
+    ) -> None:
         if not self.is_leader:
             self._loop.call_soon(done, NoLeaderError())
             return
@@ -139,7 +144,7 @@ class LocalConsensus:
     async def write(self, command: Command[R], by: bytes = b"") -> R:
         return await result_of(lambda done: self.submit(command, done, by))
 
-    async def renew_session(self, session_id: str) -> Session | None:
+    async def renew_session(self, session_id: str, only_if: object = None) -> Session | None:
         if not self.is_leader:
             raise NoLeaderError
         return self.renew_now(session_id)

@@ -43,14 +43,18 @@ class Deployment:
         self.agent.servers.prefer(f"{host}:8300")
         return self.servers[host]
 
-    async def ask(self, method, target, body="", token=TOKEN, connection=None):
+    async def send(self, method, target, body="", token=TOKEN, connection=None):
+        """Returns the status and the body."""
         reader, writer = connection or self.connection
         head = f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {token}\r\n"
         writer.write(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
         head = (await reader.readuntil(b"\r\n\r\n")).decode()
-        body = await reader.readexactly(int(re.search(r"Content-Length: (\d+)", head)[1]))
-        assert head.startswith("HTTP/1.1 200 "), (head, body)
-        return json.loads(body)
+        return int(head.split()[1]), await reader.readexactly(int(re.search(r"Content-Length: (\d+)", head)[1]))
+
+    async def ask(self, *request, **options):
+        status, body = await self.send(*request, **options)
+        assert status == 200, body
+        return json.loads(body or "null")
 
     async def get(self):
         (entry,) = await self.ask("GET", "/v1/kv/app/0")

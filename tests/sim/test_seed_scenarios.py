@@ -66,11 +66,16 @@ def depose_by_a_pause(cluster: Scripted) -> tuple[Node, Node]:
     return old, next(each for each in cluster.leading() if each is not old)
 
 
-def test_a_deposed_leader_refuses_a_forwarded_renewal(cluster: Scripted) -> None:
+@pytest.mark.parametrize(
+    "call",
+    [(rpc_methods.RENEW_SESSION, SESSION_ID.encode()), (rpc_methods.RENEW_SESSION_IF, ("", 0, SESSION_ID))],
+    ids=["plain", "optimistic"],
+)
+def test_a_deposed_leader_refuses_a_forwarded_renewal(cluster: Scripted, call: tuple[Any, Any]) -> None:
     """The new leader would not know of the renewal, and end the session within its TTL."""
     old, new = depose_by_a_pause(cluster)
-    call = new.server.consensus._call(old.address, rpc_methods.RENEW_SESSION, SESSION_ID.encode())
-    renewal = new.process.loop.create_task(call)
+    old.server.consensus.precondition_holds = lambda *arguments: True
+    renewal = new.process.loop.create_task(new.server.consensus._call(old.address, *call))
     cluster.wait(0.1)
     old.process.go_on(input_first=True)
     with pytest.raises(NotLeaderError):

@@ -17,6 +17,7 @@ from pyconsul.api.catalog.permissions import may_deregister, may_register
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Endpoint, Route
 from pyconsul.api.errors import error_response
+from pyconsul.api.forwarding import OPTIMISTIC
 from pyconsul.api.guards import by_handler
 from pyconsul.api.keys.txn_limits import limit_errors
 from pyconsul.api.schemas import DONE
@@ -63,6 +64,8 @@ _OF_NODE = {field.attribute for field in NODE}
 
 class CatalogWrite(Endpoint):
     """A write whose datacenter is named in the body, not in the query."""
+
+    forwarding = OPTIMISTIC
 
     def datacenter(self, call: Call) -> str:
         name: str = call.fields.get("datacenter", "")

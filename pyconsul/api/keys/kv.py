@@ -226,7 +226,7 @@ class DeferredWrite(Deferred):
 def _write(call: Call, command: Command[bool]) -> Deferred:
     answer = DeferredWrite()
     answer.caller = call.caller  # faster than an __init__
-    call.api.consensus.submit(command, answer.done, audit_header(call, BY_KEY))
+    call.api.consensus.submit(command, answer.done, audit_header(call, BY_KEY), call.precondition)
     return answer
 
 

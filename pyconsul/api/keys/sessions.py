@@ -10,7 +10,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_response, encode_readable
 from pyconsul.api.endpoint import BlockingRead, Read, Route, Write, require_argument
 from pyconsul.api.errors import APPLY_PREFIX, error_response
-from pyconsul.api.forwarding import Forwarding
+from pyconsul.api.forwarding import OPTIMISTIC, Forwarding
 from pyconsul.api.keys.audit import BY_SESSION, audit_header
 from pyconsul.api.limits import SESSION_TTL_MAX_NS
 from pyconsul.api.schemas import DONE, TEXT, list_of, ref
@@ -114,7 +114,8 @@ def renew(call: Call) -> Answer:
 
 
 async def _renew(call: Call, began: float) -> Response:
-    return _renewed(call, began, await call.at_server(call.api.consensus.renew_session(call.argument_text)))
+    renewal = call.api.consensus.renew_session(call.argument_text, call.precondition)
+    return _renewed(call, began, await call.at_server(renewal))
 
 
 def _renewed(call: Call, began: float, session: Session | None) -> Response:
@@ -208,6 +209,7 @@ ROUTES = (
             response_schema={"type": "object", "properties": {"ID": TEXT}},
             body=NEW_SESSION,
             resource=_node_of_new,
+            forwarding=OPTIMISTIC,
         ),
     ),
     Route(
@@ -219,6 +221,7 @@ ROUTES = (
             response_schema=DONE,
             resource=_node,
             check=require_argument("Missing session"),
+            forwarding=OPTIMISTIC,
         ),
     ),
     Route(
@@ -231,7 +234,7 @@ ROUTES = (
             resource=_node,
             check=require_argument("Missing session"),
             statuses={404: "There is no such session"},
-            forwarding=Forwarding(repeatable=True),
+            forwarding=Forwarding(repeatable=True, optimistic=True),
         ),
     ),
     Route(

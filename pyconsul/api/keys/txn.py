@@ -128,7 +128,7 @@ def transaction(call: Call) -> Answer:
     if refused:
         return _response(TxnResult([], refused), b"", NO_INFO)
     answer = DeferredTxn(call, warnings)
-    call.api.consensus.submit(Txn(given), answer.done, audit_header(call, BY_TXN))
+    call.api.consensus.submit(Txn(given), answer.done, audit_header(call, BY_TXN), call.precondition)
     return answer
 
 
@@ -325,6 +325,9 @@ _ERROR = {"type": "object", "properties": {"OpIndex": NUMBER, "What": TEXT}}
 
 
 class TxnEndpoint(Write):
+    def is_optimistic(self, call: Call) -> bool:
+        return not is_read(call.fields["operations"])
+
     def admit(self, call: Call, limit: str) -> None:
         super().admit(call, READ if is_read(call.fields["operations"]) else limit)
 

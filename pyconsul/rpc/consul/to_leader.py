@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from pyconsul.api.blocking import OptimisticAnswer
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.response import Deferred
@@ -113,7 +114,9 @@ class _WaitingCall(Deferred):
         self._began = 0.0
 
     def track(self, serving: Deferred | None) -> Deferred | None:
-        if serving is None or self._on_reply is None or not (_is_read(self._call) or serving.is_unstarted):
+        if serving is None or self._on_reply is None:
+            return serving
+        if not (_is_read(self._call) or type(serving) is OptimisticAnswer or serving.is_unstarted):
             return serving
         forwarder = self._router.forwarder
         self._followed, self._began = serving, forwarder.rpc.clock.monotonic()

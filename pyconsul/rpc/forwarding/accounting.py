@@ -21,7 +21,7 @@ from pyconsul.rpc.forwarding.anti_entropy import CLIENT_APPLY, CLIENT_CATALOG
 from pyconsul.rpc.forwarding.ca import CLIENT_CERTIFY
 from pyconsul.rpc.forwarding.dns import CLIENT_DNS
 from pyconsul.rpc.forwarding.tokens import CLIENT_TOKEN
-from pyconsul.server.rpc_methods import APPLY, RENEW_SESSION
+from pyconsul.server.rpc_methods import APPLY, APPLY_IF, RENEW_SESSION, RENEW_SESSION_IF
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 
@@ -42,6 +42,8 @@ def account_for_calls(rpc: RpcServer, api: Api) -> None:
     limited: dict[Method[Any, Any], Callable[[Any], tuple[str, str]]] = {
         APPLY: _limit_of_command,
         RENEW_SESSION: lambda _: (WRITE, "Session.Renew"),
+        APPLY_IF: lambda argument: _limit_of_command(argument[2]),
+        RENEW_SESSION_IF: lambda _: (WRITE, "Session.Renew"),
         CLIENT_APPLY: lambda argument: _limit_of_command(argument[1]),
         CLIENT_CATALOG: lambda _: (READ, "Catalog.NodeServiceList"),
         CLIENT_CERTIFY: lambda _: (WRITE, "ConnectCA.Sign"),

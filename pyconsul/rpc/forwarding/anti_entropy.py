@@ -15,13 +15,13 @@ from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.catalog.permissions import may_deregister, may_register
 from pyconsul.api.warnings import WarnOnce
 from pyconsul.codec.go_json import DEPTH_MAX
-from pyconsul.errors import PermissionDeniedError
+from pyconsul.errors import PermissionDeniedError, PyconsulError
 from pyconsul.formats import FORMAT_2
 from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
+from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token, result_of
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm import commands
@@ -69,10 +69,22 @@ class AntiEntropyHandlers:
     async def _apply_if_allowed(
         self, resolver: Resolver, secret: str, command: Register | Deregister | KVLock
     ) -> object:
-        await self._consensus.read(ReadMode.DEFAULT)
-        authorize_write(await resolve_token(resolver, secret), self._consensus.store.catalog, command)
+        consensus = self._consensus
+        if (only_if := consensus.precondition(secret)) is not None:
+            try:
+                access = resolver.resolve(secret)
+                authorize_write(access, consensus.store.catalog, command)
+                if access.index is not None:
+                    result = await result_of(lambda done: consensus.submit(command, done, b"", only_if))
+                    self._warn_of(command)
+                    return result
+            except PyconsulError:
+                if only_if.may_have_held:
+                    raise
+        await consensus.read(ReadMode.DEFAULT)
+        authorize_write(await resolve_token(resolver, secret), consensus.store.catalog, command)
         self._warn_of(command)
-        return await self._consensus.write(command)
+        return await consensus.write(command)
 
     def _warn_of(self, command: AnyCommand) -> None:
         for warning in service_warnings(command.service) if isinstance(command, Register) else ():

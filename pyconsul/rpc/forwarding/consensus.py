@@ -59,7 +59,12 @@ class ClientConsensus:
     async def read(self, mode: ReadMode) -> ReadMeta:
         return await result_of(lambda done: self.read_then(mode, done))
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+    def precondition(self, secret: str) -> None:
+        """Only a follower writes optimistically."""
+
+    def submit(
+        self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"", only_if: object = None
+    ) -> None:
         def decoded(result: bytes | PyconsulError) -> None:
             if isinstance(result, PyconsulError):
                 done(result)
@@ -79,7 +84,7 @@ class ClientConsensus:
     def renew_now(self, session_id: str) -> Session | None:
         return None
 
-    async def renew_session(self, session_id: str) -> Session | None:
+    async def renew_session(self, session_id: str, only_if: object = None) -> Session | None:
         raise CallerError("sessions are renewed by servers", 500)
 
     async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:

@@ -14,6 +14,7 @@ from typing import Protocol
 
 import msgspec
 
+from pyconsul.api.blocking import OptimisticAnswer
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Endpoint
 from pyconsul.api.errors import error_response
@@ -117,7 +118,7 @@ class LeaderForwarder:
                 reads.popleft()
             reads.append((answer, endpoint, caller, request, query))
             return answer
-        if not (request.method in READ_METHODS or answer.is_unstarted):
+        if not (request.method in READ_METHODS or type(answer) is OptimisticAnswer or answer.is_unstarted):
             return answer
         return _WaitingRequest(self, endpoint, caller, request, argument, query, answer, via)
 

@@ -1,0 +1,314 @@
+"""A follower that lags decides each write as one that has caught up would. Whole agents with ACLs, on virtual time."""
+
+import asyncio
+import json
+from contextlib import contextmanager
+
+import pytest
+
+from pyconsul.api import optimistic
+from pyconsul.errors import RpcError
+from pyconsul.net.rpc import UNKNOWN, RpcFailure
+from pyconsul.server import rpc_methods
+from pyconsul.server.backend import ReadMode
+from pyconsul.server.consensus_rpc import ConsensusHandlers
+from pyconsul.state import locks
+from pyconsul.state.fsm import commands
+from pyconsul.system.time_slices import TimeSlices
+from tests.kit.deployment import AGENT, ROOT, TOKEN, deployed
+from tests.kit.virtual_time import until
+
+pytestmark = pytest.mark.virtual_time
+
+LAG_SECONDS = 0.1
+"""Too short for the follower to find that it is behind."""
+RULES = 'key_prefix "app/" { policy = "write" } service "web" { policy = "write" } session "n3" { policy = "write" }'
+OTHER = "31111111-2222-3333-4444-555555555555"
+PUT = "PUT", "/v1/kv/app/1", "new"
+
+
+class Lagging:
+    """The client agent uses ``follower``. ``TOKEN`` has ``RULES`` by a role."""
+
+    def __init__(self, deployment, patch):
+        self.deployment, self.patch = deployment, patch
+        self.follower, self.leader = deployment.use("follower"), deployment.use("leader")
+        self.host = deployment.host_of("follower")
+        deployment.use("follower")
+
+    async def prepare(self):
+        self.at_leader = await self.deployment.connect(self.deployment.host_of("leader"))
+        self.policy = await self.root("PUT", "/v1/acl/policy", {"Name": "writer", "Rules": RULES})
+        self.role = await self.root("PUT", "/v1/acl/role", {"Name": "writer", "Policies": [{"Name": "writer"}]})
+        self.accessor = self.leader.consensus.store.acl.tokens.get(TOKEN).accessor
+        await self.root("PUT", f"/v1/acl/token/{self.accessor}", {"Roles": [{"Name": "writer"}]})
+        await self.root("PUT", "/v1/catalog/register", {"Node": "far", "Address": "10.0.0.1"})
+
+    async def root(self, method, target, body=None):
+        return await self.deployment.ask(method, target, json.dumps(body) if body else "", ROOT, self.at_leader)
+
+    async def session(self, node):
+        return (await self.root("PUT", "/v1/session/create", {"Node": node, "TTL": "1h"}))["ID"]
+
+    @contextmanager
+    def lagging(self, *servers):
+        """They store and acknowledge entries, and apply none."""
+        loops = [each.consensus.raft for each in servers or [self.follower]]
+        for raft in loops:
+            raft._apply = lambda: None
+        try:
+            yield
+        finally:
+            for raft in loops:
+                del raft._apply
+                raft.resume_applying()
+
+    async def begin(self, request, token=TOKEN):
+        """Sends it to the follower, directly and through the client agent."""
+        connections = [await self.deployment.connect(host) for host in (self.host, AGENT)]
+        sent = asyncio.gather(*(self.deployment.send(*request, token=token, connection=each) for each in connections))
+        await asyncio.wait([sent], timeout=LAG_SECONDS)
+        return sent
+
+    async def statuses_after(self, change, token=TOKEN):
+        """``change`` is made while the follower lags, and returns a request."""
+        await asyncio.sleep(LAG_SECONDS)
+        with self.lagging():
+            sent = await self.begin(await change(), token)
+        return {status for status, _ in await sent}
+
+    def logged(self, value):
+        """How many entries of the leader's log contain these bytes."""
+        return sum(value in entry.data for entry in self.leader.consensus.raft.core.log.entries)
+
+
+@pytest.fixture
+async def cluster(tmp_path, monkeypatch):
+    async with deployed(tmp_path, monkeypatch) as deployment:
+        made = Lagging(deployment, monkeypatch)
+        await made.prepare()
+        yield made
+
+
+def registration(name):
+    return {"Node": "far", "SkipNodeUpdate": True, "Service": {"ID": "one", "Service": name}}
+
+
+async def deleted_token(cluster):
+    async def change():
+        await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
+        return PUT
+
+    assert await cluster.statuses_after(change) == {403}
+    assert cluster.leader.consensus.store.kv.get(b"app/1") is None
+
+
+async def narrowed_permissions(cluster):
+    session = await cluster.session("n3")
+    requests = [
+        PUT, ("DELETE", "/v1/kv/app/?recurse"), ("PUT", "/v1/session/create", '{"Node": "n3"}'),
+        ("PUT", f"/v1/session/renew/{session}"), ("PUT", "/v1/catalog/register", json.dumps(registration("web"))),
+    ]  # fmt: skip
+    records = [
+        (f"/v1/acl/policy/{cluster.policy['ID']}", cluster.policy),
+        (f"/v1/acl/role/{cluster.role['ID']}", cluster.role),
+    ]
+    for request in requests:
+        for target, record in records:
+
+            async def change(request=request, target=target):
+                await cluster.root("PUT", target, {"Name": "writer"})
+                return request
+
+            assert await cluster.statuses_after(change) == {403}, (request, target)
+            await cluster.root("PUT", target, record)
+
+
+async def restore_with_other_permissions(cluster):
+    """The restored records have smaller indexes than the follower's state."""
+    target = f"/v1/acl/policy/{cluster.policy['ID']}"
+    await cluster.root("PUT", target, {"Name": "writer"})
+    archives = await cluster.leader.archives(TimeSlices(cluster.leader._clock))
+    saved = [piece async for piece in (await archives.save(ReadMode.DEFAULT)).pieces]
+    await cluster.root("PUT", target, cluster.policy)
+
+    async def pieces():
+        for piece in saved:
+            yield piece
+
+    async def change():
+        await archives.restore(pieces(), cluster.leader.config)
+        return PUT
+
+    assert await cluster.statuses_after(change) == {403}
+
+
+async def new_token(cluster):
+    async def change():
+        await cluster.root("PUT", "/v1/acl/token", {"SecretID": OTHER, "Policies": [{"Name": "writer"}]})
+        return PUT
+
+    assert await cluster.statuses_after(change, OTHER) == {200}
+
+
+async def widened_policy(cluster):
+    async def change():
+        rules = 'key_prefix "" { policy = "write" }'
+        await cluster.root("PUT", f"/v1/acl/policy/{cluster.policy['ID']}", {"Name": "writer", "Rules": rules})
+        return "PUT", "/v1/txn", json.dumps([{"KV": {"Verb": "set", "Key": "elsewhere"}}])
+
+    assert await cluster.statuses_after(change) == {200}
+    assert cluster.logged(b"elsewhere") == 2
+
+
+async def unknown_session(cluster):
+    for verb, node, status in (
+        ("destroy", "n0", 403),
+        ("renew", "n0", 403),
+        ("renew", "n3", 200),
+        ("destroy", "n3", 200),
+    ):
+
+        async def change(verb=verb, node=node):
+            return "PUT", f"/v1/session/{verb}/{await cluster.session(node)}"
+
+        assert await cluster.statuses_after(change) == {status}, (verb, node)
+    assert len(cluster.leader.consensus.store.sessions.list()) == 3
+
+
+async def replaced_service(cluster):
+    """The ID now belongs to a service that the token may not write."""
+    operation = {"Service": {"Verb": "set", "Node": "far", "Service": registration("web")["Service"]}}
+    for target, body, status in (
+        ("/v1/catalog/register", registration("web"), 403),
+        ("/v1/catalog/deregister", {"Node": "far", "ServiceID": "one"}, 403),
+        ("/v1/txn", [operation], 409),
+    ):
+        await cluster.root("PUT", "/v1/catalog/register", registration("web"))
+
+        async def change(target=target, body=body):
+            await cluster.root("PUT", "/v1/catalog/register", registration("db"))
+            return "PUT", target, json.dumps(body)
+
+        assert await cluster.statuses_after(change) == {status}, target
+        assert cluster.leader.consensus.store.catalog.service("far", "one").service == "db"
+
+
+async def revoked_token_of_a_service(cluster):
+    """The client agent has cached the token, so it is the servers that refuse its sync."""
+    deployment = cluster.deployment
+    await deployment.ask("PUT", "/v1/agent/service/register", '{"Name": "web"}')
+    await asyncio.sleep(LAG_SECONDS)
+    with cluster.lagging():
+        await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
+        sent = asyncio.create_task(deployment.send("PUT", "/v1/agent/service/register", '{"Name": "web", "Port": 1}'))
+        await asyncio.sleep(LAG_SECONDS)
+    await sent
+    assert cluster.leader.consensus.store.catalog.service("n3", "web").port == 0
+
+
+async def session_at_its_limit_of_keys(cluster):
+    cluster.patch.setattr(locks, "SESSION_KEYS_MAX", 1)
+    session = await cluster.session("n3")
+
+    async def change():
+        await cluster.root("PUT", f"/v1/kv/app/first?acquire={session}")
+        return "PUT", f"/v1/kv/app/second?acquire={session}"
+
+    assert await cluster.statuses_after(change) == {400}
+
+
+async def new_leader_that_has_not_applied_the_revocation(cluster):
+    successor = next(
+        each for each in cluster.deployment.servers.values() if each not in (cluster.leader, cluster.follower)
+    )
+    await asyncio.sleep(LAG_SECONDS)
+    with cluster.lagging(cluster.follower, successor):
+        await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
+        transfer = asyncio.create_task(cluster.leader.operators.transfer_leadership(successor.node_id))
+        await until(lambda: cluster.follower.consensus.raft.core.leader_id == successor.node_id, "the new leader")
+        assert cluster.follower.consensus.precondition(TOKEN) is not None
+        sent = await cluster.begin(PUT)
+    assert {status for status, _ in await sent} == {403}
+    await transfer
+
+
+SCENARIOS = [
+    deleted_token, narrowed_permissions, restore_with_other_permissions, new_token, widened_policy, unknown_session,
+    replaced_service, revoked_token_of_a_service, session_at_its_limit_of_keys,
+    new_leader_that_has_not_applied_the_revocation,
+]  # fmt: skip
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+async def test_a_lagging_follower_decides_by_the_newest_state(cluster, scenario):
+    await scenario(cluster)
+
+
+async def test_a_write_does_not_wait_for_a_follower_that_lacks_only_the_writes_of_others(cluster):
+    await asyncio.sleep(LAG_SECONDS)
+    with cluster.lagging():
+        await cluster.root("PUT", "/v1/acl/token", {"SecretID": OTHER, "Policies": [{"Name": "writer"}]})
+        await cluster.root("PUT", "/v1/catalog/register", registration("db"))
+        assert (await cluster.begin(PUT)).result() == [(200, b"true")] * 2
+
+
+@pytest.mark.parametrize(
+    ("failure", "is_executed", "status"),
+    [
+        (RpcError("EOF", sent=True), True, 500),
+        (RpcError("refused", sent=False), False, 200),
+        (RpcFailure(UNKNOWN, ""), False, 200),
+    ],
+    ids=["lost reply", "not sent", "leader of an earlier release"],
+)
+async def test_a_write_is_sent_again_only_if_it_was_certainly_not_carried_out(cluster, failure, is_executed, status):
+    await asyncio.sleep(LAG_SECONDS)
+    consensus = cluster.follower.consensus
+    client = consensus.pool.client(consensus.leader_address())
+    call = client.call
+
+    def failing(method, argument, done):
+        if method is not rpc_methods.APPLY_IF:
+            return call(method, argument, done)
+        if is_executed:
+            return call(method, argument, lambda *reply: done(failure, b""))
+        return asyncio.get_running_loop().call_soon(done, failure, b"")
+
+    cluster.patch.setattr(client, "call", failing)
+    assert {status for status, _ in await (await cluster.begin(PUT))} == {status}
+    assert cluster.logged(b"app/1") == 2
+
+
+async def test_a_write_waits_instead_of_going_to_a_silent_leader(cluster):
+    """It would end with an unknown outcome, where the next leader can carry it out."""
+    consensus = cluster.follower.consensus
+    assert consensus.precondition(TOKEN) is not None
+    consensus.raft.last_contact -= 1
+    assert consensus.precondition(TOKEN) is None
+
+
+def the_followers_view_of_the_token_is_enough(cluster):
+    cluster.leader.consensus.precondition_holds = lambda secret, index, command: True
+
+
+def the_followers_view_of_the_session_is_enough(cluster):
+    cluster.patch.setattr(optimistic, "_BY_TOKEN_ALONE", {commands.SessionDestroy})
+
+
+def a_new_leader_knows_the_state(cluster):
+    cluster.patch.setattr(ConsensusHandlers, "_when_current", lambda self, reply, then, *arguments: then(*arguments))
+
+
+@pytest.mark.parametrize(
+    ("plant", "scenario"),
+    [
+        (the_followers_view_of_the_token_is_enough, deleted_token),
+        (the_followers_view_of_the_session_is_enough, unknown_session),
+        (a_new_leader_knows_the_state, new_leader_that_has_not_applied_the_revocation),
+    ],
+)
+async def test_a_planted_bug_lets_a_forbidden_write_through(cluster, plant, scenario):
+    plant(cluster)
+    with pytest.raises(AssertionError, match=r"\{200\} == \{403\}"):
+        await scenario(cluster)
