@@ -1,7 +1,7 @@
 """The leader's half of an optimistic write: would the follower have decided alike, had it caught up first?
 
 The follower has run guard and handler. Their verdict stands if the token's permissions are unchanged, and if whatever
-else they have read of the state still allows the write. docs/design/optimistic-writes.md.
+else they have read of the state still allows the write. docs/design/clients.md, "Writes at a follower".
 """
 
 from __future__ import annotations

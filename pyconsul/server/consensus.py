@@ -35,6 +35,7 @@ from pyconsul.server.format_gate import FormatGate
 from pyconsul.server.health import HEARD_TICKS, ServerHealth
 from pyconsul.server.held_requests import HeldRequests
 from pyconsul.server.leadership.expiry import Expiry
+from pyconsul.server.optimistic_calls import OptimisticCalls
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import encode_header, with_header_of, with_timestamp
@@ -80,6 +81,7 @@ class Consensus:
         self.expect_restore: Callable[[tuple[str, int, int]], None] = lambda sizes: None
         self._expiry = expiry
         self.held_requests = HeldRequests(clock, random, hold_seconds, lambda: bool(raft.core.leader_id))
+        self.optimistic_calls = OptimisticCalls(raft, health, partial(self.read_then, DEFAULT))
         self._clock = clock
         self.describe_peer = describe_peer
         self._loop = asyncio.get_running_loop()
@@ -180,7 +182,7 @@ class Consensus:
                 self.hold_read(reads.mode, done)
 
     def precondition(self, secret: str) -> Precondition | None:
-        """None also while the leader is silent: a write that is sent to a dead one has an unknown outcome."""
+        """None also while the leader is silent: if this server is cut off, it would not learn the write's outcome."""
         raft = self.raft
         if (
             raft.core.role is LEADER
@@ -230,17 +232,28 @@ class Consensus:
 
     async def renew_session(self, session_id: str, only_if: Precondition | None = None) -> Session | None:
         if only_if is not None:
-            if not (address := self.leader_address()):
-                raise PreconditionError
-            argument = only_if.secret, only_if.index, session_id
-            session = await self._call(address, rpc_methods.RENEW_SESSION_IF, argument)
-            only_if.may_have_held = True  # after any error, a renewal can be repeated
-            return session
+            return await self._renew_if(session_id, only_if)
 
         async def here() -> Session | None:
             return await result_of(lambda done: self.renew_here(session_id, done))
 
         return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here)
+
+    async def _renew_if(self, session_id: str, only_if: Precondition) -> Session | None:
+        """Raises PreconditionError for any failure: a renewal can be repeated."""
+        method, address = rpc_methods.RENEW_SESSION_IF, self.leader_address()
+
+        def begin(done: Callable[[bytes | PyconsulError], None]) -> None:
+            self.optimistic_calls.call(
+                self.pool.client(address), method, only_if, session_id.encode(),
+                lambda failure, result: done(result if failure is None else PreconditionError()),
+            )  # fmt: skip
+
+        if not address:
+            raise PreconditionError
+        session = method.read_result(await result_of(begin))
+        only_if.may_have_held = True
+        return session
 
     def renew_here(self, session_id: str, done: Callable[[Session | PyconsulError | None], None]) -> None:
         """Renews a session at this server. Fails with NotLeaderError if it is not the leader.
@@ -453,7 +466,8 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             client.call(rpc_methods.APPLY, data, self._forwarded)
         else:
             only_if.may_have_held = True
-            client.call(rpc_methods.APPLY_IF, (only_if.secret, only_if.index, data), self._forwarded)
+            is_verbatim = type(self._command) in KEY_WRITES
+            consensus.optimistic_calls.call(client, rpc_methods.APPLY_IF, only_if, data, self._forwarded, is_verbatim)
 
     def _proposed(self, result: R | PyconsulError) -> None:
         """Called with the result if this server is the leader."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVarTuple
+from typing import Any
 
 from pyconsul.errors import CallerError, DecodeError, NotLeaderError, PreconditionError
 from pyconsul.net.rpc import Reply, RpcServer
@@ -15,8 +15,6 @@ from pyconsul.server.leadership.expiry import Expiry
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
-
-Values = TypeVarTuple("Values")
 
 
 class ConsensusHandlers:
@@ -37,7 +35,7 @@ class ConsensusHandlers:
         server.register(rpc_methods.RAFT_CONFIGURATION, self._on_raft_configuration)
         server.register_for_clients(rpc_methods.SERVER_HEALTH, self._on_health)
 
-    def _on_apply(self, argument: bytes, reply: Reply, only_if: tuple[str, int] | None = None) -> None:
+    def _on_apply(self, argument: bytes, reply: Reply, only_if: rpc_methods.ConditionalArgument | None = None) -> None:
         consensus, done = self._consensus, partial(send_reply, reply)
         try:
             command = commands.decode(argument)
@@ -52,28 +50,30 @@ class ConsensusHandlers:
                 return
         # An older server that is not a Raft peer may encode it in another layout.
         data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
-        if only_if is None or consensus.precondition_holds(*only_if, command):
+        if only_if is None or self._holds(only_if, command):
             consensus.propose_for(command, data, done)
         else:
             done(PreconditionError())
 
-    def _on_apply_if(self, argument: tuple[str, int, bytes], reply: Reply) -> None:
-        self._when_current(reply, self._on_apply, argument[2], reply, argument[:2])
+    def _on_apply_if(self, argument: rpc_methods.ConditionalArgument, reply: Reply) -> None:
+        self._when_current(reply, partial(self._on_apply, argument[3], reply, argument))
 
-    def _on_renew_if(self, argument: tuple[str, int, str], reply: Reply) -> None:
-        secret, index, session_id = argument
+    def _on_renew_if(self, argument: rpc_methods.ConditionalArgument, reply: Reply) -> None:
+        session_id = argument[3].decode(errors="replace")
 
         def renew() -> None:
-            holds = self._consensus.precondition_holds(secret, index, commands.SessionDestroy(session_id))
+            holds = self._holds(argument, commands.SessionDestroy(session_id))  # it needs the same permission
             send_reply(reply, self._expiry.renew(session_id) if holds else PreconditionError())
 
         self._when_current(reply, renew)
 
-    def _when_current(self, reply: Reply, then: Callable[[*Values], None], *arguments: *Values) -> None:
+    def _when_current(self, reply: Reply, then: Callable[[], None]) -> None:
         """Calls ``then`` when this server is confirmed as the leader, and has applied all acknowledged writes."""
-        self._consensus.raft.confirm_leadership(
-            lambda leads: then(*arguments) if leads else send_reply(reply, NotLeaderError())
-        )
+        self._consensus.raft.confirm_leadership(lambda leads: then() if leads else send_reply(reply, NotLeaderError()))
+
+    def _holds(self, argument: rpc_methods.ConditionalArgument, command: commands.Command[Any]) -> bool:
+        secret, index, term, _ = argument
+        return term == self._consensus.raft.core.term and self._consensus.precondition_holds(secret, index, command)
 
     def _on_renew(self, session_id: bytes, reply: Reply) -> None:
         self._consensus.renew_here(session_id.decode(errors="replace"), partial(send_reply, reply))

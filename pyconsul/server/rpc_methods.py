@@ -51,9 +51,12 @@ APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
 """Argument: the session's id."""
 
-APPLY_IF = Method[tuple[str, int, bytes], bytes]("apply-if", FORMAT_7)
-RENEW_SESSION_IF = Method[tuple[str, int, str], Session | None]("session.renew-if", FORMAT_7, repeatable=True)
-"""As the two above, after the secret and the index of a ``Precondition``. They may fail with PreconditionError."""
+ConditionalArgument = tuple[str, int, int, bytes]
+APPLY_IF = Method[ConditionalArgument, bytes]("apply-if", FORMAT_7)
+RENEW_SESSION_IF = Method[ConditionalArgument, Session | None]("session.renew-if", FORMAT_7, repeatable=True)
+"""The two above, for optimistic writes. Argument: the secret and the index of a ``Precondition``, the leader's term,
+and theirs. They may fail with PreconditionError.
+"""
 
 STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
 """Result: the RPC addresses of the server's Raft peers, [] before bootstrap."""

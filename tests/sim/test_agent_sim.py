@@ -25,6 +25,14 @@ def test_the_api_stays_correct_and_available_during_a_fault(fault: str) -> None:
         assert counts[what] > 20, what
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("kind", ["cut-off", "paused", "killed", "mute", "very-late", "hung-disk"])
+def test_optimistic_writes_stay_correct_and_available_during_a_fault(kind: str, role: str) -> None:
+    fault = f"{kind}:{role}"
+    assert run_seed(seeds.first_seed() + FAULTS.index(fault), [fault], has_acls=True).counts["writes"] > 20
+
+
 @pytest.mark.gate
 def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> None:
     cluster = run_seed(1, [])

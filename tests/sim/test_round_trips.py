@@ -12,12 +12,13 @@ import pytest
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire.client import ConsulRpcClient
 from pyconsul.server.backend import result_of
-from tests.sim.agents.cluster import AgentSimulation
+from tests.sim.agents.cluster import ROOT, AgentSimulation
 from tests.sim.agents.http import request
 
+pytestmark = pytest.mark.gate
+
 UNIT_SECONDS = 0.1
-ROOT = "11111111-2222-3333-4444-555555555555"
-TOKENS = f'tokens {{ initial_management = "{ROOT}", default = "{ROOT}" }}'
+SERVICE = {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}
 
 ROUND_TRIPS = {
     "GET": 2, "GET ?consistent": 3, "health": 2, "PUT": 3, "transaction": 3, "new session": 3, "lock": 3, "renewal": 2,
@@ -35,8 +36,7 @@ SYNCS = {
 class CountingSimulation(AgentSimulation):
     """Subclasses have ``count_all``."""
 
-    def more_settings(self, machine):
-        return f'acl {{ enabled = true, default_policy = "deny", {TOKENS} }}'
+    has_acls = True
 
     async def _play(self):
         await self.nemesis.settle()
@@ -62,7 +62,7 @@ class CountingSimulation(AgentSimulation):
             ("transaction", "PUT", "txn", [{"KV": {"Verb": "set", "Key": "a"}}]),
             ("lock", "PUT", f"kv/{at.name}?acquire={session}"), ("renewal", "PUT", f"session/renew/{session}"),
             ("destroyed session", "PUT", f"session/destroy/{session}"),
-            ("registration", "PUT", "agent/service/register", {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}),
+            ("registration", "PUT", "agent/service/register", SERVICE),
             ("failed check", "PUT", "agent/check/fail/service:web"),
             ("deregistration", "PUT", "agent/service/deregister/web"),
         ):  # fmt: skip

@@ -66,14 +66,13 @@ def depose_by_a_pause(cluster: Scripted) -> tuple[Node, Node]:
     return old, next(each for each in cluster.leading() if each is not old)
 
 
-@pytest.mark.parametrize(
-    "call",
-    [(rpc_methods.RENEW_SESSION, SESSION_ID.encode()), (rpc_methods.RENEW_SESSION_IF, ("", 0, SESSION_ID))],
-    ids=["plain", "optimistic"],
-)
-def test_a_deposed_leader_refuses_a_forwarded_renewal(cluster: Scripted, call: tuple[Any, Any]) -> None:
+@pytest.mark.parametrize("is_optimistic", [False, True], ids=["plain", "optimistic"])
+def test_a_deposed_leader_refuses_a_forwarded_renewal(cluster: Scripted, is_optimistic: bool) -> None:
     """The new leader would not know of the renewal, and end the session within its TTL."""
     old, new = depose_by_a_pause(cluster)
+    call: tuple[Any, Any] = rpc_methods.RENEW_SESSION, SESSION_ID.encode()
+    if is_optimistic:
+        call = rpc_methods.RENEW_SESSION_IF, ("", 0, old.raft.core.term, SESSION_ID.encode())
     old.server.consensus.precondition_holds = lambda *arguments: True
     renewal = new.process.loop.create_task(new.server.consensus._call(old.address, *call))
     cluster.wait(0.1)

@@ -75,7 +75,7 @@ class AntiEntropyHandlers:
                 access = resolver.resolve(secret)
                 authorize_write(access, consensus.store.catalog, command)
                 if access.index is not None:
-                    result = await result_of(lambda done: consensus.submit(command, done, b"", only_if))
+                    result: bool = await result_of(lambda done: consensus.submit(command, done, b"", only_if))
                     self._warn_of(command)
                     return result
             except PyconsulError:

@@ -23,6 +23,9 @@ from tests.sim.servers.network import Network
 
 CLIENT_AGENTS = 2
 FAULTS_PER_RUN = 2
+ROOT = "11111111-2222-3333-4444-555555555555"
+TOKENS = f'initial_management = "{ROOT}", default = "{ROOT}"'
+ACLS = f'acl {{ enabled = true, default_policy = "deny", tokens {{ {TOKENS} }} }}'
 
 
 class Setting:
@@ -49,6 +52,8 @@ class AgentSimulation:
 
     seconds_per_fault = 100.0
     """A nemesis that waits for longer waits in vain."""
+    has_acls = False
+    """With them, followers write optimistically. All requests have a management token."""
 
     def __init__(
         self, seed: int, faults: Sequence[str] | None = None, bound_seconds: float = BOUND_SECONDS, story: bool = False
@@ -81,7 +86,7 @@ class AgentSimulation:
 
     def more_settings(self, machine: AgentMachine) -> str:
         """HCL that its agent reads at each start and reload."""
-        return ""
+        return ACLS if self.has_acls else ""
 
     def new_value(self) -> bytes:
         return b"<value %d>" % next(self._values)

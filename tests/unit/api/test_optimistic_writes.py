@@ -3,6 +3,7 @@
 import asyncio
 import json
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
@@ -280,6 +281,66 @@ async def test_a_write_is_sent_again_only_if_it_was_certainly_not_carried_out(cl
     assert cluster.logged(b"app/1") == 2
 
 
+@contextmanager
+def intercepted(cluster):
+    """Collects the follower's optimistic calls, as a leader would that has stopped. Each is sent by calling it."""
+    consensus, calls = cluster.follower.consensus, []
+    client = consensus.pool.client(consensus.leader_address())
+    call = client.call
+
+    def hold_back(method, argument, done):
+        if method not in (rpc_methods.APPLY_IF, rpc_methods.RENEW_SESSION_IF):
+            return call(method, argument, done)
+        calls.append((partial(call, method, argument), done))
+        return 0
+
+    client.call = hold_back
+    yield calls
+    del client.call
+
+
+async def transfer(cluster, to):
+    await cluster.leader.operators.transfer_leadership(to.node_id)
+    await until(lambda: to.consensus.raft.leads_and_caught_up, "the new leader")
+
+
+@pytest.mark.parametrize("verb", ["put", "create", "renew"])
+async def test_a_write_that_the_former_leader_has_not_appended_goes_to_the_next_one(cluster, verb):
+    """Also if the former one reads it at last, and leads again by then: it is carried out once."""
+    requests = {
+        "put": PUT,
+        "create": ("PUT", "/v1/session/create", '{"Node": "n3", "Name": "app/1"}'),
+        "renew": ("PUT", f"/v1/session/renew/{await cluster.session('n3')}"),
+    }
+    await asyncio.sleep(LAG_SECONDS)
+    with intercepted(cluster) as calls:
+        sent = await cluster.begin(requests[verb])
+    await cluster.root("PUT", "/v1/kv/app/2", "new")
+    await transfer(cluster, cluster.follower)
+    await asyncio.wait([sent], timeout=LAG_SECONDS)
+    assert [status for status, _ in sent.result()] == [200, 200]
+    await transfer(cluster, cluster.leader)
+    for send, done in calls:
+        send(done)
+    await asyncio.sleep(LAG_SECONDS)
+    assert (len(calls), cluster.logged(b"app/1")) == (2, 0 if verb == "renew" else 2)
+
+
+@pytest.mark.parametrize("verb", ["put", "create"])
+async def test_a_write_that_the_former_leader_has_appended_is_not_repeated(cluster, verb):
+    request = PUT if verb == "put" else ("PUT", "/v1/session/create", '{"Node": "n3", "Name": "app/1"}')
+    await asyncio.sleep(LAG_SECONDS)
+    with intercepted(cluster) as calls:
+        sent = await cluster.begin(request)
+    for send, _ in calls:
+        send(lambda *reply: None)
+    await asyncio.sleep(LAG_SECONDS)
+    await transfer(cluster, cluster.follower)
+    for _, done in calls:
+        done(RpcError("EOF", sent=True), b"")
+    assert ([status for status, _ in await sent], cluster.logged(b"app/1")) == ([500, 500], 2)
+
+
 async def test_a_write_waits_instead_of_going_to_a_silent_leader(cluster):
     """It would end with an unknown outcome, where the next leader can carry it out."""
     consensus = cluster.follower.consensus
@@ -297,7 +358,7 @@ def the_followers_view_of_the_session_is_enough(cluster):
 
 
 def a_new_leader_knows_the_state(cluster):
-    cluster.patch.setattr(ConsensusHandlers, "_when_current", lambda self, reply, then, *arguments: then(*arguments))
+    cluster.patch.setattr(ConsensusHandlers, "_when_current", lambda self, reply, then: then())
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,102 @@
+"""A follower's optimistic writes on their way to the leader. docs/design/clients.md, "Writes at a follower".
+
+Only the leader of the term in which a write was sent may append it. So when that leader is gone, the follower's own log
+tells whether the write is lost, and it can be repeated instead of ending with an unknown outcome.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import takewhile
+from typing import Any
+
+import msgspec
+
+from pyconsul.errors import RpcError
+from pyconsul.net.method import Method
+from pyconsul.net.rpc import RpcFailure
+from pyconsul.net.rpc_client import OnRpcResult, RpcClient
+from pyconsul.raft.messages import Entry
+from pyconsul.server.backend import Precondition
+from pyconsul.server.health import ServerHealth
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.rpc_methods import ConditionalArgument
+from pyconsul.state.fsm.audit_header import without_header
+
+ENTRIES_MAX = 256
+"""The most entries that are searched for one write."""
+
+
+class _Call(msgspec.Struct, eq=False):
+    """Its entry would follow the index ``after``. ``is_verbatim``: the leader logs ``data`` as it is."""
+
+    client: RpcClient
+    method: Method[ConditionalArgument, Any]
+    data: bytes
+    is_verbatim: bool
+    term: int
+    after: int
+    number: int = 0
+
+    def may_be(self, entry: Entry) -> bool:
+        if self.is_verbatim and len(entry.data) != len(self.data):  # a header may get another time
+            return False
+        if not isinstance(entry.data, bytes):  # it is large, and on the disk only
+            return True
+        theirs, own = without_header(entry.data), without_header(self.data)
+        return theirs == own if self.is_verbatim else theirs[1:2] == own[1:2]  # the tag of the command
+
+
+class OptimisticCalls:
+    """``catch_up(done)``: a default read, which waits for a leader."""
+
+    def __init__(self, raft: RaftLoop, health: ServerHealth, catch_up: Callable[[Callable[[Any], None]], None]) -> None:
+        self._raft = raft
+        self._health = health
+        self._catch_up = catch_up
+        self._in_flight: dict[_Call, OnRpcResult] = {}
+        health.watch(self._health_changed)
+
+    def call(
+        self, client: RpcClient, method: Method[ConditionalArgument, Any], only_if: Precondition, data: bytes,
+        done: OnRpcResult, is_verbatim: bool = False,
+    ) -> None:  # fmt: skip
+        """Like ``RpcClient.call``. A write that is lost fails as one that was not sent."""
+        term, log = self._raft.core.term, self._raft.core.log
+        call = _Call(client, method, data, is_verbatim, term, log.last_index if log.last_term == term else log.commit)
+        self._in_flight[call] = done
+        call.number = client.call(method, (only_if.secret, only_if.index, term, data), partial(self._replied, call))
+
+    def _replied(self, call: _Call, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+        if isinstance(failure, RpcError) and failure.sent and not self._health.is_cut_off:
+            self._search(call, failure)
+        elif (done := self._in_flight.pop(call, None)) is not None:
+            done(failure, result)
+
+    def _health_changed(self) -> None:
+        core = self._raft.core
+        for call in [each for each in self._in_flight if core.leader_id and each.term < core.term]:
+            self._search(call, None)
+
+    def _search(self, call: _Call, error: RpcError | None) -> None:
+        """Ends the call if it is lost, or else with ``error``. Without one, its reply may still come."""
+
+        def caught_up(_: object) -> None:
+            is_lost = call.method.repeatable or self._is_lost(call)
+            if (is_lost or error is not None) and (done := self._in_flight.pop(call, None)) is not None:
+                call.client.forget(call.number)
+                done(RpcError("the leader has changed", sent=False) if is_lost else error, b"")
+
+        if call.method.repeatable:
+            caught_up(None)
+        else:
+            self._catch_up(caught_up)
+
+    def _is_lost(self, call: _Call) -> bool:
+        """Once an entry of a later term is committed, the log has all that will ever be committed of earlier ones."""
+        log = self._raft.core.log
+        if log.known_term(log.commit) <= call.term or (first := call.after - log.offset) < 0:
+            return False
+        entries = list(takewhile(lambda entry: entry.term <= call.term, log.entries[first : first + ENTRIES_MAX]))
+        return len(entries) < ENTRIES_MAX and not any(map(call.may_be, entries))
