@@ -1,4 +1,4 @@
-"""An idle agent of Consul calls our servers no more often than Consul's."""
+"""An idle agent of Consul calls our servers no more often than Consul's, and writes nothing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from compat.real_consul.fleet import XDS, client_agent, register
-from tests.kit.processes import AgentProcess, call_api, wait_for
+from tests.kit.processes import AgentProcess, call_api, wait_for, wait_for_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]  # Consul may have to be built
 
@@ -99,3 +99,35 @@ def test_an_idle_agent_makes_no_more_calls_than_with_consul(
             return ours <= theirs <= 5
 
         wait_for("both agents are idle", is_as_quiet, 90)
+
+
+def test_a_full_sync_adds_no_log_entry(consul: str, start: Callable[..., AgentProcess], tmp_path: Path) -> None:
+    server = start("-hcl=disable_coordinates = true", real=False)
+    services = [
+        {"name": "bare", "check": {"ttl": "1h"}},
+        {"name": "empty", "tags": [], "meta": {}},
+        {"name": "full", "tags": ["a"], "meta": {"a": "b"}, "address": "10.0.0.1", "weights": {"passing": 3}},
+        {"name": "proxy", "kind": "connect-proxy", "port": 1, "proxy": {"destination_service_name": "bare"}},
+        {"name": "gateway", "kind": "mesh-gateway", "port": 2},
+    ]
+    with ExitStack() as stack:
+        agent = client_agent(
+            stack, [consul], tmp_path, "host", server.token, retry_join=[server.address], services=services,
+            acl={"enabled": True, "tokens": {"default": server.token}}, disable_coordinates=True, log_level="debug",
+        )  # fmt: skip
+
+        def writes_of_sync() -> int:
+            """A new agent token causes a full sync. Only the proxy, with its empty upstreams, may be sent again."""
+            secret = call_api(server, "PUT", "/v1/acl/token", {"Policies": [{"Name": "global-management"}]})["SecretID"]
+            before, known = applied_index(server), len(agent.log())
+            call_api(agent, "PUT", "/v1/agent/token/agent", {"Token": secret})
+            whole_sync = re.compile("Skipping remote check.*(Check in sync|Synced check)", re.S)
+            log = wait_for_log(lambda: agent.log()[known:], whole_sync)
+            return applied_index(server) - before + len(re.findall("Synced service: service=(?!proxy)", log))
+
+        wait_for("all services are registered", lambda: len(call_api(server, "GET", "/v1/catalog/services")) == 6)
+        wait_for("a sync writes nothing", lambda: writes_of_sync() == 0)  # at first, certificates are signed
+
+
+def applied_index(server: AgentProcess) -> int:
+    return int(call_api(server, "GET", "/v1/agent/self")["Stats"]["raft"]["applied_index"])

@@ -47,7 +47,9 @@ async def mark_differences(state: LocalState, node: Node, catalog: Catalog, own_
     checks = {check.check_id: check for check in catalog.checks_of_node(state.node)}
     state.listed_checks.update((id_.lower(), check) for id_, check in checks.items())
     async for check_id, check in in_steps(list(state.checks.items())):
-        other_check = checks.get(check_id)
+        other_check, owner = checks.get(check_id), state.services.get(check.record.service_id)
+        if other_check is not None and owner is not None and other_check.service_tags == owner.tags:  # if overridden
+            other_check = msgspec.structs.replace(other_check, service_tags=check.record.service_tags)
         if other_check is None or not _same_check(other_check, check.record, check.output_due is not None):
             state.dirty_checks.add(check_id)
     unknown = {each for each in checks if each not in state.checks and each != SERF_CHECK_ID}

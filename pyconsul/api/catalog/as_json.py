@@ -28,9 +28,12 @@ def serialize_health(health: Health) -> dict[str, Any]:
 
 
 NODE_FORMS = Forms(serialize_node, reply_converter(NODE))
-SERVICE_FORMS = Forms(serialize_service, reply_converter(SERVICE))
 INSTANCE_FORMS = Forms(serialize_instance, reply_converter(INSTANCE))
-CHECK_FORMS = Forms(serialize_check, reply_converter(CHECK))
+# A Consul agent registers again whatever differs from its own records, and for it nil differs from empty. Its tags are
+# stored as it sent them, and its TaggedAddresses are never nil.
+_AS_REGISTERED = SERVICE.view(Tags={"empty": None}, TaggedAddresses={"omit": False, "empty": {}})
+SERVICE_FORMS = Forms(serialize_service, reply_converter(_AS_REGISTERED))
+CHECK_FORMS = Forms(serialize_check, reply_converter(CHECK.view(ServiceTags={"empty": None})))
 
 
 def _health_in_reply(health: Health) -> dict[str, Any]:

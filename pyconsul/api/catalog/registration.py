@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec.structs import replace
+
 from pyconsul.api.bodies import Body, limit_repeated_name
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import (
@@ -29,6 +31,8 @@ from pyconsul.model.common import NAMESPACE, READ_ONLY_INDEXES
 from pyconsul.model.txn import NodeOp
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.http.response import TRUE, Response
+from pyconsul.server.backend import ReadMode
+from pyconsul.state.catalog import is_same
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.txn import node_error, service_error
 
@@ -80,7 +84,35 @@ async def register(call: Call) -> Response:
     too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
     if too_much:
         raise call.caller.from_leader(CallerError(too_much[0].what, 500))
-    return call.api.service_warnings.report(await write(call, command), service_warnings(command.service))
+    response = TRUE if await _changes_nothing(call, command) else await write(call, command)
+    return call.api.service_warnings.report(response, service_warnings(command.service))
+
+
+async def _changes_nothing(call: Call, command: Register) -> bool:
+    """Whether the command has only a service and its checks, and the catalog has them already.
+
+    A Consul agent sends those at every full sync if ``Proxy`` has an empty list or map, which the catalog does not
+    store, or if the tags were overridden, which its checks never learn.
+    """
+    service = command.service
+    if service is None or not command.skip_node_update or any(each.service_id != service.id for each in command.checks):
+        return False
+
+    def is_stored() -> bool:
+        catalog = call.api.consensus.store.catalog
+        old = catalog.service(service.node, service.id)
+        if old is None or not is_same(old, service):
+            return False
+        for check in command.checks:
+            other = catalog.check(service.node, check.check_id)
+            if other is None or not is_same(other, replace(check, service_name=old.service, service_tags=old.tags)):
+                return False
+        return True
+
+    if not is_stored():
+        return False
+    await call.read(ReadMode.CONSISTENT)  # this server may not have applied a change yet
+    return is_stored()
 
 
 async def deregister(call: Call) -> Response:

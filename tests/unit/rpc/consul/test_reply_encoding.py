@@ -20,13 +20,15 @@ from pyconsul.state import store as parts
 from tests.unit.model.filled_records import filled_records
 
 FILLED = filled_records()
+SPARSE_SERVICE = Service("n", "s", "s", [], tagged_addresses={"lan": {"Address": "", "Port": 0}})
+"""Without tags or tagged addresses, a reply differs from JSON: see test_full_sync.py."""
 
 
 @pytest.mark.parametrize(
     ("node", "service", "check", "entry"),
     [
         tuple(FILLED[part] for part in (parts.NODES, parts.SERVICES, parts.CHECKS, parts.KEYS)),
-        (Node("", "n", "", ""), Service("n", "s", "s"), Check("n", "c", ""), KVEntry(b"k", b"", 0, 1, 1)),
+        (Node("", "n", "", ""), SPARSE_SERVICE, Check("n", "c", "", service_tags=[]), KVEntry(b"k", b"", 0, 1, 1)),
     ],
     ids=["filled", "empty"],
 )
