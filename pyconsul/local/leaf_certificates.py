@@ -1,6 +1,7 @@
 """Leaf certificates of this agent's services. The private keys are created here and never leave the agent.
 
 A certificate is issued on first use. From then on it is renewed before it expires, and after a root rotation.
+If the servers refuse its token, the renewal waits until the certificate is requested again.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from functools import partial
 
 import msgspec
 
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import CallerError, PyconsulError
 from pyconsul.model.ca import Certificate
 from pyconsul.server.backend import CaApi
 from pyconsul.server.ca import in_x509_thread
@@ -118,14 +119,29 @@ class LeafCertificateCache:
     async def _renew(self, service: str) -> None:
         while True:
             await until_due(self._ca(), self._cache[service].certificate, self._clock, self._random)
-            if self._clock.monotonic() - self._last_used[service] > UNUSED_SECONDS:
+            last_used = self._last_used[service]
+            if self._clock.monotonic() - last_used > UNUSED_SECONDS:
                 self._forget(service)
                 return
             try:
                 await self._issue(service)
+                continue
             except PyconsulError as error:
-                self._logger.warning("cannot renew a certificate", extra=pairs(service=service, error=error))
+                is_refused = isinstance(error, CallerError) and error.status == 403
+                found = pairs(service=service, error=str(error))
+            if is_refused and self._is_idle(service, last_used):  # as a rule, the service and its token are gone
+                self._logger.info("a certificate is not renewed until it is requested again", extra=found)
+            else:
+                self._logger.warning("cannot renew a certificate", extra=found)
+            await asyncio.sleep(RETRY.delay())
+            while is_refused and self._is_idle(service, last_used):
+                if self._clock.monotonic() - last_used > UNUSED_SECONDS:
+                    break
                 await asyncio.sleep(RETRY.delay())
+
+    def _is_idle(self, service: str, last_used: float) -> bool:
+        """Whether no request has come since then, and none is waiting."""
+        return self._last_used[service] == last_used and not self._watches.is_table_watched(service)
 
 
 async def until_due(ca: CaApi, certificate: Certificate, clock: Clock, random: Random) -> None:

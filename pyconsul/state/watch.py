@@ -185,6 +185,9 @@ class Watches:
         """Fires when topics of the feed need ``ChangeFeed.refresh``."""
         return self._topics.add(("outdated",), wake)
 
+    def is_table_watched(self, name: str) -> bool:
+        return ("table", name) in self._topics
+
     def __len__(self) -> int:
         """The number of registered callbacks."""
         return self._keys.count() + self._prefixes.count() + self._topics.count()

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 
+from pyconsul.errors import CallerError, NoLeaderError, PyconsulError
 from pyconsul.local import leaf_certificates
-from pyconsul.local.leaf_certificates import until_due
+from pyconsul.local.leaf_certificates import LeafCertificateCache, until_due
 from pyconsul.model.ca import Certificate
 from pyconsul.system.clock import seeded_random
 from pyconsul.testing.memory_server import MovableClock
@@ -36,3 +39,65 @@ async def test_a_certificate_is_due_for_renewal_after_the_clock_has_jumped(jump_
     assert not waiting.done()
     clock.offset_s += jump_hours * HOUR
     await asyncio.wait_for(waiting, 2 * leaf_certificates.POLL_SECONDS)
+
+
+class FailingCa(SameRoot):
+    """Its certificates are due for renewal at once, and valid for hours. It raises ``error`` while that is set."""
+
+    def __init__(self) -> None:
+        self.clock = MovableClock()
+        self.error: PyconsulError | None = None
+        self.requests = 0
+        authority: Any = self
+        self.cache = LeafCertificateCache(lambda: authority, self.clock, seeded_random(1), logging.getLogger("agent"))
+
+    async def certify(self, name: str, request: str) -> Certificate:
+        self.requests += 1
+        if self.error is not None:
+            raise self.error
+        now = int(self.clock.wall())
+        return Certificate("01", "", "", "root", now - 1000 * HOUR, now + 80 * HOUR)
+
+    async def requests_within(self, seconds: float) -> int:
+        self.requests = 0
+        await asyncio.sleep(seconds)
+        return self.requests
+
+
+@pytest.fixture
+async def refusing() -> AsyncIterator[FailingCa]:
+    ca = FailingCa()
+    await ca.cache.obtain("web")
+    ca.error = CallerError("ACL not found", 403)
+    yield ca
+    await ca.cache.stop()
+
+
+async def test_a_refusal_ends_the_renewal_until_the_next_request(
+    refusing: FailingCa, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert await refusing.requests_within(600) == 1 and "WARNING" not in caplog.text
+    refusing.error = None
+    kept, renewed = refusing.cache.get("web"), asyncio.Event()
+    assert kept is not None
+    refusing.cache.watch("web", renewed.set)
+    await asyncio.wait_for(renewed.wait(), 120)
+
+
+async def test_a_refusal_is_retried_while_a_query_waits(refusing: FailingCa) -> None:
+    waiting = refusing.cache.watch("web", lambda: None)
+    assert await refusing.requests_within(300) > 2 and waiting.active
+    waiting.cancel()
+    assert await refusing.requests_within(600) <= 1
+
+
+async def test_an_outage_is_always_retried(refusing: FailingCa) -> None:
+    refusing.error = NoLeaderError()
+    assert await refusing.requests_within(300) > 2
+
+
+async def test_a_refused_certificate_is_dropped_when_it_stays_unused(
+    refusing: FailingCa, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leaf_certificates, "UNUSED_SECONDS", 300)
+    assert await refusing.requests_within(600) == 1 and refusing.cache.get("web") is None
