@@ -29,11 +29,12 @@ from pyconsul.gossip.pool.config import SERVER_ROLE
 from pyconsul.local.catalog_diff import given_secret
 from pyconsul.model.addresses import TRANSLATES_TAG
 from pyconsul.model.catalog import Coordinate
-from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptClient
+from pyconsul.rpc.forwarding.agent_certificate import AutoEncryptClient, WaitingDialer
 from pyconsul.rpc.forwarding.ca import ClientCa
 from pyconsul.rpc.forwarding.client_side import ClientRpc
 from pyconsul.rpc.forwarding.consensus import ClientConsensus
 from pyconsul.rpc.forwarding.dns import RemoteDirectory
+from pyconsul.rpc.forwarding.first_release import OLDER
 from pyconsul.rpc.forwarding.readiness import ask_server
 from pyconsul.rpc.forwarding.routes import client_routes
 from pyconsul.rpc.forwarding.server_list import ServerList
@@ -41,6 +42,7 @@ from pyconsul.rpc.forwarding.server_monitor import ServerMonitor
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, fetch_rules
 from pyconsul.server.backend import CaApi, ConsensusApi, resolve_token
 from pyconsul.server.membership import server_of
+from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.server.tags import client_tags
 from pyconsul.state.fsm.commands import Command, Register
 from pyconsul.system.log import pairs
@@ -62,14 +64,16 @@ class ClientAgent(MemberAgent):
         self.servers = ServerList(self._random)
         self._join_tasks = Tasks(self.crash)
         self._has_http = self._warned_of_translation = False
+        waiting = WaitingDialer(self.config.tls.auto_encrypt)
         self.rpc = ClientRpc(
-            self.servers, self._clock, self._random, self.config.rpc_hold_seconds, metrics=self.metrics
+            self.servers, self._clock, self._random, self.config.rpc_hold_seconds, self.metrics, RpcPool(waiting, OLDER)
         )
+        self.rpc.dialer = waiting
         self._consensus = ClientConsensus(self.rpc, self.node_name, self._secret_for)
         self._ca = ClientCa(self.rpc, lambda service: self.certificates.secrets.get(service, ""))
         self._certificate = AutoEncryptClient(
             self.node_name, self.config.tls.auto_encrypt_hosts, self.servers, self._ca, lambda: self.tokens.now.own,
-            self._use_certificate, self._clock, self._random, self._logger,
+            self._use_certificate, waiting.may_dial, self._clock, self._random, self._logger,
         )  # fmt: skip
         for dialer in (self.rpc.dialer, self._certificate.dialer):
             dialer.bind(self.config.addresses.rpc_bind.host, self._logger.getChild("rpc"))
@@ -252,6 +256,8 @@ class ClientAgent(MemberAgent):
     def _update_servers(self) -> None:
         found = (server_of(member) for member in self.lan.members(SERVER_ROLE) if member.status == ALIVE)
         self.servers.update([each for each in found if each is not None and each.datacenter == self.datacenter])
+        if self.servers:
+            self._certificate.server_joined.set()
 
     def _inherit_settings(self) -> None:
         """Failed servers count, too: during an outage, a large write must not be refused for its size."""

@@ -18,6 +18,7 @@ from pyconsul.errors import (
     LeaderRateLimitError,
     LeadershipLostError,
     NoLeaderError,
+    NoServersError,
     NotFoundError,
     PyconsulError,
     RateLimitError,
@@ -383,7 +384,9 @@ class AntiEntropy:
         self.status.refused(subject, f"the servers refuse the {action} of {kind} {id_}: {error}")
 
     def _failed(self, text: str, error: PyconsulError) -> None:
-        self._logger.error(text, extra=pairs(error=error))
+        is_starting = not self._node_logged and self._clock.monotonic() < self._node_until
+        is_joining = is_starting and isinstance(error, NoServersError)  # a failed join has its own warning
+        self._logger.log(logging.DEBUG if is_joining else logging.ERROR, text, extra=pairs(error=error))
         is_outage = isinstance(error, NoLeaderError | LeadershipLostError | RpcError) or is_unanswered(error)
         self._outages = self._outages + 1 if is_outage else 0
         self.status.failed(str(error), self._clock.monotonic())

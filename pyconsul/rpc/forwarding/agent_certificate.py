@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
 from pyconsul.acl.resolver import Resolver
-from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.errors import CallerError, NoServersError, PyconsulError
 from pyconsul.formats import FORMAT_2
 from pyconsul.local.leaf_certificates import until_due
 from pyconsul.model.ca import Certificate
-from pyconsul.net.connection import FrameConnection
+from pyconsul.net.connection import FrameConnection, OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.net.method import Method
@@ -35,6 +36,7 @@ CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", FORMA
 
 NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"
 RETRY = RetryPolicy(0.5, 30.0, jitter=0.5)
+FIRST_CERTIFICATE_SECONDS_MAX = 5.0
 
 
 class AutoEncryptHandlers:
@@ -63,11 +65,31 @@ class AutoEncryptHandlers:
         return await self._sign(node, request)
 
 
+class WaitingDialer(Dialer):
+    """Waits for the agent's first certificate: a server warns of each connection that lacks one.
+
+    The wait ends without one, too, since the servers may not require it.
+    """
+
+    def __init__(self, auto_encrypt: bool) -> None:
+        super().__init__()
+        self.may_dial = asyncio.Event()
+        if not auto_encrypt:
+            self.may_dial.set()
+
+    async def reach(self, address: str, connection: OutboundProtocol, server_name: str, own_tls: bool = False) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FIRST_CERTIFICATE_SECONDS_MAX):
+                await self.may_dial.wait()
+        self.may_dial.set()
+        await super().reach(address, connection, server_name, own_tls)
+
+
 class AutoEncryptClient:
     """The client agent's side: keeps a valid certificate while ``run`` runs.
 
     ``pem``: certificate and key, empty until a server has signed one. ``changed`` is called after each renewal.
-    ``hosts``: the DNS names and IP addresses to ask for.
+    ``hosts``: the DNS names and IP addresses to ask for. ``attempted`` is set when the first request has ended.
     """
 
     def __init__(
@@ -78,6 +100,7 @@ class AutoEncryptClient:
         ca: CaApi,
         secret: Callable[[], str],
         changed: Callable[[], None],
+        attempted: asyncio.Event,
         clock: Clock,
         random: Random,
         logger: logging.Logger,
@@ -85,12 +108,14 @@ class AutoEncryptClient:
         self.pem = ""
         self.dialer = Dialer()
         """Dials servers without a client certificate."""
+        self.server_joined = asyncio.Event()
         self._node = node
         self._hosts = hosts
         self._servers = servers
         self._ca = ca
         self._secret = secret
         self._changed = changed
+        self._attempted = attempted
         self._clock = clock
         self._random = random
         self._logger = logger
@@ -102,20 +127,24 @@ class AutoEncryptClient:
             try:
                 certificate = await self._obtain()
             except PyconsulError as error:
-                if len(self._servers):
-                    self._logger.warning("cannot get a certificate for this agent", extra=pairs(error=error))
-                    refusals += 1
+                self._attempted.set()
+                self._logger.warning("cannot get a certificate for this agent", extra=pairs(error=error))
+                refusals += 1
                 await asyncio.sleep(RETRY.delay(1 + refusals, self._random))
                 continue
             refusals = 0
             self._logger.info("this agent has a new certificate", extra=pairs(uri=certificate.uri))
             self._changed()
+            self._attempted.set()
             await until_due(self._ca, certificate, self._clock, self._random)
 
     async def _obtain(self) -> Certificate:
-        """Tries the servers in random order. Raises PyconsulError."""
+        """Tries the servers in random order, as soon as one is known. Raises PyconsulError."""
         private_key, request = await in_x509_thread(lambda x509: x509.new_csr(self._hosts))
-        error: PyconsulError = CallerError("No known Consul servers", 500)
+        while not self._servers:
+            self.server_joined.clear()
+            await self.server_joined.wait()
+        error: PyconsulError = NoServersError()
         for address in sorted(self._servers.addresses(), key=lambda _: self._random.random()):
             client = RpcClient(address, self.dialer, CERTIFY_PROTOCOL)
             try:

@@ -87,4 +87,5 @@ def test_client_agents_get_their_certificates_from_the_servers(tmp_path: Path, f
         wait_for("the client works again", lambda: client.request("PUT", "/v1/kv/a", b"2").body == b"true")
         client.restart()
         wait_for("a new client works", lambda: client.request("GET", "/v1/kv/a?raw").body == b"2")
+        assert "RPC connection refused" not in server.log()
     cluster.assert_no_tracebacks()

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import msgspec
 import pytest
 
-from pyconsul.errors import ApplyError, CallerError
+from pyconsul.errors import ApplyError, CallerError, NoServersError
+from pyconsul.local.anti_entropy import NODE_SECONDS
 from pyconsul.local.catalog_diff import given_secret, mark_differences, mark_synced
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CONSUL_SERVICE, CRITICAL, PASSING, SERF_CHECK_ID, WARNING, Check, Node, Service
 from pyconsul.server.rpc_methods import error_of, failure_of
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.testing.local_backend import LocalBackend
-from tests.unit.local.harness import NODE, Replicated, local, planned, service, state, ttl
+from tests.unit.local.harness import NODE, Replicated, WallClock, local, planned, service, state, ttl
 
 
 def alias(check_id: str, of: str, **more: str) -> CheckDefinition:
@@ -163,10 +166,22 @@ async def test_tags_may_be_overridden_in_the_catalog() -> None:
     replicated = Replicated()
     here = local(replicated)
     mine = msgspec.structs.replace(service(tags=["old"]), enable_tag_override=True)
-    await here.register_service(mine, [])
+    await here.register_service(mine, [ttl()])
     replicated.apply(Register(NODE, msgspec.structs.replace(mine, tags=["new"]), skip_node_update=True))
     assert await here.sync.sync_full()
     assert here.state.services["web"].tags == replicated.services()["web"].tags == ["new"]
+    await here.update_ttl("c", PASSING, "")  # the catalog gives the check the new tags
+    replicated.written.clear()
+    assert await here.sync.sync_full() and not replicated.written
+
+
+async def test_having_no_servers_is_an_error_only_after_the_time_for_a_join(caplog: pytest.LogCaptureFixture) -> None:
+    clock = WallClock()
+    here = local(Replicated(), clock=clock)
+    here.sync.read = AsyncMock(side_effect=NoServersError)
+    assert not await here.sync.sync_full() and "ERROR" not in caplog.text
+    clock.passed += NODE_SECONDS
+    assert not await here.sync.sync_full() and "ERROR" in caplog.text
 
 
 async def test_each_sync_step_reduces_the_pending_changes() -> None:

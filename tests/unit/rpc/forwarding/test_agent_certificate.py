@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from pyconsul.errors import RpcError
 from pyconsul.model.ca import Certificate
+from pyconsul.net.dial import Dialer
 from pyconsul.net.frames import CERTIFY_PROTOCOL
 from pyconsul.net.listener import Listener
 from pyconsul.net.rpc_client import RpcClient
-from pyconsul.rpc.forwarding.agent_certificate import CERTIFY_AGENT, NOT_ALLOWED, AutoEncryptHandlers
+from pyconsul.rpc.forwarding.agent_certificate import (
+    CERTIFY_AGENT,
+    FIRST_CERTIFICATE_SECONDS_MAX,
+    NOT_ALLOWED,
+    AutoEncryptHandlers,
+    WaitingDialer,
+)
 from pyconsul.server.tokens import TokenResolver
 from pyconsul.system.clock import SystemClock
 from pyconsul.testing.local_backend import LocalBackend
@@ -47,3 +56,20 @@ async def test_only_an_authorized_agent_gets_a_certificate(allowed: bool, may_wr
         client.close()
         await certificates.stop()
         await listener.stop()
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("gets_one", [True, False])
+async def test_a_dial_waits_for_the_first_certificate_but_not_for_ever(
+    gets_one: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Dialer, "reach", reach := AsyncMock())
+    dialer = WaitingDialer(auto_encrypt=True)
+    dial = asyncio.create_task(dialer.reach("server:8300", Mock(), ""))
+    await asyncio.wait([dial], timeout=FIRST_CERTIFICATE_SECONDS_MAX / 2)
+    assert not reach.called
+    if gets_one:
+        dialer.may_dial.set()
+    await asyncio.wait_for(dial, 0.1 if gets_one else FIRST_CERTIFICATE_SECONDS_MAX)
+    await asyncio.wait_for(dialer.reach("server:8300", Mock(), ""), 0.1)
+    assert reach.call_count == 2
