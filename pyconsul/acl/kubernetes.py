@@ -52,7 +52,8 @@ def service_account(review: Mapping[str, Any]) -> IdentityAttributes:
     name = str(user.get("username", ""))
     namespace, _, account = name.removeprefix(_USER).partition(":")
     if status.get("error") or not status.get("authenticated") or not name.startswith(_USER) or not account:
-        raise CallerError("Permission denied: lookup failed: service account jwt not valid", 403)
+        reason = status.get("error") or "service account jwt not valid"
+        raise CallerError(f"Permission denied: lookup failed: {reason}", 403)
     return {"serviceaccount": {"namespace": namespace, "name": account, "uid": str(user.get("uid", ""))}}
 
 

@@ -47,6 +47,7 @@ class Provider:
         self.reviewed: list[Any] = []
         self.keys = [issuer.jwk]
         self.annotations: dict[str, str] = {}
+        self.review_error = ""
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
@@ -67,7 +68,8 @@ class Provider:
                 provider.reviewed.append((self.path, self.headers["Authorization"]))
                 known = asked["spec"]["token"] == "pod"
                 user = {"username": "system:serviceaccount:shop:web", "uid": "1"}
-                self.reply({"status": {"authenticated": known, "user": user if known else {}}})
+                status = {"authenticated": known, "user": user if known else {}, "error": provider.review_error}
+                self.reply({"status": status})
 
             def reply(self, value: object) -> None:
                 body = json.dumps(value).encode()

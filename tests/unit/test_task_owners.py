@@ -39,7 +39,7 @@ BARE = {
     "rpc/forwarding/server_monitor.py": (2, "awaited, or in a task group of a supervised task"),
     "rpc/wire/client.py": (1, "counts as a failed dial"),
     "rpc/wire/grpc_client.py": (1, "counts as a failed dial"),
-    "api/acl/identity_providers.py": (1, "fails the requests, and is logged"),
+    "api/acl/identity_providers.py": (1, "catches and logs"),
     "server/replication/disk_writer.py": (1, "stops the server"),
     "server/replication/snapshotter.py": (1, "logged"),
     "server/restore_spool.py": (1, "awaited"),

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from contextlib import aclosing
 from functools import lru_cache
 from typing import Any
 
@@ -39,22 +40,31 @@ async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
     if bearer.count(".") != 2:
         raise CallerError("error parsing token: compact JWS format must have three parts", 500)
     algorithms = config.algorithms or (["RS256"] if config.discovery_url else list(ALGORITHMS))
-    refusal: Exception | str = "no known key signed token"
+    # Issuer, audience and times are checked by JwtConfig, with Consul's leeways.
+    options: Any = {"verify_signature": True, **dict.fromkeys(_UNCHECKED, False)}
+    refusal = "no known key signed token"
     try:
-        keys = [_public_key(text) for text in config.keys]
-        if not keys:
-            keys = [each.key for each in await keys_of(config, jwt.get_unverified_header(bearer).get("kid"))]
-        for key in keys:
-            try:
-                # Issuer, audience and times are checked by JwtConfig, with Consul's leeways.
-                options: Any = {"verify_signature": True, **dict.fromkeys(_UNCHECKED, False)}
-                claims: dict[str, Any] = jwt.decode(bearer, key, algorithms=algorithms, options=options)
-                return claims
-            except (jwt.PyJWTError, TypeError, ValueError) as error:  # also a key type that does not fit the algorithm
-                refusal = error
+        async with aclosing(_candidate_keys(config, bearer)) as keys:
+            async for key in keys:
+                try:
+                    claims: dict[str, Any] = jwt.decode(bearer, key, algorithms=algorithms, options=options)
+                    return claims
+                except (jwt.PyJWTError, TypeError, ValueError) as error:  # also a key that does not fit the algorithm
+                    refusal = str(error)
     except jwt.PyJWTError as error:
-        refusal = error
+        refusal = str(error)
     raise CallerError(f"Permission denied: error verifying token signature: {refusal}", 403)
+
+
+async def _candidate_keys(config: JwtConfig, bearer: str) -> AsyncGenerator[Any, None]:
+    from jwt import get_unverified_header
+
+    for text in config.keys:
+        yield _public_key(text)
+    if not config.keys:
+        async with aclosing(keys_of(config, get_unverified_header(bearer).get("kid"))) as published:
+            async for each in published:
+                yield each.key
 
 
 _UNCHECKED = ("verify_aud", "verify_exp", "verify_iat", "verify_iss", "verify_nbf", "verify_sub", "verify_jti")

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
+import math
 import time
 from collections import defaultdict
+from collections.abc import AsyncGenerator
 from functools import cache
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -18,8 +21,9 @@ from pyconsul.acl.jwt_config import JwtConfig
 from pyconsul.errors import CallerError, ConfigError
 from pyconsul.net.outbound.fetch import FetchError, FetchRequest, download
 from pyconsul.net.outbound.tls import Tls
-from pyconsul.system.failures import report
+from pyconsul.system.failures import error_for_caller
 from pyconsul.system.limits import limit_reached
+from pyconsul.system.log import pairs
 from pyconsul.system.pem import verifying_context
 
 if TYPE_CHECKING:
@@ -34,8 +38,17 @@ CONCURRENCY_MAX = 32
 """Concurrent requests to one host."""
 RESPONSE_BYTES_MAX = 1_048_576
 JWKS_TTL_SECONDS = 300.0
+"""If the last fetch is older, logins wait for a new one, lest they accept a withdrawn key."""
+JWKS_OUTAGE_WAIT_SECONDS = 2.0
+"""How long they wait if the last fetch has failed."""
+JWKS_REFRESH_SECONDS = 240.0
+"""If the last fetch is older, a login starts one in the background."""
+JWKS_RETRY_SECONDS = 10.0
+"""The same, if the last fetch has failed."""
 JWKS_REFETCH_SECONDS = 1.0
-"""The least time between two fetches of a JWKS: anybody can log in with an unknown key ID."""
+"""The least time between two fetches of a JWKS: anybody can log in with a token that no known key has signed."""
+
+log = logging.getLogger("agent")
 
 _semaphores: WeakKeyDictionary[asyncio.AbstractEventLoop, defaultdict[str, asyncio.Semaphore]] = WeakKeyDictionary()
 """A semaphore for each host."""
@@ -93,41 +106,72 @@ def _context(ca_pem: str) -> ssl.SSLContext:
 
 
 class JwksCache:
-    """The cached signing keys of a provider, from its JWKS URL or by OIDC discovery."""
+    """The cached signing keys of a provider, from its JWKS URL or by OIDC discovery. They outlast its outages."""
 
     def __init__(self, url: str, ca_pem: str, discovery: bool) -> None:
         self._url = url
         self._ca_pem = ca_pem
         self._discovery = discovery
         self._keys: list[PyJWK] = []
-        self._tried = self._fetched = -JWKS_TTL_SECONDS
+        self._failure = ""
+        self._tried = self._warned = -math.inf
+        self._fetches_begun = self._fetches_ended = 0
         self._fetching: asyncio.Task[None] | None = None
 
-    async def keys(self, key_id: str | None) -> list[PyJWK]:
-        """The keys that may have signed a token with this key ID (``kid``). Raises CallerError."""
-        found = self._matching(key_id) if time.monotonic() - self._fetched < JWKS_TTL_SECONDS else []
+    async def keys(self, key_id: str | None) -> AsyncGenerator[PyJWK, None]:
+        """The keys that may have signed a token with this key ID (``kid``): the known ones, then the current ones.
+
+        Raises CallerError if there is none, and the provider is at fault.
+        """
+        next_fetch = self._fetches_begun + 1  # one that is under way may miss a new key
+        age_seconds = time.monotonic() - self._tried
+        arrived = asyncio.get_running_loop().time()
+        if age_seconds >= JWKS_TTL_SECONDS:
+            wait_seconds = JWKS_OUTAGE_WAIT_SECONDS if self._failure else SECONDS_MAX
+            await self._await_fetch(self._fetches_ended + 1, arrived + wait_seconds)
+        elif age_seconds >= (JWKS_RETRY_SECONDS if self._failure else JWKS_REFRESH_SECONDS):
+            self._shared_fetch()
+        known = self._matching(key_id)
+        for key in known:
+            yield key
+        if not await self._await_fetch(next_fetch, arrived + SECONDS_MAX) and not known:
+            raise _failed(self._url, TIMED_OUT)
+        if self._failure and not known:
+            raise CallerError(self._failure, 500)
+        if not self._keys:
+            raise _failed(self._url, "it publishes no keys that sign")
+        for key in self._matching(key_id):
+            if key not in known:
+                yield key
+
+    async def _await_fetch(self, number: int, deadline: float) -> bool:
+        """Whether the fetch with this number has ended in time, with or without success."""
         try:
-            async with asyncio.timeout(SECONDS_MAX):
-                is_new = False
-                while not found and not is_new:
-                    is_new = self._fetching is None
-                    if self._fetching is None:
-                        self._fetching = asyncio.create_task(self._refresh())
-                        self._fetching.add_done_callback(_retrieve_exception)
-                    await asyncio.shield(self._fetching)  # all waiters share one fetch
-                    found = self._matching(key_id)
-        except TimeoutError as error:
-            raise _failed(self._url, TIMED_OUT) from error
-        return found
+            async with asyncio.timeout_at(deadline):
+                while self._fetches_ended < number:
+                    await asyncio.shield(self._shared_fetch())
+        except TimeoutError:
+            return False
+        return True
+
+    def _shared_fetch(self) -> asyncio.Task[None]:
+        if self._fetching is None:
+            self._fetching = asyncio.create_task(self._refresh())
+        return self._fetching
 
     async def _refresh(self) -> None:
+        await asyncio.sleep(max(0.0, self._tried + JWKS_REFETCH_SECONDS - time.monotonic()))
+        self._fetches_begun += 1
+        begun = time.monotonic()
         try:
-            await asyncio.sleep(self._tried + JWKS_REFETCH_SECONDS - time.monotonic())
-            self._tried = time.monotonic()
-            self._keys = await self._fetch_jwks()
-            self._fetched = time.monotonic()
+            self._failure, self._keys = "", await self._fetch_jwks()
+        except Exception as error:
+            self._failure = str(error_for_caller("fetching the keys of an identity provider", error))
+            if self._keys and begun - self._warned >= JWKS_TTL_SECONDS:
+                self._warned = begun
+                log.warning("An identity provider fails; logins use its known keys", extra=pairs(error=self._failure))
         finally:
-            self._fetching = None
+            self._tried, self._fetches_ended, self._fetching = begun, self._fetches_begun, None
 
     def _matching(self, key_id: str | None) -> list[PyJWK]:
         """A token or a key without a key ID matches all."""
@@ -148,18 +192,10 @@ class JwksCache:
                     keys.append(PyJWK.from_dict(each))
             except (PyJWTError, AttributeError, ValueError, TypeError):
                 continue  # an unknown key type, meant for other clients
-        if not keys:
-            raise _failed(url, "it publishes no keys that sign")
         return keys
 
 
-def _retrieve_exception(fetching: asyncio.Task[None]) -> None:
-    """All waiters may be gone: asyncio would warn of a provider's error, and nobody would log an unexpected one."""
-    if not fetching.cancelled() and not isinstance(error := fetching.exception(), CallerError | None):
-        report("fetching the keys of an identity provider", error)
-
-
-async def keys_of(config: JwtConfig, key_id: str | None) -> list[PyJWK]:
+def keys_of(config: JwtConfig, key_id: str | None) -> AsyncGenerator[PyJWK, None]:
     """As ``JwksCache.keys``."""
     which = (
         (config.discovery_url, config.discovery_ca, True)
@@ -169,4 +205,4 @@ async def keys_of(config: JwtConfig, key_id: str | None) -> list[PyJWK]:
     providers = _providers.setdefault(asyncio.get_running_loop(), {})
     if which not in providers:
         providers[which] = JwksCache(*which)
-    return await providers[which].keys(key_id)
+    return providers[which].keys(key_id)

@@ -226,8 +226,7 @@ def provider_keys(site: ShiftedAgents, name: str):
             return [login(site, name, bearer).status == 200 for bearer in bearers]
 
         assert accepted() == [True, False]
-        provider.keys = [new.jwk]  # under the same name, so that only the age of the cache tells
-        assert accepted() == [True, False]
+        provider.keys = [new.jwk]  # the old key is tried first, so that only the age of the cache tells
         yield 5 * MINUTE
         assert accepted() == [False, True]
 

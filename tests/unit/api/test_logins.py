@@ -206,7 +206,10 @@ def provider(issuer: Issuer) -> Iterator[Provider]:
 
 
 @pytest.mark.parametrize("field", ["JWKSURL", "OIDCDiscoveryURL"])
-async def test_signing_keys_are_fetched_from_the_provider(issuer: Issuer, provider: Provider, field: str) -> None:
+async def test_signing_keys_are_fetched_from_the_provider(
+    issuer: Issuer, provider: Provider, field: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul.api.acl.identity_providers.JWKS_REFETCH_SECONDS", 0.0)
     url = f"{provider.url}/keys" if field == "JWKSURL" else provider.url
     mapped = {"BoundAudiences": ["consul"], "ClaimMappings": {"team": "team"}}
     agent = await trusting(issuer, Config={field: url, **mapped})
@@ -276,6 +279,8 @@ async def test_a_kubernetes_service_account_can_log_in(issuer: Issuer) -> None:
     assert "service account jwt not valid" in await login(agent, "another", 403)
     provider.annotations = {"consul.hashicorp.com/service-name": "shop-front"}
     assert (await login(agent, "pod"))["ServiceIdentities"] == [{"ServiceName": "shop-shop-front"}]
+    provider.review_error = "etcd is unavailable"
+    assert "lookup failed: etcd is unavailable" in await login(agent, "pod", 403)
     provider.close()
 
 
