@@ -55,7 +55,7 @@ def _fetch(context: Context, file: BinaryIO) -> str:
         [path, *more] = context.args
         if more:
             raise TooManyArgumentsError(f"Too many arguments (expected 1, got {len(context.args)})")
-        Folder(os.path.dirname(path)).read(os.path.basename(path), file)
+        Folder(os.path.dirname(path), context.err).read(os.path.basename(path), file)
         return path
     storage = storage_from_flags(context)
     names = snapshot_names(storage.names())

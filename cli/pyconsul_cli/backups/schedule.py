@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from pyconsul.system.clock import GracePeriod
 
 FORMAT = "consul-%Y%m%dT%H%M%SZ.snap"
+MARKER_SUFFIX = ".failed.snap"
+"""Of an empty file that excludes a snapshot from the backups. The policy in Consul's manual allows only *.snap."""
 OVERDUE_INTERVALS = 2
 """The number of intervals without a good snapshot after which the check is critical."""
 
@@ -28,9 +30,20 @@ def taken_at(name: str) -> float | None:
         return None
 
 
+def marker_of(name: str) -> str:
+    return name.removesuffix(".snap") + MARKER_SUFFIX
+
+
 def snapshot_names(names: Iterable[str]) -> list[str]:
-    """The names that are our snapshots, oldest first."""
-    return sorted(name for name in names if taken_at(name) is not None)
+    """The names that are our snapshots and are not marked as failed, oldest first."""
+    found = set(names)
+    return sorted(name for name in found if taken_at(name) is not None and marker_of(name) not in found)
+
+
+def failed_names(names: Iterable[str]) -> list[str]:
+    """The snapshots that are marked as failed, whether they still exist or not."""
+    marked = (name.removesuffix(MARKER_SUFFIX) + ".snap" for name in names if name.endswith(MARKER_SUFFIX))
+    return [name for name in marked if taken_at(name) is not None]
 
 
 def wait_seconds(names: Iterable[str], interval_seconds: float, now: float) -> float:

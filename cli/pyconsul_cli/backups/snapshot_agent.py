@@ -14,26 +14,18 @@ from pyconsul.client.http.errors import ClientError
 from pyconsul.codec.duration import SECOND
 from pyconsul.codec.times import format_time
 from pyconsul.model.catalog import LAST_SNAPSHOT, SNAPSHOT_SERVICE
-from pyconsul.system.clock import GracePeriod, SystemClock
 from pyconsul.system.lazy_import import preload
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.windows import IS_WINDOWS
-from pyconsul_cli.backups.save import SavedBackup, save_snapshot
-from pyconsul_cli.backups.schedule import (
-    OVERDUE_INTERVALS,
-    beyond_retention,
-    is_overdue,
-    snapshot_names,
-    taken_at,
-    wait_seconds,
-)
+from pyconsul_cli.backups.save import BackupWriter, SavedBackup
+from pyconsul_cli.backups.schedule import OVERDUE_INTERVALS, is_overdue, snapshot_names, taken_at, wait_seconds
 from pyconsul_cli.backups.storage import Storage, storage_from_flags
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.lazy_modules import OF_DAEMONS
 from pyconsul_cli.progress import ProgressLine, format_size
 
 RETRY = RetryPolicy(60.0)
-"""The retry delay after a failure, unless the interval is shorter."""
+"""The retry delay after a failure, unless the interval is shorter. Each further failed upload doubles it."""
 SLACK_SECONDS = 60
 SHUTDOWN_SECONDS = 2.0
 """The timeout of each request at shutdown. The agent may have been stopped first."""
@@ -47,26 +39,17 @@ class SnapshotAgent:
         flags = context.flags
         self._context = context
         self._interval_seconds = interval_seconds
-        self._retain = flags.integer("retain")
-        self._misdated = GracePeriod[str](SystemClock())
         self._lock_key = flags.string("lock-key")
         self._deregister_after = flags.string("deregister-after")
         self._storage: Storage = storage_from_flags(context)
         self._storage.names()  # fail early on wrong settings
+        self._writer = BackupWriter(self._storage, interval_seconds, flags.integer("retain"), self._log)
         self._blocking = context.client()
 
     def take(self) -> SavedBackup:
         """Raises CommandError."""
         with ProgressLine(self._context.io.stderr) as progress:
-            taken = save_snapshot(self._blocking, self._storage, progress)
-        self._log("INFO", f"Saved snapshot: name={taken.name} index={taken.index} size={format_size(taken.size)}")
-        try:
-            for name in beyond_retention(self._storage.names(), self._retain, taken.name, self._misdated):
-                self._storage.delete(name)
-                self._log("INFO", f"Deleted old snapshot: name={name}")
-        except CommandError as error:  # the new one is saved
-            self._log("ERROR", f"Old snapshots stay: {error}")
-        return taken
+            return self._writer.save(self._blocking, progress)
 
     async def run(self) -> None:
         """Takes snapshots until SIGTERM or SIGINT."""
@@ -107,13 +90,17 @@ class SnapshotAgent:
         try:
             await self._report(client, names[-1] if names else "", "")
             while not await _is_set_within(lost, pause_seconds):
+                begun = int(time.time())
                 try:
                     taken = await asyncio.to_thread(self.take)
-                    await self._report(client, taken.name, f", index {taken.index}, {format_size(taken.size)}")
-                    good_at, pause_seconds = time.time(), self._interval_seconds
+                    about = f", index {taken.index}, {format_size(taken.size)}"
+                    await self._report(client, taken.name, about if taken.is_verified else f"{about}, unverified")
+                    age_seconds = max(0.0, begun - (taken_at(taken.name) or begun))  # of an earlier attempt's upload
+                    good_at, pause_seconds = time.time(), self._interval_seconds - age_seconds
                 except CommandError as error:
-                    self._log("ERROR", str(error))
-                    pause_seconds = min(RETRY.delay(), self._interval_seconds)
+                    retry = RETRY._replace(max_seconds=self._interval_seconds)
+                    pause_seconds = min(retry.delay(max(1, self._writer.failed_uploads)), self._interval_seconds)
+                    self._log("ERROR", f"{error}; next attempt in {pause_seconds:.0f}s")
                     status = "critical" if is_overdue(good_at, self._interval_seconds, time.time()) else "warning"
                     await client.services.report(SNAPSHOT_SERVICE, status, str(error))
         except asyncio.CancelledError:  # on any other exit, the check must turn critical

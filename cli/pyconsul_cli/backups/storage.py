@@ -23,6 +23,12 @@ T = TypeVar("T")
 
 ABANDONED_SECONDS = 3600
 """A temporary file that is unchanged for this long counts as abandoned."""
+_DENIED = ("403", "AccessDenied")
+"""Error codes of S3. The response to HEAD has no body, so its code is the status."""
+
+
+class ReadDeniedError(CommandError):
+    """The storage works, but its permissions forbid reading."""
 
 
 class Storage(Protocol):
@@ -35,7 +41,8 @@ class Storage(Protocol):
     def write(self, name: str, file: BinaryIO) -> None:
         """Copies the file from its start, atomically: the name appears only when the upload is complete."""
 
-    def read(self, name: str, file: BinaryIO) -> None: ...
+    def read(self, name: str, file: BinaryIO) -> None:
+        """Raises ReadDeniedError for lack of permission."""
 
     def delete(self, name: str) -> None: ...
 
@@ -44,7 +51,7 @@ def storage_from_flags(context: Context) -> Storage:
     """The storage that the flags select."""
     flags = context.flags
     if not flags.string("aws-s3-bucket"):
-        return Folder(flags.string("local-path"))
+        return Folder(flags.string("local-path"), context.err)
     return Bucket(
         flags.string("aws-s3-bucket"),
         flags.string("aws-s3-key-prefix"),
@@ -55,8 +62,11 @@ def storage_from_flags(context: Context) -> Storage:
 
 
 class Folder:
-    def __init__(self, path: str) -> None:
+    """``warn`` prints a line."""
+
+    def __init__(self, path: str, warn: Callable[[str], None]) -> None:
         self.name = os.path.abspath(path)
+        self._warn = warn
 
     def names(self) -> list[str]:
         try:
@@ -66,10 +76,10 @@ class Folder:
 
     def write(self, name: str, file: BinaryIO) -> None:
         path = os.path.join(self.name, name)
-        for left in snapshot_names(
-            each.removesuffix(TEMPORARY_SUFFIX) for each in self.names() if each.endswith(TEMPORARY_SUFFIX)
-        ):
-            self._remove_if_abandoned(os.path.join(self.name, left + TEMPORARY_SUFFIX))
+        try:
+            self._remove_abandoned()
+        except CommandError as error:
+            self._warn(f"Warning: unfinished files stay: {error}")
         file.seek(0)
         try:
             with atomic_file(path) as copy:
@@ -82,18 +92,24 @@ class Folder:
         try:
             with open(path, "rb") as found:
                 shutil.copyfileobj(found, file)
+        except PermissionError as error:
+            raise ReadDeniedError(str(_failed("open", path, error))) from error
         except OSError as error:
             raise _failed("open", path, error) from error
 
-    def _remove_if_abandoned(self, unfinished: str) -> None:
-        """Deletes a temporary file left by a killed process, but not one that is still being written."""
-        try:
-            if time.time() - os.stat(unfinished).st_mtime > ABANDONED_SECONDS:
-                os.unlink(unfinished)
-        except FileNotFoundError:
-            pass  # it was completed and renamed
-        except OSError as error:
-            raise _failed("remove", unfinished, error) from error
+    def _remove_abandoned(self) -> None:
+        """Deletes temporary files left by a killed process, but not one that is still being written."""
+        for left in snapshot_names(
+            each.removesuffix(TEMPORARY_SUFFIX) for each in self.names() if each.endswith(TEMPORARY_SUFFIX)
+        ):
+            unfinished = os.path.join(self.name, left + TEMPORARY_SUFFIX)
+            try:
+                if time.time() - os.stat(unfinished).st_mtime > ABANDONED_SECONDS:
+                    os.unlink(unfinished)
+            except FileNotFoundError:
+                pass  # it was completed and renamed
+            except OSError as error:
+                raise _failed("remove", unfinished, error) from error
 
     def delete(self, name: str) -> None:
         path = os.path.join(self.name, name)
@@ -113,8 +129,7 @@ class Bucket:
     def __init__(self, bucket: str, prefix: str, region: str, endpoint: str, warn: Callable[[str], None]) -> None:
         """Raises CommandError."""
         try:
-            import boto3
-            import botocore.exceptions as errors
+            import boto3  # noqa: F401
         except ImportError as error:
             raise CommandError(f"-aws-s3-bucket needs another package: {how_to_install('boto3')}") from error
         self.name = f"s3://{bucket}/{prefix}"
@@ -122,7 +137,6 @@ class Bucket:
         self._prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self._region, self._endpoint = region or None, endpoint or None
         self._warn = warn
-        self._errors = (errors.BotoCoreError, errors.ClientError, boto3.exceptions.Boto3Error)
         self._connection: tuple[AwsSession, Any] | None = self._connect()
 
     def names(self) -> list[str]:
@@ -137,7 +151,15 @@ class Bucket:
         self._request(lambda client: client.upload_fileobj(file, self._bucket, self._prefix + name))
 
     def read(self, name: str, file: BinaryIO) -> None:
-        self._request(lambda client: client.download_fileobj(self._bucket, self._prefix + name, file))
+        from botocore.exceptions import ClientError
+
+        try:
+            self._request(lambda client: client.download_fileobj(self._bucket, self._prefix + name, file))
+        except CommandError as error:
+            cause = error.__cause__
+            if isinstance(cause, ClientError) and cause.response.get("Error", {}).get("Code") in _DENIED:
+                raise ReadDeniedError(str(error)) from cause
+            raise
 
     def delete(self, name: str) -> None:
         self._request(lambda client: client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
@@ -153,7 +175,7 @@ class Bucket:
             client = session.client("s3", endpoint_url=self._endpoint)
             if not _is_amazon(client.meta.endpoint_url):  # variables and profiles can set the endpoint, too
                 client = session.client("s3", endpoint_url=self._endpoint, config=_without_checksums())
-        except (*self._errors, ValueError) as error:
+        except Exception as error:
             raise CommandError(aws.explain(f"Error in the settings for {self.name}: {error}")) from error
         for reason in aws.skipped:
             self._warn(f"Warning for {self.name}: {reason}")
@@ -163,7 +185,7 @@ class Bucket:
         aws, client = self._connection = self._connection or self._connect()
         try:
             return request(client)
-        except self._errors as error:
+        except Exception as error:  # boto3 and its sources of credentials have no common class of errors
             aws.close()
             self._connection = None  # a source of credentials that was skipped may work by the next time
             raise CommandError(aws.explain(f"Error asking {self.name}: {error}")) from error

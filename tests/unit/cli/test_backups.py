@@ -114,7 +114,7 @@ def test_a_full_disk_is_told_and_the_check_outlives_a_crash(
         def crash(*_: object) -> None:
             raise ZeroDivisionError
 
-        monkeypatch.setattr("pyconsul_cli.backups.snapshot_agent.save_snapshot", crash)
+        monkeypatch.setattr("pyconsul_cli.backups.save.BackupWriter.save", crash)
         with pytest.raises(ZeroDivisionError):
             run(*take, "-interval=1s")
         assert consul.client.services.find("consul-snapshot", passing=False)
@@ -135,7 +135,7 @@ def test_unfinished_files_do_not_fill_the_folder(tmp_path: Path) -> None:
     for file in (killed, somebodys):
         os.utime(file, (DAY, DAY))
     with pytest.raises(CommandError, match="no space left on device"):
-        Folder(str(tmp_path)).write(name_at(2 * DAY), Unreadable(b"12"))
+        Folder(str(tmp_path), pytest.fail).write(name_at(2 * DAY), Unreadable(b"12"))
     assert set(tmp_path.iterdir()) == {others, somebodys}
 
 
