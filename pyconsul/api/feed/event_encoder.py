@@ -10,11 +10,16 @@ from pyconsul.api.acl_filter import AclFilter
 from pyconsul.api.feed.subscriber import Subscriber, WireFormat
 from pyconsul.state.cache import Cache
 from pyconsul.state.changes.feed import Event, FeedChange
+from pyconsul.system.clock import Clock
 from pyconsul.system.time_slices import BATCH_ROWS
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import FEED_ENCODED, FEED_FILTERED
 
 CACHE_BYTES_MAX = 32 * 1024 * 1024
+KEEP_SECONDS = 5.0
+"""The caches are emptied this often. Subscribers get an event within moments of each other; for a later one, it is
+filtered and joined again. A smaller size would instead keep large events from being shared.
+"""
 
 ENCODINGS_PER_STEP = 16
 
@@ -29,7 +34,8 @@ class Encoded(NamedTuple):
 class EventEncoder:
     """Shared by all subscriptions of a server. Its caches are keyed by scope, never by token."""
 
-    def __init__(self, metrics: Metrics) -> None:
+    def __init__(self, metrics: Metrics, clock: Clock) -> None:
+        self._clock, self._kept_until = clock, 0.0
         self._filtered, self._encoded = metrics.count(FEED_FILTERED), metrics.count(FEED_ENCODED)
         self._by_scope: Cache[Encoded] = Cache(CACHE_BYTES_MAX)
         self._by_content: Cache[bytes] = Cache(CACHE_BYTES_MAX)
@@ -48,6 +54,9 @@ class EventEncoder:
         key = (event.number, subscriber.format, scope)
         found = self._by_scope.find(key, None)
         if found is None:
+            if (now := self._clock.monotonic()) >= self._kept_until:
+                self._kept_until = now + KEEP_SECONDS
+                self._by_scope, self._by_content = Cache(CACHE_BYTES_MAX), Cache(CACHE_BYTES_MAX)
             steps = self._unfinished.pop(key, None) or self._steps(event, subscriber, access, scope, of_snapshot)
             found = next(steps)
             if found is None:

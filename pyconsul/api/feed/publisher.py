@@ -95,7 +95,7 @@ class Publisher:
 
     def __init__(self, api: Api) -> None:
         self.api = api
-        self.encoder = EventEncoder(api.metrics)
+        self.encoder = EventEncoder(api.metrics, api.clock)
         self.delivered, self.snapshots = api.metrics.count(FEED_DELIVERED), api.metrics.count(FEED_SNAPSHOTS)
         self.resumed, self.reset = api.metrics.count(FEED_RESUMED), api.metrics.count(FEED_RESET)
         self.acl_changes = 0

@@ -79,6 +79,19 @@ async def test_a_change_reads_and_encodes_one_instance(instances: int, monkeypat
     assert agent.view == await server.plain_read(agent)
 
 
+async def test_encoded_events_are_kept_only_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(event_encoder, "KEEP_SECONDS", 0)
+    server, sizes = FeedServer(None), set()
+    register(server, 1)
+    agent = await following(server, "")
+    for port in range(2, 9):
+        register(server, 1, port)
+        await server.settle()
+        sizes.add(server.publisher.encoder.size)
+    assert max(sizes) < 2 * min(sizes)
+    assert agent.view == await server.plain_read(agent)
+
+
 async def test_large_snapshots_and_events_are_encoded_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     server, node = FeedServer(None), Node("", "n", "10.0.0.1", "dc1")
     for number in range(100):
