@@ -30,6 +30,11 @@ PyconsulError
 
 from __future__ import annotations
 
+from copy import copy
+from typing import TypeVar
+
+E = TypeVar("E", bound=Exception)
+
 
 class PyconsulError(Exception):
     """Root of all errors that pyconsul raises on purpose.
@@ -217,3 +222,15 @@ class InvariantError(PyconsulError):
 
 class LogConflictError(InvariantError):
     """The leader's log contradicts an entry that is committed on this server. The text names cause and remedy."""
+
+
+def detached(error: E) -> E:
+    """A copy without traceback and cause. Use it to keep a caught error, and to raise a kept one.
+
+    An error that the frames of its own traceback refer to is a reference cycle (agent/process/gc_tuning.py).
+    """
+    if isinstance(error, OSError | UnicodeError):  # their fields are not in ``vars``
+        return copy(error)
+    new = type(error).__new__(type(error), *error.args)  # ``copy`` would pass them to ``__init__``
+    vars(new).update(vars(error))
+    return new

@@ -26,7 +26,7 @@ from pyconsul.agent.process.banner import banner
 from pyconsul.agent.process.crash_marker import CrashMarker
 from pyconsul.agent.process.file_watch import FileWatch
 from pyconsul.agent.process.forced_exit import ForcedExit, is_memory_short
-from pyconsul.agent.process.gc_tuning import tune_gc
+from pyconsul.agent.process.gc_tuning import create_task, tune_gc
 from pyconsul.agent.process.systemd import Systemd
 from pyconsul.agent.validation import check_after_banner, check_before_banner
 from pyconsul.codec.go_flags import FlagError
@@ -190,6 +190,7 @@ class _Process:
         self._warn(self._config)
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
+        loop.set_task_factory(create_task)
         use_shared_threads()
         for number in SIGNAL_NAMES:
             loop.add_signal_handler(number, self._signals.put_nowait, number)

@@ -16,6 +16,7 @@ from pyconsul.config.sections import TelemetryConfig
 from pyconsul.errors import PeerError
 from pyconsul.gossip.pool.resolve import split_host_port
 from pyconsul.net.resolver import try_addresses
+from pyconsul.net.stream import close
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.formats import as_dogstatsd, as_statsd
 from pyconsul.telemetry.metrics import Interval
@@ -68,7 +69,7 @@ async def _send_stream(host: str, port: int, lines: Iterable[bytes]) -> None:
         writer.writelines(lines)
         await writer.drain()
     finally:
-        writer.close()
+        await close(writer)
 
 
 async def _send_datagrams(host: str, port: int, lines: Iterable[bytes]) -> None:

@@ -6,6 +6,7 @@ import ctypes
 import ipaddress
 import socket
 import sys
+from functools import cache
 
 from pyconsul.config.interface_address import InterfaceAddress, IpAddress
 from pyconsul.errors import StorageError
@@ -41,9 +42,15 @@ _IfAddrs._fields_ = [
 ]
 
 
+@cache
+def _libc() -> ctypes.CDLL:
+    """Once, because it is a reference cycle."""
+    return ctypes.CDLL(None, use_errno=True)
+
+
 def getifaddrs() -> list[InterfaceAddress]:
     """See host_interfaces."""
-    libc = ctypes.CDLL(None, use_errno=True)
+    libc = _libc()
     first = ctypes.POINTER(_IfAddrs)()
     if libc.getifaddrs(ctypes.byref(first)) != 0:
         raise StorageError(f"cannot list the network interfaces: errno {ctypes.get_errno()}")

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import TypeVar
 
 from pyconsul.dns.names import QUERY, ParsedName
-from pyconsul.errors import PyconsulError
+from pyconsul.errors import PyconsulError, detached
 from pyconsul.model.catalog import Health
 from pyconsul.server.backend import LookupResult
 from pyconsul.system.clock import Random
@@ -88,10 +88,10 @@ class Lookups:
             try:
                 self._begin(wanted)
             except PyconsulError as error:
-                self._found[wanted] = error
+                self._found[wanted] = detached(error)
         found = self._found[wanted]
         if isinstance(found, PyconsulError):
-            raise found
+            raise detached(found)
         return found
 
     def then(self, evaluate: Callable[[], None]) -> None:

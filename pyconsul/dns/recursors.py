@@ -8,8 +8,9 @@ from pyconsul.codec.host_port import split_host_port
 from pyconsul.dns import wire
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.dns.wire import Record
-from pyconsul.errors import DecodeError
+from pyconsul.errors import DecodeError, detached
 from pyconsul.net.resolver import try_addresses
+from pyconsul.net.stream import close
 from pyconsul.system.clock import Random
 from pyconsul.system.limits import limit_reached
 
@@ -66,7 +67,7 @@ class _Exchange(asyncio.DatagramProtocol):
     """Waits for the answer to ``message``. The socket is connected, so the kernel drops datagrams from others."""
 
     def __init__(self, message: bytes) -> None:
-        self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self.answer: asyncio.Future[bytes | Exception] = asyncio.get_running_loop().create_future()
         self._message = message
 
     def datagram_received(self, data: bytes, addr: object) -> None:
@@ -75,7 +76,7 @@ class _Exchange(asyncio.DatagramProtocol):
 
     def error_received(self, exc: Exception) -> None:
         if not self.answer.done():
-            self.answer.set_exception(exc)
+            self.answer.set_result(exc)
 
 
 async def _exchange_udp(host: str, port: int, message: bytes) -> bytes:
@@ -85,7 +86,9 @@ async def _exchange_udp(host: str, port: int, message: bytes) -> bytes:
     )
     try:
         transport.sendto(message)
-        return await exchange.answer
+        if isinstance(answer := await exchange.answer, Exception):
+            raise detached(answer)
+        return answer
     finally:
         transport.close()
 
@@ -96,4 +99,4 @@ async def _exchange_tcp(host: str, port: int, message: bytes) -> bytes:
         writer.write(len(message).to_bytes(2, "big") + message)
         return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
     finally:
-        writer.close()
+        await close(writer)

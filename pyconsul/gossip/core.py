@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from pyconsul.errors import DecodeError, PeerError
+from pyconsul.errors import DecodeError, PeerError, detached
 from pyconsul.gossip.context import Effect, GossipContext, OpenStream
 from pyconsul.gossip.foreign import (
     Endpoint,
@@ -133,9 +133,9 @@ class GossipCore:
             try:
                 self._handle(message, source)
             except DecodeError as found:
-                error = error or found
+                error = error or detached(found)
         if error is not None:
-            raise error
+            raise detached(error)
 
     def _handle(self, message: SimpleMessage | UserMessage, source: tuple[bytes, int]) -> None:
         swim = self.swim

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from pyconsul.errors import DecodeError, OverBudgetError
+from pyconsul.errors import DecodeError, OverBudgetError, detached
 from pyconsul.gossip.keyring import OVERHEAD, Keyring
 from pyconsul.gossip.lzw import Pause, compress, decompress, no_pause
 from pyconsul.gossip.messages import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, SimpleMessage, UserMessage, decode_simple
@@ -160,9 +160,9 @@ def decode_packet(data: bytes, security: Security) -> Packet:
         try:
             packet.messages.append(decode_simple(part))
         except DecodeError as error:
-            packet.errors.append(error)
+            packet.errors.append(detached(error))
     if packet.errors and not packet.messages:
-        raise packet.errors[0]
+        raise detached(packet.errors[0])
     return packet
 
 

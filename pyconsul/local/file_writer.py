@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from pyconsul.errors import StorageError
+from pyconsul.errors import StorageError, detached
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.storage.file_queue import FILE_QUEUE
 from pyconsul.system.clock import Clock
@@ -124,4 +124,4 @@ async def written(write: Write | None, timeout_seconds: float | None = None) -> 
     if not write.done():
         await asyncio.wait([write], timeout=timeout_seconds)
     if write.done() and (error := write.result()) is not None:
-        raise error
+        raise detached(error)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from pyconsul.errors import RpcError
+from pyconsul.errors import RpcError, detached
 from pyconsul.net.dial import DIAL_SECONDS_MAX
 from pyconsul.net.rpc import GET_VERSION, RpcFailure
 from pyconsul.net.rpc_client import RpcClient
@@ -12,21 +12,19 @@ from pyconsul.net.rpc_client import RpcClient
 
 async def probe_format(client: RpcClient) -> int:
     """Raises RpcError if the server does not reply."""
-    replied: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+    replied: asyncio.Future[RpcFailure | RpcError | None] = asyncio.get_running_loop().create_future()
 
     def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
         """Older servers do not have this method; their format is known from the handshake."""
-        if replied.done():  # timed out or cancelled
-            return
-        if isinstance(failure, RpcError):
-            replied.set_exception(failure)
-        else:
-            replied.set_result(client.format)
+        if not replied.done():  # timed out or cancelled
+            replied.set_result(failure)
 
     number = client.call(GET_VERSION, None, done)
     try:
         async with asyncio.timeout(DIAL_SECONDS_MAX):
-            return await replied
+            if isinstance(failure := await replied, RpcError):
+                raise detached(failure)
+            return client.format
     except TimeoutError as error:
         raise RpcError(f"{client.address} does not tell its version: i/o timeout", sent=True) from error
     finally:

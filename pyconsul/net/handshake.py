@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from pyconsul.errors import DecodeError, RpcError
+from pyconsul.errors import DecodeError, RpcError, detached
 from pyconsul.formats import FORMAT_1, FORMAT_2, RELEASES
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import DIAL_SECONDS_MAX, Dialer
@@ -69,7 +69,7 @@ class _Handshake:
         connection.send(_encode(RpcRequest(1, name, b"")))
         reply = await self._replies.get()
         if isinstance(reply, RpcError):
-            raise reply
+            raise detached(reply)
         return reply
 
     def end(self, connection: FrameConnection) -> None:

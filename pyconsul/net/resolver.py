@@ -16,6 +16,7 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any, TypeVar
 
+from pyconsul.errors import detached
 from pyconsul.system.limits import limit_reached
 
 T = TypeVar("T")
@@ -87,7 +88,7 @@ async def _look_up_name(name: bytes) -> list[Target]:
         with _lock:
             waiting.discard(future)
     if isinstance(outcome, Exception):
-        raise outcome
+        raise detached(outcome)
     return outcome
 
 
@@ -106,7 +107,7 @@ def _run(name: bytes) -> None:
     try:
         outcome = _ask_system(name)
     except Exception as error:
-        outcome = error
+        outcome = detached(error)
     with _lock:
         _remembered.pop(name, None)
         if isinstance(outcome, list):

@@ -8,7 +8,7 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from pyconsul.errors import DecodeError, RpcError
+from pyconsul.errors import DecodeError, RpcError, detached
 from pyconsul.formats import FORMAT
 from pyconsul.net.connection import FrameConnection
 from pyconsul.net.dial import Dialer, dial_failure
@@ -68,7 +68,7 @@ class RpcClient:
         self._number = 0
         self._finishing = False
         self.dial_has_failed = False
-        self.on_redial: Callable[[], None] = self.finish
+        self.on_redial: Callable[[RpcClient], None] = RpcClient.finish
         """Called when the server wants another connection."""
         self.on_large_call: Callable[[int, float], None] = lambda size, seconds: None
         """Called when one has succeeded. Its time does not include the dial."""
@@ -131,8 +131,8 @@ class RpcClient:
         try:
             async with asyncio.timeout(seconds_max):
                 failure, result = await future
-            if isinstance(failure, RpcError):  # all pending calls share it: raising it would keep their frames alive
-                raise RpcError(str(failure), failure.sent)
+            if isinstance(failure, RpcError):
+                raise detached(failure)
             if failure is not None:
                 raise RpcError(failure.text, sent=True)
             return method.read_result(result)
@@ -233,13 +233,13 @@ class RpcClient:
             if reply.number:
                 self.complete(reply.number, reply.failure, reply.result)
             else:
-                self.on_redial()
+                self.on_redial(self)
         self._close_if_finished()
 
     def _on_close(self, connection: FrameConnection, reason: str) -> None:
         if connection is not self._connection:
             return  # closed while dialing, or replaced: its requests are queued for the next one
-        self._connection = None
+        self._connection = self._adapter = None
         waiting, self.waiting = self.waiting, {}
         for number in self._queued:
             self.waiting[number] = waiting.pop(number)

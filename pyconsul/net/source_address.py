@@ -6,6 +6,7 @@ import asyncio
 import logging
 
 from pyconsul.codec.host_port import join_host_port
+from pyconsul.errors import detached
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text
 
@@ -94,7 +95,7 @@ async def _first_connected(bound: Attempt, unbound: Attempt) -> asyncio.Transpor
             timeout = HEAD_START_SECONDS if refusal else None
             if (await asyncio.wait(running, timeout=timeout, return_when=asyncio.FIRST_COMPLETED))[0]:
                 continue
-        raise refusal or errors[0]
+        raise detached(refusal or errors[0])
     return found
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import logging
 import os
@@ -82,9 +81,11 @@ async def exchange(
 async def close(writer: asyncio.StreamWriter) -> None:
     """Closes at once; what was written is still sent."""
     writer.close()
-    with contextlib.suppress(OSError, TimeoutError):  # closed either way
+    try:
         async with asyncio.timeout(1.0):
             await writer.wait_closed()
+    except OSError as error:  # closed either way
+        error.__traceback__ = error.__context__ = None  # the reader keeps the error, whose frames refer to the reader
 
 
 class StreamServer:

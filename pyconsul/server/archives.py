@@ -18,7 +18,7 @@ from typing import IO
 
 from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.errors import CallerError, DecodeError, PyconsulError, detached
 from pyconsul.server.backend import ConsensusApi, ReadMode, SavedSnapshot
 from pyconsul.server.ca import new_ca
 from pyconsul.server.restore_spool import ROWS_MAX, RestoreSpool
@@ -236,7 +236,7 @@ class _Restore:
         for piece, outcome in self._round:
             result = await asyncio.shield(outcome)
             if isinstance(result, PyconsulError):
-                raise result
+                raise detached(result)
             # A piece has no effect if it overtakes another one, as it can on the way to the leader.
             if not result and not await self._consensus.write(piece):
                 raise CallerError(RESTORE_ABORTED, 500)

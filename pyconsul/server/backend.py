@@ -15,7 +15,7 @@ import msgspec
 
 from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import NoLeaderError, PyconsulError
+from pyconsul.errors import NoLeaderError, PyconsulError, detached
 from pyconsul.gossip.member import ALIVE
 from pyconsul.gossip.pool.keys import KeyOperation as KeyOperation
 from pyconsul.model.acl import Token
@@ -230,7 +230,7 @@ async def result_of(begin: Callable[[Callable[[T | PyconsulError], None]], None]
     begin(done)
     result = await future
     if isinstance(result, PyconsulError):
-        raise result
+        raise detached(result)
     return result
 
 

@@ -21,6 +21,7 @@ from pyconsul.errors import (
     NotYetError,
     PyconsulError,
     RpcError,
+    detached,
 )
 from pyconsul.model.session import Session
 from pyconsul.net.method import Method
@@ -306,7 +307,7 @@ class Consensus:
 
     async def _call(self, address: str, method: Method[A, T], argument: A) -> T:
         """Sends a request to another server. Raises RpcError, or the error that the server returns."""
-        future: asyncio.Future[bytes] = self._loop.create_future()
+        future: asyncio.Future[bytes | PyconsulError] = self._loop.create_future()
 
         def done(failure: RpcFailure | RpcError | None, result: bytes) -> None:
             if future.done():
@@ -314,12 +315,14 @@ class Consensus:
             if failure is None:
                 future.set_result(result)
             else:
-                future.set_exception(
+                future.set_result(
                     rpc_methods.rpc_error(failure) if isinstance(failure, RpcError) else rpc_methods.error_of(failure)
                 )
 
         self.pool.client(address).call(method, argument, done)
-        return method.read_result(await future)
+        if isinstance(outcome := await future, PyconsulError):
+            raise detached(outcome)
+        return method.read_result(outcome)
 
     def _stale_meta(self) -> ReadMeta:
         age, leader = self.health.staleness_seconds, self.raft.core.leader_id

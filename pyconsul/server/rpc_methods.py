@@ -198,7 +198,7 @@ class RpcPool:
 
     def _add(self, clients: dict[str, RpcClient], address: str) -> RpcClient:
         client = clients[address] = RpcClient(address, self._dialler, older=self._older)
-        client.on_redial = partial(self._replace, clients, client)
+        client.on_redial = partial(self._replace, clients)
         client.on_large_call = self._note_speed
         return client
 
@@ -227,7 +227,7 @@ class RpcPool:
     def redial(self) -> None:
         """Replaces all connections."""
         for client in [*self._clients.values(), *self._bulk_clients.values()]:
-            client.on_redial()
+            client.on_redial(client)
 
     def close(self) -> None:
         for clients in self._clients, self._bulk_clients:

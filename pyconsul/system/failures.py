@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import ParamSpec
 
-from pyconsul.errors import InvariantError, PyconsulError
+from pyconsul.errors import InvariantError, PyconsulError, detached
 from pyconsul.system.log import pairs
 
 Arguments = ParamSpec("Arguments")
@@ -34,7 +34,7 @@ def reported_as(what: str) -> Callable[[BaseException], None]:
 def error_for_caller(what: str, error: Exception) -> PyconsulError:
     """The error with which a request fails. An unexpected exception is logged, and becomes an internal error."""
     if isinstance(error, PyconsulError) and not isinstance(error, InvariantError):
-        return error
+        return detached(error)
     report(what, error)
     return PyconsulError(INTERNAL)
 

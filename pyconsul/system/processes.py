@@ -100,6 +100,8 @@ async def _start(
             if not outlives_caller:
                 await _end(process)
         raise
+    finally:
+        del starting  # its exception refers to this frame
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:

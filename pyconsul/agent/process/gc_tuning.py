@@ -2,7 +2,8 @@
 
 A full collection visits every container in memory: 100 ms with 10,000 connections. So after a slow one, the survivors
 are frozen (``gc.freeze``) and never visited again. Reference counting still frees them; only reference cycles among
-them would leak, so a connection must leave none when it closes.
+them would leak, so nothing that ends may leave one (tests/process/churn/test_cycles.py). They cannot be collected
+later: Python thaws all objects or none, and does not divide a collection into steps.
 
 Python starts a collection when the number of containers has grown. While new connections replace old ones it does not
 grow, and the next collection would find all of them at once. So collections also start by time, unless the
@@ -11,10 +12,12 @@ event loop is idle.
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import gc
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from typing import Any
 
 PASS_SECONDS_MAX = 0.01
@@ -60,6 +63,21 @@ class GcPacer:
         if (now := time.monotonic()) >= self._next_collection:
             self._next_collection = now + INTERVAL_SECONDS
             gc.collect(self.due)
+
+
+def create_task(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: Any) -> asyncio.Task[Any]:
+    """A task factory. A cancelled task keeps its CancelledError until somebody asks for it, and with it all its frames:
+    a reference cycle whenever one of them leads to the task's owner. So this asks.
+    """
+    task = asyncio.Task(work, loop=loop, **options)
+    task.add_done_callback(_drop_cancellation)
+    return task
+
+
+def _drop_cancellation(task: asyncio.Task[Any]) -> None:
+    if task.cancelled():
+        with suppress(asyncio.CancelledError):
+            task.result()
 
 
 def tune_gc() -> GcPacer:

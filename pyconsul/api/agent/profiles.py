@@ -30,6 +30,8 @@ calls: samples would show nothing else, and come seconds apart.
 SECONDS = 30
 SECONDS_MAX = 600
 HEAD = b"Content-Type: application/octet-stream\r\nX-Content-Type-Options: nosniff\r\n"
+NOT_FROZEN = Frame("only objects that the garbage collector has not frozen")
+"""The root of a heap profile."""
 
 
 async def profile(call: Call) -> Response:
@@ -52,7 +54,7 @@ async def profile(call: Call) -> Response:
 
 
 async def heap(call: Call) -> Response:
-    """Objects by type, as far as the garbage collector tracks them."""
+    """Objects by type, except frozen ones (agent/process/gc_tuning.py): listing those would block the event loop."""
     _check_allowed(call.api)
     return await _in_thread(_heap_profile)
 
@@ -118,7 +120,7 @@ def _heap_profile() -> bytes:
         counts[type(each)] += 1
         sizes[type(each)] += sys.getsizeof(each)
     samples: dict[Stack, list[int]] = {
-        (Frame(f"{kind.__module__}.{kind.__qualname__}"),): [n, sizes[kind]] for kind, n in counts.items()
+        (Frame(f"{kind.__module__}.{kind.__qualname__}"), NOT_FROZEN): [n, sizes[kind]] for kind, n in counts.items()
     }
     return encode_profile([("inuse_objects", "count"), ("inuse_space", "bytes")], samples, time.time_ns())
 

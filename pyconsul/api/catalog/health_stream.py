@@ -25,7 +25,7 @@ from pyconsul.api.catalog.subjects import HealthSubject
 from pyconsul.api.chunked_json import Chunks
 from pyconsul.api.feed.subscriber import BufferedStream, ResetError, Subscriber
 from pyconsul.codec import json
-from pyconsul.errors import CallerError, DecodeError, NoLeaderError
+from pyconsul.errors import CallerError, DecodeError, NoLeaderError, detached
 from pyconsul.model.catalog import Health
 from pyconsul.net.http.response import JSON_HEAD, Response, StreamedResponse
 from pyconsul.net.http.response_info import STREAMING
@@ -100,7 +100,7 @@ class StreamQuery:
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         if refusal := self._call.api.consensus.health.refusal(ReadMode.STALE):
-            raise refusal
+            raise detached(refusal)
         if store.viewer is not None:  # lets the ACL filter note for the headers whether it removes anything
             catalog, name = store.catalog, self._call.argument_text
             for instance in catalog.connect_instances(name) if self._subject.connect else catalog.instances(name):
@@ -128,7 +128,7 @@ class StreamQuery:
         if not isinstance(ending, ResetError | CallerError | NoLeaderError):
             raise ending
         if not began:  # otherwise the next request learns the cause
-            raise ending if isinstance(ending, CallerError) else CallerError(str(ending), 500)
+            raise detached(ending) if isinstance(ending, CallerError) else CallerError(str(ending), 500)
 
 
 class InstanceRows:

@@ -92,12 +92,12 @@ class UiNodeQuery(UiQuery):
     __slots__ = ("_name",)
 
     def __init__(self, name: str) -> None:
-        super().__init__(self._encode)
-        self._name = name
+        def body(store: Store) -> bytes:
+            node = store.catalog.node(name)
+            return json.encode(None if node is None else _serialize_node(_of_node(store, node)))
 
-    def _encode(self, store: Store) -> bytes:
-        node = store.catalog.node(self._name)
-        return json.encode(None if node is None else _serialize_node(_of_node(store, node)))
+        super().__init__(body)
+        self._name = name
 
     def respond(self, store: Store, meta: ReadMeta) -> Response:
         return Response(404) if store.catalog.node(self._name) is None else super().respond(store, meta)

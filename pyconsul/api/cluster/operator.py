@@ -14,7 +14,7 @@ from pyconsul.codec.duration import SECOND, format_duration
 from pyconsul.codec.fields import Reader
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.times import format_time
-from pyconsul.errors import ApplyError, CallerError, DecodeError
+from pyconsul.errors import ApplyError, CallerError, DecodeError, detached
 from pyconsul.model.autopilot import AUTOPILOT_REQUEST, DEFAULTS, AutopilotServer, AutopilotState
 from pyconsul.model.verification import Verification
 from pyconsul.net.http.response import Response, json_response
@@ -115,7 +115,7 @@ async def autopilot_configuration(call: Call) -> Response:
     if stored is None:
         missing = CallerError(NOT_INITIALIZED, 500)
         missing.forwarded = call.caller.is_forwarded(meta)
-        raise missing
+        raise detached(missing)
     return json_response(stored.serialize())
 
 

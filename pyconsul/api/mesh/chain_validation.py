@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 
 from pyconsul.api.call import Call
 from pyconsul.codec.quote import quote
+from pyconsul.errors import detached
 from pyconsul.mesh.chain_compiler import RESOLVER, ROUTER, SPLITTER, ChainError, CompileRequest, compile_chain
 from pyconsul.mesh.config_rules.parts import HTTP_PROTOCOLS
 from pyconsul.mesh.lookup import Fields, Find
@@ -30,7 +31,7 @@ async def check_chains(call: Call, kind: str, name: str, fields: Fields | None) 
             await call.caller.time_slices.next()
         error = _error(check, after, service)
         if error is not None and str(error) != str(_error(check, before, service)):
-            raise error
+            raise detached(error)
 
 
 ChainCheck = Callable[[Find, str], None]
@@ -41,7 +42,7 @@ def _error(check: ChainCheck, find: Find, service: str) -> ChainError | None:
     try:
         check(find, service)
     except ChainError as error:
-        return error
+        return detached(error)
     return None
 
 

@@ -18,7 +18,7 @@ from pyconsul.api.stream.outages import for_client_later
 from pyconsul.api.stream.subscription import LogSubscription, SelectionSubject
 from pyconsul.codec.numbers import parse_uint
 from pyconsul.codec.quote import quote
-from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.errors import CallerError, DecodeError, PyconsulError, detached
 from pyconsul.model.top import KEY, SERVICE
 from pyconsul.net.http.request import Request
 from pyconsul.net.http.response import Answer, StreamedResponse
@@ -122,7 +122,7 @@ def _check(call: Call) -> None:
         )
     _last_index(call)
     if refusal := call.api.consensus.health.refusal(call.options.mode):  # before the token waits for a leader
-        raise refusal
+        raise detached(refusal)
 
 
 def _last_index(call: Call) -> int | None:

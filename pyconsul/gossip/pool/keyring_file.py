@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from logging import Logger
 from pathlib import Path
 
+import msgspec
+
 from pyconsul.codec.json_text import parse_json
 from pyconsul.codec.text import decode_text
 from pyconsul.errors import ConfigError, CorruptionError, DiskFullError, StorageError
@@ -78,4 +80,4 @@ def open_keyring(path: Path, given: Sequence[bytes], logger: Logger) -> list[byt
 
 def save_keyring(path: Path, keys: Sequence[bytes]) -> None:
     """Replaces the file as a whole. Raises StorageError."""
-    TextFile(path).write(json.dumps([format_key(key) for key in keys], indent=2))
+    TextFile(path).write(msgspec.json.format(json.dumps([format_key(key) for key in keys]), indent=2))

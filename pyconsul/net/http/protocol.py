@@ -143,6 +143,8 @@ class HttpProtocol(asyncio.Protocol):
             deferred.cancel()  # a write that has begun is completed
         if self._task is not None:
             self._task.cancel()
+        self._task = self._upload = None  # these and the request refer back to the connection
+        self._http.forget()
 
     def data_received(self, data: bytes) -> None:
         """A single request is handled at once. Several are handled in a row after all sockets have been read: code runs

@@ -73,6 +73,10 @@ class Deferred:
             if self._hurried:
                 response.hurry()
 
+    def hand_over(self, work: Deferred) -> None:
+        """Forwards ``cancel`` to work that replies by itself. ``follow`` would wait for it, in a reference cycle."""
+        self._followed = work
+
     def then(self, done: Callable[[Response], None]) -> None:
         """Calls ``done`` with the response: now if it is ready, else later."""
         response, self._resolved_with = self._resolved_with, None

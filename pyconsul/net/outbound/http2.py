@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections import deque
 from collections.abc import Iterable
 from http import HTTPStatus
@@ -12,6 +13,7 @@ from pyconsul.net.outbound.message import Body, Head, Headers
 from pyconsul.net.outbound.stream import OutboundStream
 
 if TYPE_CHECKING:
+    from h2.connection import H2Connection
     from h2.events import Event
 
 STREAM = 1
@@ -24,17 +26,25 @@ _REASONS = {status.value: status.phrase for status in HTTPStatus}
 _ONLY_HTTP1 = ("connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade", "host")
 
 
+def new_h2(owner: object, **settings: Any) -> H2Connection:
+    """The client side of a connection. It refers to itself, so it is emptied when ``owner`` is freed."""
+    from h2.config import H2Configuration
+    from h2.connection import H2Connection
+
+    h2 = H2Connection(H2Configuration(**settings))
+    weakref.finalize(owner, vars(h2).clear)
+    return h2
+
+
 class Http2Connection:
     """Its methods raise OSError if the other side ends the connection or the request, or does not speak HTTP/2."""
 
     def __init__(self, stream: OutboundStream) -> None:
-        from h2.config import H2Configuration
-        from h2.connection import H2Connection
         from h2.settings import SettingCodes, Settings
 
         self.trailers: dict[str, list[str]] = {}
         """Of the response, once its body has been read."""
-        self._h2 = H2Connection(H2Configuration(validate_inbound_headers=False, validate_outbound_headers=False))
+        self._h2 = new_h2(self, validate_inbound_headers=False, validate_outbound_headers=False)
         self._h2.decoder.max_header_list_size = HEAD_BYTES_MAX
         settings = {SettingCodes.ENABLE_PUSH: 0, SettingCodes.MAX_HEADER_LIST_SIZE: HEAD_BYTES_MAX}
         self._h2.local_settings = Settings(initial_values=settings)

@@ -31,7 +31,7 @@ class OutboundStream(asyncio.Protocol):
         self._changed = asyncio.Event()
         self._paused: asyncio.Transport | None = None
         self._has_ended = False
-        self._error: Exception | None = None
+        self._failure: str | None = None
 
     def data_received(self, data: bytes) -> None:
         self._buffer += data
@@ -44,7 +44,9 @@ class OutboundStream(asyncio.Protocol):
         self.connection_lost(None)
 
     def connection_lost(self, error: Exception | None) -> None:
-        self._has_ended, self._error = True, self._error or error
+        self._has_ended = True
+        if self._failure is None and error is not None:
+            self._failure = cause_of(error)
         self._changed.set()
 
     @property
@@ -61,8 +63,8 @@ class OutboundStream(asyncio.Protocol):
                 continue
             self._changed.clear()
             await self._changed.wait()
-        if not self._buffer and self._error is not None:
-            raise ConnectionError(f"read: {cause_of(self._error)}")
+        if not self._buffer and self._failure is not None:
+            raise ConnectionError(f"read: {self._failure}")
         piece = bytes(self._buffer[:bytes_max])
         del self._buffer[:bytes_max]
         return piece

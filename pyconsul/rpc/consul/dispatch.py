@@ -98,7 +98,7 @@ class RpcDispatcher:
 
         def on_response(response: Response) -> None:
             if (building := self._reply(call, binding, response, time_slices, done)) is not None:
-                pending.follow(building)
+                pending.hand_over(building)
 
         pending.then(on_response)
         return pending
@@ -140,7 +140,7 @@ class RpcDispatcher:
 
         def on_reply(result: Any) -> None:
             if (relaying := self.relay(call, result, time_slices, done)) is not None:
-                pending.follow(relaying)
+                pending.hand_over(relaying)
 
         payload, secret = call.argument, router.forwarded_secret(argument.token)
         if secret != argument.token:

@@ -81,7 +81,7 @@ class SickServerRouter:
             if isinstance(result, RpcError) and (_is_read(call) or not result.sent):
                 self._refuse(call, done)
             elif (relaying := self._dispatcher.relay(call, result, time_slices, done)) is not None:
-                pending.follow(relaying)
+                pending.hand_over(relaying)
 
         forwarder.rpc.sent.total += 1
         number = leader.call(call.method, call.argument, on_reply)

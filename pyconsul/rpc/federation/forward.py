@@ -105,7 +105,7 @@ class _ForwardedCall(Deferred):
     __slots__ = ("_argument", "_binding", "_call", "_exchange", "_router")
 
     def __init__(self, router: WanRouter, call: Call, binding: RpcBinding, argument: Fields) -> None:
-        super().__init__(self._cancel_call)
+        super().__init__()
         self._router = router
         self._call = call
         self._binding = binding
@@ -119,7 +119,8 @@ class _ForwardedCall(Deferred):
             datacenter, binding.method, binding.pack(argument), self._on_reply, binding.repeatable, timeout
         )
 
-    def _cancel_call(self) -> None:
+    def cancel(self) -> None:
+        super().cancel()
         self._exchange.cancel()
 
     @property

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 from pyconsul.api.cluster.snapshot import HEAD
-from pyconsul.errors import RpcError
+from pyconsul.errors import RpcError, detached
 from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.frames import TLS_PROTOCOL
 from pyconsul.net.http.response import Response, StreamedResponse
@@ -143,6 +143,8 @@ class _Connection(OutboundProtocol):
     def close(self, reason: str = "") -> None:
         if self._transport is not None:
             self._transport.abort()
+        if (error := self.reader.exception()) is not None:
+            error.__traceback__ = None  # its frames refer to the reader
 
 
 async def save(router: WanRouter, datacenter: str, secret: str, mode: ReadMode) -> Response:
@@ -187,7 +189,7 @@ async def _begin(
         refusal = remote_error(str(reply["Error"]))
         if refusal.status != 403:
             router.move_on(server)
-        raise refusal
+        raise detached(refusal)
     return connection, reply, rest
 
 

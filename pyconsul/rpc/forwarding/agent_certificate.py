@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from pyconsul.acl.resolver import Resolver
-from pyconsul.errors import CallerError, NoServersError, PyconsulError
+from pyconsul.errors import CallerError, NoServersError, PyconsulError, detached
 from pyconsul.formats import FORMAT_2
 from pyconsul.local.leaf_certificates import until_due
 from pyconsul.model.ca import Certificate
@@ -150,10 +150,10 @@ class AutoEncryptClient:
             try:
                 certificate = await client.invoke(CERTIFY_AGENT, (self._secret(), self._node, request))
             except PyconsulError as failed:
-                error = failed
+                error = detached(failed)
             else:
                 self.pem = certificate.chain + private_key
                 return certificate
             finally:
                 client.close()
-        raise error
+        raise detached(error)

@@ -25,7 +25,15 @@ import msgspec
 from pyconsul.api.cache.cached import FILLS_CACHE
 from pyconsul.api.forwarding import ORDINARY, Forwarding
 from pyconsul.api.query import wait_of, with_less_wait
-from pyconsul.errors import DecodeError, NoLeaderError, NoServersError, PyconsulError, RateLimitError, RpcError
+from pyconsul.errors import (
+    DecodeError,
+    NoLeaderError,
+    NoServersError,
+    PyconsulError,
+    RateLimitError,
+    RpcError,
+    detached,
+)
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.request import READ_METHODS
 from pyconsul.net.http.response import EVENT_STREAM_HEAD
@@ -141,7 +149,7 @@ class ClientRpc:
             exchange.cancel()
             raise
         if isinstance(result, PyconsulError):
-            raise result
+            raise detached(result)
         if pieces is None:
             return result
         return msgspec.structs.replace(result, body=b"".join([piece async for piece in pieces]), streamed=False)

@@ -9,7 +9,7 @@ from typing import Any
 from pyconsul.acl.resolver import ANONYMOUS_SECRET, LocalTokenError, ResolvedToken, Resolver
 from pyconsul.acl.rules import rules_of
 from pyconsul.codec.duration import SECOND
-from pyconsul.errors import AclNotFoundError, CallerError, DecodeError, RpcError
+from pyconsul.errors import AclNotFoundError, CallerError, DecodeError, RpcError, detached
 from pyconsul.model.acl import Policy, Token
 from pyconsul.rpc.forwarding.tokens import RemoteResolver, TokenRules
 from pyconsul.server.secondary.primary import Primary
@@ -57,9 +57,9 @@ async def query_primary(primary: Primary, datacenter: str, secret: str) -> Token
     except AclNotFoundError:
         return _UNKNOWN
     except CallerError as error:
-        failure: Exception = error
+        failure: Exception = detached(error)
     except (AttributeError, LookupError, TypeError, ValueError, DecodeError) as error:  # malformed reply
-        failure = error
+        failure = detached(error)
     else:
         primary.resolves_tokens = True
         return rules

@@ -11,7 +11,7 @@ import msgspec
 
 from pyconsul.acl.authorizer import ALLOW_ALL, DENY_ALL, MANAGE_ALL, Authorizer
 from pyconsul.acl.resolver import ResolvedToken, Resolver, UnknownTokenError
-from pyconsul.errors import CallerError, NoServersError, PyconsulError
+from pyconsul.errors import CallerError, NoServersError, PyconsulError, detached
 from pyconsul.formats import FORMAT_2
 from pyconsul.model.acl import Rule
 from pyconsul.net.method import Method
@@ -202,7 +202,7 @@ class RemoteResolver:
             elif failure.status == 403:
                 self._store(secret, None, self._ttl_seconds, refusal=str(failure))
             else:
-                error = failure
+                error = detached(failure)
         except Exception as failure:
             error = error_for_caller("resolving a token", failure)
         waiting = self._pending.pop(secret)

@@ -9,10 +9,10 @@ from urllib.parse import unquote
 
 from pyconsul.codec.protobuf import framed
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import RpcError
+from pyconsul.errors import RpcError, detached
 from pyconsul.net.connection import OutboundProtocol, configure_socket
 from pyconsul.net.dial import Dialer, dial_failure
-from pyconsul.net.outbound.http2 import FRAME_HEAD_BYTES
+from pyconsul.net.outbound.http2 import FRAME_HEAD_BYTES, new_h2
 from pyconsul.rpc.wire.grpc_status import GRPC, INVALID, UNKNOWN, GrpcStatusError
 from pyconsul.system.lazy_import import import_in_thread
 
@@ -55,7 +55,7 @@ class GrpcClient:
                     yield chunk
                     connection.update_window(number, size)
                 elif stream.error is not None:
-                    raise stream.error
+                    raise detached(stream.error)
                 elif number not in connection.streams:
                     return
                 else:
@@ -92,12 +92,9 @@ class _Connection(OutboundProtocol):
     """Accepts streams while it is still dialling, and closes after the last one. ``streams``: the open ones."""
 
     def __init__(self, address: str, dialer: Dialer, server_name: str) -> None:
-        from h2.config import H2Configuration
-        from h2.connection import H2Connection
-
         self.streams: dict[int, _Stream] = {}
         self._address = address
-        self._h2 = H2Connection(H2Configuration(header_encoding=None))
+        self._h2 = new_h2(self, header_encoding=None)
         self._h2.initiate_connection()
         self._transport: asyncio.Transport | None = None
         self._received = bytearray()

@@ -19,6 +19,7 @@ from pyconsul.errors import (
     PyconsulError,
     RemoteNoLeaderError,
     RpcError,
+    detached,
 )
 from pyconsul.gossip.member import ALIVE, LEFT
 from pyconsul.net.connection import OutboundProtocol
@@ -211,7 +212,7 @@ class WanRouter:
         finally:
             exchange.cancel()
         if isinstance(result, PyconsulError):
-            raise result
+            raise detached(result)
         return result
 
     async def stream(self, datacenter: str, path: bytes, request: bytes) -> AsyncGenerator[bytes, None]:
@@ -242,7 +243,7 @@ class WanRouter:
                 failure = GrpcStatusError(error.code, str(error))
             else:
                 return
-        raise failure
+        raise detached(failure)
 
     def pause(self) -> float:
         return ALL_FAILED_RETRY.delay(random=self._random)

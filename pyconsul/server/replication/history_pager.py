@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from pyconsul.errors import StorageError
+from pyconsul.errors import StorageError, detached
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.state.history.key_history import History
 from pyconsul.state.history.pages import Page
@@ -80,6 +80,6 @@ class HistoryPager:
             try:
                 self._files.remove(path)
             except StorageError as error:
-                failed = error
+                failed = detached(error)
         if failed is not None:
             self._logger.error(NOT_REMOVED, extra=pairs(error=failed))

@@ -12,7 +12,7 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 
-from pyconsul.errors import PeerError, PyconsulError, RetryError, StorageError
+from pyconsul.errors import PeerError, PyconsulError, RetryError, StorageError, detached
 from pyconsul.model.verification import DISPUTE_COPY, REPAIR_COPY
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import SnapshotMeta
@@ -212,8 +212,8 @@ class Repair:
                     return await self._download_from(address)
                 except (RetryError, PeerError) as error:
                     self._logger.warning("failed to get a snapshot", extra=pairs(peer=address, error=error))
-                    failure = error
-        raise failure
+                    failure = detached(error)
+        raise detached(failure)
 
     async def _download_from(self, address: str) -> SnapshotMeta:
         core = self._raft.core

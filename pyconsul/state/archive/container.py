@@ -107,7 +107,7 @@ class ArchiveReader:
         self._first: bytes | None = b""
         """What came first, until there is enough to recognize a gzip."""
         self._buffer = bytearray()
-        self._step: Callable[[], Iterator[bytes]] = self._head
+        self._step: Callable[[ArchiveReader], Iterator[bytes]] = ArchiveReader._head
         self._name = ""
         self._left = self._padding = self._state_size = self._tar_bytes = 0
         self._small = {META: bytearray(), SUMS: bytearray()}
@@ -170,7 +170,7 @@ class ArchiveReader:
         """Takes as much from the buffer as there is."""
         while self._buffer:
             before = len(self._buffer)
-            yield from self._step()
+            yield from self._step(self)
             if len(self._buffer) == before:
                 return
 
@@ -185,7 +185,7 @@ class ArchiveReader:
             if any(buffer[BLOCK : 2 * BLOCK]):
                 raise DecodeError(f"{_READ}failed reading snapshot: archive/tar: invalid tar header")
             del buffer[: 2 * BLOCK]
-            self._over, self._step = True, self._rest
+            self._over, self._step = True, ArchiveReader._rest
             return
         try:
             info = tarfile.TarInfo.frombuf(block, "utf-8", "surrogateescape")
@@ -198,9 +198,9 @@ class ArchiveReader:
             raise DecodeError(f'{_READ}unexpected file "{info.name}" in snapshot')
         del buffer[:BLOCK]
         self._name, self._left, self._padding = info.name, info.size, -info.size % BLOCK
-        self._step = self._body
+        self._step = ArchiveReader._body
         if not info.size:
-            self._name, self._step = "", self._head
+            self._name, self._step = "", ArchiveReader._head
         yield from ()
 
     def _body(self) -> Iterator[bytes]:
@@ -221,7 +221,7 @@ class ArchiveReader:
             del buffer[:padding]
             self._padding -= padding
             if not self._padding:
-                self._name, self._step = "", self._head
+                self._name, self._step = "", ArchiveReader._head
 
     def _keep(self, piece: bytes) -> None:
         content = self._small[self._name]

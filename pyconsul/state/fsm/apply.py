@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from pyconsul.errors import ApplyError, DecodeError, StorageError
+from pyconsul.errors import ApplyError, DecodeError, StorageError, detached
 from pyconsul.formats import FORMAT_1, FORMAT_2
 from pyconsul.state.effects import Effect
 from pyconsul.state.fsm import commands
@@ -65,7 +65,7 @@ class StateMachine:
         try:
             result = command.apply(index + store.shift, store)
         except ApplyError as error:
-            result = error
+            result = detached(error)
         except DecodeError as error:
             raise from_newer_version(index) from error
         if store.status_history.has_notes:

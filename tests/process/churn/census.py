@@ -1,4 +1,4 @@
-"""Counts the objects of this process, and finds the counts that keep growing."""
+"""Counts the objects of an agent, and finds its reference cycles and the counts that keep growing."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import sys
 import traceback
 from collections import Counter, deque
 from pathlib import Path
-from types import ModuleType
+from types import FrameType, FunctionType, MethodType, ModuleType
 
 import msgspec
 
@@ -23,18 +23,71 @@ NOISE_OF = {BLOCKS: 5000, RSS: 3072, "builtins.str": 1000, "builtins.int": 1000,
 
 
 def write_census(path):
-    """Writes the counts as JSON. A forked process does the counting, which takes time and memory."""
     gc.collect()
     totals = {BLOCKS: sys.getallocatedblocks(), RSS: memory_bytes()[1] // 1024}
     totals["open files"] = len(list(Path("/proc/self/fd").iterdir()))
+    _write_forked(path, lambda: totals | _count_objects())
+
+
+def write_cycles(path):
+    _write_forked(path, _unreachable_cycles)
+
+
+def _write_forked(path, examine):
+    """Writes the result as JSON. A forked process does the work, which takes time and memory."""
     if os.fork() == 0:
         try:
             gc.disable()
-            path.write_text(json.dumps({**totals, **_count_objects()}))
+            gc.unfreeze()
+            path.write_text(json.dumps({"report": examine()}))
         except Exception:
             traceback.print_exc()
         finally:
             os._exit(0)
+
+
+def _unreachable():
+    """What a collection would free, by ID. A real one runs finalizers first, which hide the cycles of generators."""
+    objects = gc.get_objects()
+    found = dict(zip(map(id, objects), objects, strict=True))
+    references = list(map(sys.getrefcount, objects))
+    own_references = 3  # the list, the dict and the argument
+    inner = Counter(map(id, gc.get_referents(*objects)))
+    reached = [
+        found.pop(key) for key, n in zip(list(found), references, strict=True) if n - own_references > inner[key]
+    ]
+    while reached:
+        reached = [found.pop(key) for key in map(id, gc.get_referents(*reached)) if key in found]
+    return found
+
+
+def _unreachable_cycles():
+    """How many there are of each shape. Of cycles that share objects, it names one."""
+    objects = _unreachable()
+    edges = {key: [n for n in map(id, gc.get_referents(each)) if n in objects] for key, each in objects.items()}
+    shapes, visited = Counter(), set()
+    for start in edges:
+        path = {} if start in visited else {start: iter(edges[start])}
+        while path:
+            visited.add(last := next(reversed(path)))
+            following = next(path[last], None)
+            if following is None:
+                del path[last]
+            elif following in path:
+                names = [_name(objects[key]) for key in list(path)[list(path).index(following) :]]
+                first = names.index(min(names))
+                shapes[" -> ".join(names[first:] + names[:first])] += 1
+            elif following not in visited:
+                path[following] = iter(edges[following])
+    return shapes
+
+
+def _name(each):
+    if isinstance(each, FrameType):
+        return f"frame of {each.f_code.co_qualname}"
+    if isinstance(each, FunctionType | MethodType | type):
+        return f"{type(each).__name__} {each.__qualname__}"
+    return type(each).__qualname__
 
 
 def _count_objects():
@@ -43,7 +96,6 @@ def _count_objects():
     ``gc.get_objects`` omits frozen and untracked objects. Frozen garbage is counted, because an agent never frees it.
     """
     counts = Counter()
-    gc.unfreeze()
     found = gc.get_objects()
     seen = set(map(id, found))
     for each in found:  # the list grows meanwhile

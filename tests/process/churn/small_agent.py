@@ -1,7 +1,8 @@
 """The program ``pyconsul`` with buffers that are full, and lifetimes that are over, within seconds.
 
 Every object is frozen before the collector sees it, as may happen to any on a large server: each reference cycle leaks.
-At SIGWINCH, it writes a census to the file that the variable CENSUS names. With PLANT_LEAK, it leaks.
+It writes to the file that the variable CENSUS names: a census at SIGWINCH, and its unreachable cycles at SIGURG.
+With PLANT_LEAK, it leaks. With IMPATIENT, it soon closes the connections of silent peers.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ import sys
 from pathlib import Path
 from unittest.mock import patch
 
-from tests.process.churn.census import write_census
+from pyconsul.net.http.settings import ServerSettings
+from tests.process.churn.census import write_census, write_cycles
 
 ENTRIES, BYTES, SECONDS = 16, 32 * 1024, 1
 LIMITS = {
@@ -50,6 +52,12 @@ LIMITS = {
 }
 PATIENCE = {"rpc.forwarding.server_monitor.PATIENCE_SECONDS_MIN": 600, "server.health.STARVED_SHARE": -1}
 """On an overloaded machine, nobody leaves a slow server: the writes in flight would fail."""
+TIMEOUTS = {
+    "api.app.ServerSettings": lambda **given: ServerSettings(**given | HTTP_TIMEOUTS),
+    "dns.server.IDLE_SECONDS": SECONDS,
+    "net.buffer_budget.SECONDS_MAX": SECONDS,
+}
+HTTP_TIMEOUTS = dict.fromkeys(("header_timeout_s", "body_idle_timeout_s", "write_idle_timeout_s"), SECONDS)
 
 
 def small_lru_cache(maxsize=128, typed=False, lru_cache=functools.lru_cache):
@@ -61,12 +69,13 @@ def main():
 
     functools.lru_cache = small_lru_cache  # before the modules that use it are imported
     GracePeriod.__init__.__defaults__ = (SECONDS,)
-    for name, value in (LIMITS | PATIENCE).items():
+    for name, value in (LIMITS | PATIENCE | (TIMEOUTS if os.environ.get("IMPATIENT") else {})).items():
         patch(f"pyconsul.{name}", value).start()
     gc.callbacks.append(lambda *_: gc.freeze())
-    if os.environ["PLANT_LEAK"]:
+    if os.environ.get("PLANT_LEAK"):
         patch("pyconsul.server.leadership.lock_delays.LockDelays._expire", lambda *_: None).start()
     signal.signal(signal.SIGWINCH, lambda *_: write_census(Path(os.environ["CENSUS"])))
+    signal.signal(signal.SIGURG, lambda *_: write_cycles(Path(os.environ["CENSUS"])))
     from pyconsul_cli.main import main as run
 
     return run()

@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import json
 import signal
-import sys
 from contextlib import closing
 
 import pytest
 
 from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, call_api, create_certificates, wait_for
 from tests.process.churn.census import BLOCKS, RSS, growing
+from tests.process.churn.examined import make_small, report_of
 from tests.process.churn.workload import Workload
-from tests.support.paths import ROOT
 
 CENSUSES, WARM_UP_CENSUSES = 12, 3
 SETTINGS = f"""
@@ -35,8 +34,7 @@ def start(cluster, plant_leak):
     """Returns the agents by role."""
     client, folder = cluster.new_client(4), create_certificates(cluster.folder)
     for agent in (*cluster.agents, client):
-        environment = [f"CENSUS={folder / agent.name}.json", f"PLANT_LEAK={plant_leak or ''}", f"PYTHONPATH={ROOT}"]
-        agent.command = ["env", *environment, sys.executable, "-m", "tests.process.churn.small_agent", "agent"]
+        make_small(agent, f"PLANT_LEAK={plant_leak or ''}")
         own = folder / f"dc1-{'client' if agent is client else 'server'}-consul-0"
         files = f'ca_file = "{folder}/consul-agent-ca.pem" cert_file = "{own}.pem" key_file = "{own}-key.pem"'
         agent.arguments += [
@@ -50,13 +48,6 @@ def start(cluster, plant_leak):
     return {"leader": cluster.leader(), **followers, "client agent": client}
 
 
-def census_of(agent):
-    path = agent.folder / f"{agent.name}.json"
-    path.unlink(missing_ok=True)
-    agent.signal(signal.SIGWINCH)
-    return wait_for(f"{agent.name} counts its objects", lambda: json.loads(path.read_text()), 300)
-
-
 def growth_under_churn(folder, servers, operations, plant_leak=False):
     """The growing counts, by the role of the agent."""
     with closing(Cluster(folder, servers, [*acl_flags(), "-hcl", SETTINGS], token=MANAGEMENT)) as cluster:
@@ -66,7 +57,7 @@ def growth_under_churn(folder, servers, operations, plant_leak=False):
             asyncio.run(workload.run_until(operations * number // CENSUSES))
             wait_for("the sessions expire", lambda: not call_api(agents["leader"], "GET", "/v1/session/list"))
             for role, agent in agents.items():
-                censuses[role].append(counts := census_of(agent))
+                censuses[role].append(counts := report_of(agent, signal.SIGWINCH))
                 print(f"{workload.operations:,} operations, {role}: {counts[BLOCKS]:,} blocks, RSS {counts[RSS]:,} KiB")
             (folder / "censuses.json").write_text(json.dumps(censuses))
     cluster.assert_no_tracebacks()

@@ -183,7 +183,7 @@ async def test_a_connection_may_have_to_be_replaced_at_once(stopped: list[Versio
 
     client = await answering(stopped, reply)
     told: list[bool] = []
-    client.on_redial = lambda: told.append(True)
+    client.on_redial = lambda _: told.append(True)
     await client.invoke(ECHO, b"x")
     assert told == [True, True]
     client.close()
