@@ -6,10 +6,10 @@ import ctypes
 import ipaddress
 import socket
 import sys
-from functools import cache
 
 from pyconsul.config.interface_address import InterfaceAddress, IpAddress
 from pyconsul.errors import StorageError
+from pyconsul.system.descriptors import libc
 
 _IFF_UP = 0x1
 _IFF_LOOPBACK = 0x8
@@ -42,17 +42,10 @@ _IfAddrs._fields_ = [
 ]
 
 
-@cache
-def _libc() -> ctypes.CDLL:
-    """Once, because it is a reference cycle."""
-    return ctypes.CDLL(None, use_errno=True)
-
-
 def getifaddrs() -> list[InterfaceAddress]:
     """See host_interfaces."""
-    libc = _libc()
     first = ctypes.POINTER(_IfAddrs)()
-    if libc.getifaddrs(ctypes.byref(first)) != 0:
+    if libc().getifaddrs(ctypes.byref(first)) != 0:
         raise StorageError(f"cannot list the network interfaces: errno {ctypes.get_errno()}")
     found: list[InterfaceAddress] = []
     try:
@@ -70,12 +63,12 @@ def getifaddrs() -> list[InterfaceAddress]:
                         up=bool(item.ifa_flags & _IFF_UP),
                         loopback=bool(item.ifa_flags & _IFF_LOOPBACK),
                         other_flags=frozenset(name for name, bit in _OTHER_FLAGS.items() if item.ifa_flags & bit),
-                        index=libc.if_nametoindex(item.ifa_name),
+                        index=libc().if_nametoindex(item.ifa_name),
                     )
                 )
             entry = item.ifa_next
     finally:
-        libc.freeifaddrs(first)
+        libc().freeifaddrs(first)
     return found
 
 

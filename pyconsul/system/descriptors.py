@@ -13,8 +13,12 @@ import os
 import sys
 import threading
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
+
+if TYPE_CHECKING:
+    import ctypes
 
 if sys.platform != "win32":
     import resource
@@ -71,6 +75,14 @@ def from_reserve(open_file: Callable[[], T]) -> T:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
+@cache
+def libc() -> ctypes.CDLL:
+    """The C library. It is loaded once, because each instance is a reference cycle."""
+    import ctypes
+
+    return ctypes.CDLL(None, use_errno=True)
+
+
 def memory_file(name: str) -> int:
     """The descriptor of a new anonymous file in memory. Raises OSError.
 
@@ -78,7 +90,7 @@ def memory_file(name: str) -> int:
     """
     import ctypes
 
-    library = ctypes.CDLL(None, use_errno=True)
+    library = libc()
     if not hasattr(library, "memfd_create"):  # before glibc 2.27
         return _unlinked_temp_file()
     descriptor: int = library.memfd_create(name.encode(), _CLOSE_ON_EXEC)

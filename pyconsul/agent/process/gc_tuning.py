@@ -16,7 +16,7 @@ import asyncio
 import atexit
 import gc
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -65,7 +65,7 @@ class GcPacer:
             gc.collect(self.due)
 
 
-def create_task(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: Any) -> asyncio.Task[Any]:
+def create_task(loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any) -> asyncio.Task[Any]:
     """A task factory. A cancelled task keeps its CancelledError until somebody asks for it, and with it all its frames:
     a reference cycle whenever one of them leads to the task's owner. So this asks.
     """

@@ -62,8 +62,8 @@ class OldLibrary:
 
 @pytest.mark.parametrize("library", [ctypes.CDLL, OldLibrary])
 @pytest.mark.linux
-def test_a_file_in_memory_can_be_opened_by_its_path(library: object, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ctypes, "CDLL", library)
+def test_a_file_in_memory_can_be_opened_by_its_path(library: type, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(descriptors, "libc", lambda: library(None, use_errno=True))
     descriptor = descriptors.memory_file("key")
     try:
         os.write(descriptor, b"text")
