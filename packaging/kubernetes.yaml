@@ -129,7 +129,7 @@ spec:
             preStop:
               exec: {command: [sleep, "3"]}
           resources:
-            requests: {cpu: 100m, memory: 128Mi}
+            requests: {cpu: 100m, memory: 256Mi} # a busy server with little data settles at this size
             limits: {memory: 1Gi} # 16 times quota_bytes above
           securityContext:
             allowPrivilegeEscalation: false
