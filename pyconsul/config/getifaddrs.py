@@ -9,6 +9,7 @@ import sys
 
 from pyconsul.config.interface_address import InterfaceAddress, IpAddress
 from pyconsul.errors import StorageError
+from pyconsul.system.descriptors import libc
 
 _IFF_UP = 0x1
 _IFF_LOOPBACK = 0x8
@@ -43,9 +44,8 @@ _IfAddrs._fields_ = [
 
 def getifaddrs() -> list[InterfaceAddress]:
     """See host_interfaces."""
-    libc = ctypes.CDLL(None, use_errno=True)
     first = ctypes.POINTER(_IfAddrs)()
-    if libc.getifaddrs(ctypes.byref(first)) != 0:
+    if libc().getifaddrs(ctypes.byref(first)) != 0:
         raise StorageError(f"cannot list the network interfaces: errno {ctypes.get_errno()}")
     found: list[InterfaceAddress] = []
     try:
@@ -63,12 +63,12 @@ def getifaddrs() -> list[InterfaceAddress]:
                         up=bool(item.ifa_flags & _IFF_UP),
                         loopback=bool(item.ifa_flags & _IFF_LOOPBACK),
                         other_flags=frozenset(name for name, bit in _OTHER_FLAGS.items() if item.ifa_flags & bit),
-                        index=libc.if_nametoindex(item.ifa_name),
+                        index=libc().if_nametoindex(item.ifa_name),
                     )
                 )
             entry = item.ifa_next
     finally:
-        libc.freeifaddrs(first)
+        libc().freeifaddrs(first)
     return found
 
 
