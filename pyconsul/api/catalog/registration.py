@@ -25,7 +25,7 @@ from pyconsul.api.keys.txn_limits import limit_errors
 from pyconsul.api.schemas import DONE
 from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
-from pyconsul.errors import CallerError, PyconsulError
+from pyconsul.errors import CallerError, PreconditionError, PyconsulError
 from pyconsul.mesh.service_kinds import kind_errors, sidecar_of
 from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
 from pyconsul.model.common import NAMESPACE, READ_ONLY_INDEXES
@@ -114,6 +114,8 @@ async def _changes_nothing(call: Call, command: Register) -> bool:
 
     if not is_stored():
         return False
+    if call.precondition is not None:
+        raise PreconditionError  # no write would let the leader confirm it
     await call.read(ReadMode.CONSISTENT)  # this server may not have applied a change yet
     return is_stored()
 

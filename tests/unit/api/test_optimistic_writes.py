@@ -195,6 +195,18 @@ async def replaced_service(cluster):
         assert cluster.leader.consensus.store.catalog.service("far", "one").service == "db"
 
 
+async def unchanged_registration(cluster):
+    """It needs no log entry, so no leader checks it."""
+    request = "PUT", "/v1/catalog/register", json.dumps(registration("web"))
+    await cluster.deployment.ask(*request)
+
+    async def change():
+        await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
+        return request
+
+    assert await cluster.statuses_after(change) == {403}
+
+
 async def revoked_token_of_a_service(cluster):
     """The client agent has cached the token, so it is the servers that refuse its sync."""
     deployment = cluster.deployment
@@ -236,7 +248,7 @@ async def new_leader_that_has_not_applied_the_revocation(cluster):
 
 SCENARIOS = [
     deleted_token, narrowed_permissions, restore_with_other_permissions, new_token, widened_policy, unknown_session,
-    replaced_service, revoked_token_of_a_service, session_at_its_limit_of_keys,
+    replaced_service, unchanged_registration, revoked_token_of_a_service, session_at_its_limit_of_keys,
     new_leader_that_has_not_applied_the_revocation,
 ]  # fmt: skip
 
