@@ -82,11 +82,11 @@ class NoLeader(LocalConsensus):
         await asyncio.sleep(self.HOLD_S)
         raise NoLeaderError()
 
-    async def renew_session(self, session_id: str) -> Session | None:
+    async def renew_session(self, session_id: str, only_if: object = None) -> Session | None:
         await asyncio.sleep(self.HOLD_S)
         raise NoLeaderError()
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], *more: object) -> None:
         asyncio.get_running_loop().call_later(self.HOLD_S, done, NoLeaderError())
 
     def leader_address(self) -> str:

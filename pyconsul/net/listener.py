@@ -97,6 +97,9 @@ class _Accepted(asyncio.Protocol):
         if why:
             self.refuse(why)
             return
+        self.await_protocol_byte()
+
+    def await_protocol_byte(self) -> None:
         listener = self._listener
         refuse = partial(self.refuse, "no protocol byte in time")
         self._timer = fair_timeout(listener.admission, listener.handshake_seconds, refuse)
@@ -239,6 +242,7 @@ class _Decrypted(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._accepted.await_protocol_byte()
 
     def data_received(self, data: bytes) -> None:
         self._accepted.received(data, self._transport)

@@ -36,15 +36,13 @@ class Finding(msgspec.Struct, forbid_unknown_fields=True):
 
 SEEDS_FILE = Path(__file__).with_name("seeds.toml")
 FINDINGS = msgspec.toml.decode(SEEDS_FILE.read_bytes(), type=dict[str, list[Finding]])["finding"]
+GATE, SLOW = pytest.mark.gate, pytest.mark.slow
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize(
     ("finding", "seed"),
     [
-        pytest.param(
-            each, seed, id=f"{each.simulator}-{seed}", marks=[] if each.simulator == "raft" else [pytest.mark.slow]
-        )
+        pytest.param(each, seed, id=f"{each.simulator}-{seed}", marks=GATE if each.simulator == "raft" else SLOW)
         for each in FINDINGS
         for seed in each.seeds
     ],

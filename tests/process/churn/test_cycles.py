@@ -206,7 +206,7 @@ def test_calls_of_both_kinds_of_agents(federation):
 
     protocols = CALLS, MULTIPLEXED_CALLS, SNAPSHOT, GRPC, RAFT_PROTOCOL, RPC_PROTOCOL, CERTIFY_PROTOCOL
     openings = [
-        Opening(RPC_PORT, b"", answered=False, times_out=not federation.tls),
+        Opening(RPC_PORT, b"", answered=False, times_out=True),
         Opening(RPC_PORT, NONSENSE),
         *(Opening(RPC_PORT, bytes([each]), answered=False) for each in protocols),
         Opening(RPC_PORT, bytes([RPC_PROTOCOL]) + frame(bytes(9))[:-1], answered=False, times_out=True),

@@ -60,7 +60,6 @@ def three_servers(folder: Path, retry_join: bool = True) -> Iterator[list[Host]]
             yield hosts
 
 
-@pytest.mark.gate
 @pytest.mark.slow
 def test_a_partition_of_half_a_minute_heals(tmp_path: Path) -> None:
     with three_servers(tmp_path) as hosts:

@@ -34,7 +34,7 @@ from tests.support import event_stream
 
 FLAGS = ("-log-level=trace", *acl_flags())
 
-pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.consensus]
+pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
 BUGGY = (sys.executable, str(Path(__file__).with_name("buggy_agent.py")))
 PATIENT = ("-hcl", "performance { raft_multiplier = 4 } autopilot { cleanup_dead_servers = false }")
@@ -69,6 +69,7 @@ def start(agents: list[AgentProcess], *arguments: str) -> None:
         agent.arguments = usual
 
 
+@pytest.mark.gate
 def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_name(tmp_path: Path) -> None:
     with Cluster(tmp_path, extra=PATIENT) as cluster:
         agents = cluster.agents
@@ -112,6 +113,7 @@ def test_an_entry_at_which_all_servers_stop_is_skipped_by_the_setting_that_they_
         assert verify(agents[0])[0] == 0
 
 
+@pytest.mark.gate
 def test_a_follower_without_memory_stops_and_recovers_every_write(tmp_path: Path) -> None:
     """A server that went on after an exception in ``apply`` would serve reads that lack acknowledged writes."""
     with Cluster(tmp_path, extra=PATIENT) as cluster:
@@ -168,6 +170,7 @@ def test_a_follower_that_diverged_under_the_last_release_is_repaired_after_the_u
     cluster.assert_no_tracebacks()
 
 
+@pytest.mark.gate
 def test_a_quarantined_server_forwards_and_serves_its_own_state_by_no_route(tmp_path: Path) -> None:
     settings = 'raft_verification { repair = false interval = "0s" } performance { rpc_hold_timeout = "3s" }'
     with Cluster(tmp_path, extra=(*PATIENT, "-hcl", settings)) as cluster, ThreadPoolExecutor() as pool:

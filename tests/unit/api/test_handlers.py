@@ -312,7 +312,7 @@ class Failing(LocalConsensus):
     async def read(self, mode: ReadMode) -> ReadMeta:
         raise self._error
 
-    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"") -> None:
+    def submit(self, command: Command[R], done: Callable[[R | PyconsulError], None], *more: object) -> None:
         if not isinstance(self._error, PyconsulError):
             raise self._error
         asyncio.get_running_loop().call_soon(done, self._error)

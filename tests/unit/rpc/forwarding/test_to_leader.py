@@ -233,7 +233,7 @@ async def test_a_read_and_a_write_that_wait_for_fresh_state_move_and_the_write_h
 
 async def test_a_write_that_was_submitted_does_not_move(pair):
     release, submitted = pair.hold_reads(), []
-    pair.follower.backend.consensus.submit = lambda command, done, by=b"": submitted.append(done)
+    pair.follower.backend.consensus.submit = lambda command, done, *more: submitted.append(done)
     write, read = pair.begin("/v1/kv/b", "PUT"), pair.begin(f"/v1/kv/a?index={pair.index}")
     release()
     await until(lambda: submitted, "the write")
@@ -306,7 +306,7 @@ async def test_consuls_agents_are_told_to_retry_a_write_that_was_never_sent_to_t
 async def test_consuls_agents_are_not_told_to_retry_a_forwarded_write_whose_reply_is_lost(pair):
     """After "No cluster leader" they would repeat it at another server, and it would be applied twice."""
     consensus = pair.leader.backend.consensus
-    consensus.submit = lambda command, done, by=b"": consensus.apply(command)
+    consensus.submit = lambda command, done, *more: consensus.apply(command)
     pair.fall_behind()
     write = pair.begin_write_call()
     await until(lambda: pair.leader.get(b"b"), "the write")
@@ -331,7 +331,7 @@ async def test_a_write_of_consuls_agents_that_is_refused_before_it_has_started_i
 
 async def test_a_write_of_consuls_agents_that_was_submitted_is_not_forwarded_as_well(pair):
     release, submitted = pair.hold_reads(), []
-    pair.follower.backend.consensus.submit = lambda command, done, by=b"": submitted.append(done)
+    pair.follower.backend.consensus.submit = lambda command, done, *more: submitted.append(done)
     write = pair.begin_write_call()
     await until(lambda: pair.forwarder.waiting, "the write waits for its token to be resolved")
     read = await pair.waiting_call()
