@@ -60,6 +60,7 @@ class ServerPort:
         if resolver is not None:
             wan_router.forwarded_secret = partial(forwarded_secret, resolver)
             server.consensus.precondition_holds = partial(precondition_holds, server.consensus, resolver)
+            server.consensus.optimistic_calls.default_policy = config.acl.default_policy
         clients = AntiEntropyHandlers(rpc, server.consensus, resolver)
         self._parts = (
             clients,

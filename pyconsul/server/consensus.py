@@ -26,7 +26,7 @@ from pyconsul.errors import (
 )
 from pyconsul.model.session import Session
 from pyconsul.net.method import Method
-from pyconsul.net.rpc import UNKNOWN, RpcFailure
+from pyconsul.net.rpc import RpcFailure
 from pyconsul.raft.role import LEADER
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import Precondition, RaftPeer, ReadMeta, ReadMode, result_of
@@ -182,6 +182,11 @@ class Consensus:
             for done in reads.waiting:
                 self.hold_read(reads.mode, done)
 
+    @property
+    def silent_seconds(self) -> float:
+        """Since this server has last heard a leader."""
+        return self._clock.monotonic() - self.raft.last_contact
+
     def precondition(self, secret: str) -> Precondition | None:
         """None also while the leader is silent: if this server is cut off, it would not learn the write's outcome."""
         raft = self.raft
@@ -189,8 +194,8 @@ class Consensus:
             raft.core.role is LEADER
             or self.health.reads is not None
             or not (raft.heard_from_leader and raft.has_state)
-            or self._clock.monotonic() - raft.last_contact > HEARD_TICKS * raft.tick_seconds
-            or self.format_gate.format_of(raft.core.leader_id) < rpc_methods.APPLY_IF.since
+            or self.silent_seconds > HEARD_TICKS * raft.tick_seconds
+            or self.optimistic_calls.are_declined
         ):
             return None
         return Precondition(secret, raft.machine.store.state_index)
@@ -489,8 +494,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
                 self._hold()
         else:
             error = rpc_methods.error_of(failure)
-            is_declined = self._only_if is not None and failure.kind == UNKNOWN  # a leader that was downgraded
-            if is_declined or isinstance(error, NotLeaderError | NoLeaderError | PreconditionError):
+            if isinstance(error, NotLeaderError | NoLeaderError | PreconditionError):
                 self._hold()
             elif isinstance(error, LeaderRateLimitError):
                 self._refusals += 1

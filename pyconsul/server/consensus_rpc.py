@@ -7,11 +7,12 @@ from functools import partial
 from typing import Any
 
 from pyconsul.errors import CallerError, DecodeError, NotLeaderError, PreconditionError
-from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.net.rpc import UNKNOWN, Reply, RpcFailure, RpcServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.command_checks import KEY_WRITES, check_command
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
+from pyconsul.server.rpc_methods import ConditionalArgument
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
@@ -35,7 +36,7 @@ class ConsensusHandlers:
         server.register(rpc_methods.RAFT_CONFIGURATION, self._on_raft_configuration)
         server.register_for_clients(rpc_methods.SERVER_HEALTH, self._on_health)
 
-    def _on_apply(self, argument: bytes, reply: Reply, only_if: rpc_methods.ConditionalArgument | None = None) -> None:
+    def _on_apply(self, argument: bytes, reply: Reply, only_if: ConditionalArgument | None = None) -> None:
         consensus, done = self._consensus, partial(send_reply, reply)
         try:
             command = commands.decode(argument)
@@ -55,25 +56,30 @@ class ConsensusHandlers:
         else:
             done(PreconditionError())
 
-    def _on_apply_if(self, argument: rpc_methods.ConditionalArgument, reply: Reply) -> None:
-        self._when_current(reply, partial(self._on_apply, argument[3], reply, argument))
+    def _on_apply_if(self, argument: ConditionalArgument, reply: Reply) -> None:
+        self._when_current(argument, reply, partial(self._on_apply, argument.data, reply, argument))
 
-    def _on_renew_if(self, argument: rpc_methods.ConditionalArgument, reply: Reply) -> None:
-        session_id = argument[3].decode(errors="replace")
+    def _on_renew_if(self, argument: ConditionalArgument, reply: Reply) -> None:
+        session_id = argument.data.decode(errors="replace")
 
         def renew() -> None:
             holds = self._holds(argument, commands.SessionDestroy(session_id))  # it needs the same permission
             send_reply(reply, self._expiry.renew(session_id) if holds else PreconditionError())
 
-        self._when_current(reply, renew)
+        self._when_current(argument, reply, renew)
 
-    def _when_current(self, reply: Reply, then: Callable[[], None]) -> None:
+    def _when_current(self, argument: ConditionalArgument, reply: Reply, then: Callable[[], None]) -> None:
         """Calls ``then`` when this server is confirmed as the leader, and has applied all acknowledged writes."""
-        self._consensus.raft.confirm_leadership(lambda leads: then() if leads else send_reply(reply, NotLeaderError()))
+        consensus = self._consensus
+        if argument.default_policy != consensus.optimistic_calls.default_policy:
+            reply(RpcFailure(UNKNOWN, "the leader has other ACL settings"), b"")
+        else:
+            consensus.raft.confirm_leadership(lambda leads: then() if leads else send_reply(reply, NotLeaderError()))
 
-    def _holds(self, argument: rpc_methods.ConditionalArgument, command: commands.Command[Any]) -> bool:
-        secret, index, term, _ = argument
-        return term == self._consensus.raft.core.term and self._consensus.precondition_holds(secret, index, command)
+    def _holds(self, argument: ConditionalArgument, command: commands.Command[Any]) -> bool:
+        consensus = self._consensus
+        is_in_time = argument.term == consensus.raft.core.term
+        return is_in_time and consensus.precondition_holds(argument.secret, argument.index, command)
 
     def _on_renew(self, session_id: bytes, reply: Reply) -> None:
         self._consensus.renew_here(session_id.decode(errors="replace"), partial(send_reply, reply))

@@ -26,7 +26,7 @@ class HeldRequests:
     def __init__(self, clock: Clock, random: Random, hold_seconds: float, leader_known: Callable[[], bool]) -> None:
         self._clock = clock
         self._random = random
-        self._hold_seconds = hold_seconds
+        self.hold_seconds = hold_seconds
         self._leader_known = leader_known
         self._loop = asyncio.get_running_loop()
         self._held: dict[_HeldRequest, None] = {}  # in the order of arrival
@@ -34,7 +34,7 @@ class HeldRequests:
 
     def deadline(self) -> float:
         """The deadline of a request that begins now, with jitter."""
-        return self._clock.monotonic() + self._hold_seconds * (1 + JITTER * self._random.random())
+        return self._clock.monotonic() + self.hold_seconds * (1 + JITTER * self._random.random())
 
     def hold(self, deadline: float, retry: Callable[[], None], expired: Callable[[], None], refusals: int = 0) -> None:
         """Calls ``retry`` when there may be a leader again, or after a short pause; ``expired`` after the deadline.

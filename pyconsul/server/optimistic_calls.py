@@ -15,7 +15,7 @@ import msgspec
 
 from pyconsul.errors import RpcError
 from pyconsul.net.method import Method
-from pyconsul.net.rpc import RpcFailure
+from pyconsul.net.rpc import UNKNOWN, RpcFailure
 from pyconsul.net.rpc_client import OnRpcResult, RpcClient
 from pyconsul.raft.messages import Entry
 from pyconsul.server.backend import Precondition
@@ -49,14 +49,25 @@ class _Call(msgspec.Struct, eq=False):
 
 
 class OptimisticCalls:
-    """``catch_up(done)``: a default read, which waits for a leader."""
+    """``catch_up(done)``: a default read, which waits for a leader. ``default_policy``: empty without ACLs."""
 
     def __init__(self, raft: RaftLoop, health: ServerHealth, catch_up: Callable[[Callable[[Any], None]], None]) -> None:
+        self.default_policy = ""
+        self._declined_term = 0
+        """Its leader cannot confirm preconditions: it is older, or has other ACL settings."""
         self._raft = raft
         self._health = health
         self._catch_up = catch_up
         self._in_flight: dict[_Call, OnRpcResult] = {}
         health.watch(self._health_changed)
+
+    @property
+    def are_declined(self) -> bool:
+        return self._declined_term == self._raft.core.term
+
+    @property
+    def are_in_flight(self) -> bool:
+        return any(not call.method.repeatable for call in self._in_flight)
 
     def call(
         self, client: RpcClient, method: Method[ConditionalArgument, Any], only_if: Precondition, data: bytes,
@@ -66,9 +77,12 @@ class OptimisticCalls:
         term, log = self._raft.core.term, self._raft.core.log
         call = _Call(client, method, data, is_verbatim, term, log.last_index if log.last_term == term else log.commit)
         self._in_flight[call] = done
-        call.number = client.call(method, (only_if.secret, only_if.index, term, data), partial(self._replied, call))
+        argument = ConditionalArgument(only_if.secret, only_if.index, self.default_policy, term, data)
+        call.number = client.call(method, argument, partial(self._replied, call))
 
     def _replied(self, call: _Call, failure: RpcFailure | RpcError | None, result: bytes) -> None:
+        if isinstance(failure, RpcFailure) and failure.kind == UNKNOWN:
+            self._declined_term, failure = call.term, RpcError(failure.text, sent=False)
         if isinstance(failure, RpcError) and failure.sent and not self._health.is_cut_off:
             self._search(call, failure)
         elif (done := self._in_flight.pop(call, None)) is not None:
@@ -76,8 +90,9 @@ class OptimisticCalls:
 
     def _health_changed(self) -> None:
         core = self._raft.core
-        for call in [each for each in self._in_flight if core.leader_id and each.term < core.term]:
-            self._search(call, None)
+        for call in list(self._in_flight):
+            if (core.leader_id and call.term < core.term) or (self._health.is_cut_off and call.method.repeatable):
+                self._search(call, None)
 
     def _search(self, call: _Call, error: RpcError | None) -> None:
         """Ends the call if it is lost, or else with ``error``. Without one, its reply may still come."""

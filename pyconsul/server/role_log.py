@@ -54,8 +54,15 @@ class LeaderChanges:
         asyncio.get_running_loop().call_later(OLD_LEADER_SECONDS, self._drop_others, self._address)
 
     def _drop_if_cut_off(self) -> None:
-        if self._consensus.health.is_cut_off:
-            self._consensus.pool.drop(self._address, "the leader does not answer this server")
+        """Optimistic writes get as long as held requests: their outcome would be unknown, and the link may recover."""
+        consensus = self._consensus
+        if not consensus.health.is_cut_off:
+            return
+        seconds_left = consensus.held_requests.hold_seconds - consensus.silent_seconds
+        if seconds_left > 0 and consensus.optimistic_calls.are_in_flight:
+            asyncio.get_running_loop().call_later(max(seconds_left, consensus.raft.tick_seconds), self._drop_if_cut_off)
+        else:
+            consensus.pool.drop(self._address, "the leader does not answer this server")
 
     def _drop_others(self, address: str) -> None:
         """Requests sent to former leaders will get no reply any more."""

@@ -45,18 +45,25 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
     address: str
 
 
+class ConditionalArgument(msgspec.Struct, array_like=True, gc=False):
+    """A ``Precondition``, the follower's default ACL policy, the leader's term, and the plain method's argument."""
+
+    secret: str
+    index: int
+    default_policy: str
+    term: int
+    data: bytes
+
+
 APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 """Argument: an encoded command. Result: its result (state/fsm/commands.py)."""
 
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
 """Argument: the session's id."""
 
-ConditionalArgument = tuple[str, int, int, bytes]
 APPLY_IF = Method[ConditionalArgument, bytes]("apply-if", FORMAT_7)
 RENEW_SESSION_IF = Method[ConditionalArgument, Session | None]("session.renew-if", FORMAT_7, repeatable=True)
-"""The two above, for optimistic writes. Argument: the secret and the index of a ``Precondition``, the leader's term,
-and theirs. They may fail with PreconditionError.
-"""
+"""The two above, for optimistic writes. They may fail with PreconditionError."""
 
 STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
 """Result: the RPC addresses of the server's Raft peers, [] before bootstrap."""

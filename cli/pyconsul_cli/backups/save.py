@@ -34,7 +34,7 @@ class SavedBackup:
 
 
 class BackupWriter:
-    """``failed_uploads``: how many were sent in vain since the last backup. ``log`` takes a level and a text."""
+    """``failed_uploads``: how many were stored in vain since the last backup. ``log`` takes a level and a text."""
 
     def __init__(self, storage: Storage, interval_seconds: float, retain: int, log: Callable[[str, str], None]) -> None:
         self.failed_uploads = 0
@@ -87,7 +87,6 @@ class BackupWriter:
         backup = self._unconfirmed
         if backup and backup.name not in self._storage.names():
             backup = None
-            self.failed_uploads += 1
         self._unconfirmed = None
         return backup
 

@@ -185,8 +185,10 @@ class JwksCache:
             about = await fetch_json(f"{url.rstrip('/')}/.well-known/openid-configuration", self._ca_pem)
             url = str(about.get("jwks_uri", ""))
         published = (await fetch_json(url, self._ca_pem)).get("keys")
+        if not isinstance(published, list):
+            raise _failed(url, "it publishes no keys that sign")
         keys = []
-        for each in published if isinstance(published, list) else []:
+        for each in published:
             try:
                 if each.get("use", "sig") == "sig":
                     keys.append(PyJWK.from_dict(each))

@@ -42,7 +42,7 @@ def account_for_calls(rpc: RpcServer, api: Api) -> None:
     limited: dict[Method[Any, Any], Callable[[Any], tuple[str, str]]] = {
         APPLY: _limit_of_command,
         RENEW_SESSION: lambda _: (WRITE, "Session.Renew"),
-        APPLY_IF: lambda argument: _limit_of_command(argument[3]),
+        APPLY_IF: lambda argument: _limit_of_command(argument.data),
         RENEW_SESSION_IF: lambda _: (WRITE, "Session.Renew"),
         CLIENT_APPLY: lambda argument: _limit_of_command(argument[1]),
         CLIENT_CATALOG: lambda _: (READ, "Catalog.NodeServiceList"),

@@ -36,7 +36,7 @@ CERTIFY_AGENT = Method[tuple[str, str, str], Certificate]("certify-agent", FORMA
 
 NOT_ALLOWED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint"
 RETRY = RetryPolicy(0.5, 30.0, jitter=0.5)
-FIRST_CERTIFICATE_SECONDS_MAX = 5.0
+FIRST_CERTIFICATE_SECONDS_MAX = 2.0
 
 
 class AutoEncryptHandlers:

@@ -353,6 +353,30 @@ async def test_a_write_that_the_former_leader_has_appended_is_not_repeated(clust
     assert ([status for status, _ in await sent], cluster.logged(b"app/1")) == ([500, 500], 2)
 
 
+@pytest.mark.parametrize("default_policy", ["", "allow"], ids=["no ACLs", "allow"])
+async def test_a_leader_with_other_acl_settings_is_asked_once_in_its_term(cluster, default_policy):
+    cluster.leader.consensus.optimistic_calls.default_policy = default_policy
+    the_followers_view_of_the_token_is_enough(cluster)  # such a leader might allow anything
+    await deleted_token(cluster)
+    assert cluster.follower.consensus.precondition(ROOT) is None
+
+
+@pytest.mark.parametrize(("outage_seconds", "status"), [(5, 200), (9, 500)])
+async def test_a_write_outlasts_an_outage_of_the_link_for_the_hold_timeout(cluster, outage_seconds, status):
+    await asyncio.sleep(LAG_SECONDS)
+    consensus, connection = cluster.follower.consensus, await cluster.deployment.connect(cluster.host)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(consensus.raft, "_receive", lambda payloads: None)
+        patch.setattr(cluster.leader.consensus.raft, "confirm_leadership", (waiting := []).append)
+        sent = asyncio.create_task(cluster.deployment.send(*PUT, connection=connection))
+        await asyncio.sleep(outage_seconds)
+        assert consensus.health.is_cut_off
+        assert sent.done() == (status == 500)
+    for confirmed in waiting:
+        confirmed(True)
+    assert (await sent)[0] == status
+
+
 async def test_a_write_waits_instead_of_going_to_a_silent_leader(cluster):
     """It would end with an unknown outcome, where the next leader can carry it out."""
     consensus = cluster.follower.consensus
@@ -370,7 +394,7 @@ def the_followers_view_of_the_session_is_enough(cluster):
 
 
 def a_new_leader_knows_the_state(cluster):
-    cluster.patch.setattr(ConsensusHandlers, "_when_current", lambda self, reply, then: then())
+    cluster.patch.setattr(ConsensusHandlers, "_when_current", lambda self, argument, reply, then: then())
 
 
 @pytest.mark.parametrize(

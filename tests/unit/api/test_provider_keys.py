@@ -80,6 +80,12 @@ async def test_known_keys_outlast_an_outage_with_few_warnings(
     assert len(caplog.records) == 2
 
 
+async def test_a_response_that_is_no_key_set_withdraws_no_key(endpoint: KeyEndpoint) -> None:
+    assert await endpoint.login(OLD) == 200
+    endpoint.keys = None
+    assert [await endpoint.login(NEW), await endpoint.login(OLD)] == [403, 200]
+
+
 async def test_a_hanging_provider_does_not_delay_known_keys(
     endpoint: KeyEndpoint, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -127,7 +127,7 @@ def test_without_permission_to_read_backups_rotate_at_their_interval(run_agent: 
 
 
 @pytest.mark.parametrize(
-    "faults", ["read", "read delete", "read list", "damage", "damage delete", "damage mark", "damage list", "write"]
+    "faults", ["read", "read delete", "read list", "damage", "damage delete", "damage mark", "damage list"]
 )
 def test_failed_uploads_become_rarer_and_count_for_no_later_snapshot_agent(
     run_agent: RunAgent, folder: FaultyFolder, faults: str
@@ -160,6 +160,11 @@ def test_an_upload_whose_reply_is_lost_is_the_backup_of_its_interval(
     assert folder.files() == [*EARLIER[1:], name_at(START)]
     run_agent((15 * MINUTE, ""))
     assert folder.uploads == [name_at(START), name_at(START + HOUR)]
+
+
+def test_a_backup_is_made_a_minute_after_a_long_refusal_of_writes(run_agent: RunAgent, folder: FaultyFolder) -> None:
+    run_agent((20 * MINUTE, "write"), (MINUTE, ""))
+    assert folder.files() == [*EARLIER[1:], folder.uploads[-1]]
 
 
 def test_an_upload_is_repeated_as_soon_as_an_outage_is_over(run_agent: RunAgent, folder: FaultyFolder) -> None:
