@@ -15,6 +15,7 @@ PyconsulError
 ├── RetryError             temporary; retry, on this server or another
 │   ├── NoLeaderError
 │   ├── NotLeaderError
+│   ├── PreconditionError
 │   ├── LeadershipLostError
 │   ├── OverloadedError
 │   ├── NotYetError        a server is too old for it

@@ -17,6 +17,8 @@ from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
 
+_BY_KEY_ALONE = KEY_WRITES - {commands.KVLock}
+
 
 class ConsensusHandlers:
     """Leader-only methods fail with NotLeaderError on a follower."""
@@ -24,6 +26,8 @@ class ConsensusHandlers:
     def __init__(self, consensus: Consensus, expiry: Expiry) -> None:
         self._consensus = consensus
         self._expiry = expiry
+        self._last_held: tuple[object, ...] = ()
+        """Of the last precondition that has held. Further writes of keys in its batch need no check of their own."""
 
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.APPLY, self._on_apply)
@@ -51,13 +55,27 @@ class ConsensusHandlers:
                 return
         # An older server that is not a Raft peer may encode it in another layout.
         data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
-        if only_if is None or self._holds(only_if, command):
+        if only_if is None:
             consensus.propose_for(command, data, done)
-        else:
-            done(PreconditionError())
+            return
+        # The verdict depends on nothing else. A leader that was deposed meanwhile cannot commit the write.
+        core = consensus.raft.core
+        basis = only_if.secret, only_if.index, only_if.default_policy, only_if.term, core.term, core.log.commit
+        if basis == self._last_held and type(command) in _BY_KEY_ALONE:
+            consensus.propose_for(command, data, done)
+            return
+
+        def propose() -> None:
+            if self._holds(only_if, command):
+                self._last_held = basis
+                consensus.propose_for(command, data, done)
+            else:
+                done(PreconditionError())
+
+        self._when_current(only_if, reply, propose)
 
     def _on_apply_if(self, argument: ConditionalArgument, reply: Reply) -> None:
-        self._when_current(argument, reply, partial(self._on_apply, argument.data, reply, argument))
+        self._on_apply(argument.data, reply, argument)
 
     def _on_renew_if(self, argument: ConditionalArgument, reply: Reply) -> None:
         session_id = argument.data.decode(errors="replace")

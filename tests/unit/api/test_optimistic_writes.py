@@ -19,7 +19,7 @@ from pyconsul.system.time_slices import TimeSlices
 from tests.kit.deployment import AGENT, ROOT, TOKEN, deployed
 from tests.kit.virtual_time import until
 
-pytestmark = pytest.mark.virtual_time
+pytestmark = [pytest.mark.virtual_time, pytest.mark.access_control]
 
 LAG_SECONDS = 0.1
 """Too short for the follower to find that it is behind."""
@@ -102,6 +102,17 @@ async def deleted_token(cluster):
 
     assert await cluster.statuses_after(change) == {403}
     assert cluster.leader.consensus.store.kv.get(b"app/1") is None
+
+
+async def deleted_token_between_two_writes(cluster):
+    """Both have the same precondition."""
+
+    async def change():
+        await cluster.deployment.put()
+        await cluster.root("DELETE", f"/v1/acl/token/{cluster.accessor}")
+        return PUT
+
+    assert await cluster.statuses_after(change) == {403}
 
 
 async def narrowed_permissions(cluster):
@@ -249,7 +260,7 @@ async def new_leader_that_has_not_applied_the_revocation(cluster):
 SCENARIOS = [
     deleted_token, narrowed_permissions, restore_with_other_permissions, new_token, widened_policy, unknown_session,
     replaced_service, unchanged_registration, revoked_token_of_a_service, session_at_its_limit_of_keys,
-    new_leader_that_has_not_applied_the_revocation,
+    new_leader_that_has_not_applied_the_revocation, deleted_token_between_two_writes,
 ]  # fmt: skip
 
 
