@@ -31,10 +31,11 @@ PyconsulError
 
 from __future__ import annotations
 
-from copy import copy
-from typing import TypeVar
+TYPE_CHECKING = False  # every command imports this module, and typing is slow to import
+if TYPE_CHECKING:
+    from typing import TypeVar
 
-E = TypeVar("E", bound=Exception)
+    E = TypeVar("E", bound=Exception)
 
 
 class PyconsulError(Exception):
@@ -238,7 +239,8 @@ def detached(error: E) -> E:
     An error that the frames of its own traceback refer to is a reference cycle (agent/process/gc_tuning.py).
     """
     if isinstance(error, OSError | UnicodeError):  # their fields are not in ``vars``
-        return copy(error)
-    new = type(error).__new__(type(error), *error.args)  # ``copy`` would pass them to ``__init__``
+        new: E = type(error)(*error.__reduce__()[1])
+    else:
+        new = type(error).__new__(type(error), *error.args)  # its ``__init__`` may take other arguments
     vars(new).update(vars(error))
     return new
