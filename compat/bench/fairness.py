@@ -10,14 +10,11 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing
-from typing import TYPE_CHECKING
 
 from compat.bench import load
 from compat.bench.peers import Peer, PeerProcess
+from compat.bench.settings import Settings, Values
 from pyconsul.model.top import SECONDS_MAX
-
-if TYPE_CHECKING:
-    from compat.bench.rows import Settings, Values
 
 SMALL_READ = 'wrk.format("GET", "/v1/kv/all/0000001")'
 WITH_TOP = "small reads, while `top` measures"

@@ -8,13 +8,10 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from compat.bench import load
 from compat.bench.peers import Peer, PeerProcess
-
-if TYPE_CHECKING:
-    from compat.bench.rows import Settings, Values
+from compat.bench.settings import Settings, Values
 
 SESSIONS = 200
 HANDSHAKES_AT_ONCE = 8

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from compat.bench import load
 from compat.bench.frequent import HANDSHAKES_AT_ONCE
 from compat.bench.peers import Peer, PeerProcess
 from compat.bench.services import CONNECTIONS, Sizes
-
-if TYPE_CHECKING:
-    from compat.bench.rows import Settings, Values
+from compat.bench.settings import Settings, Values
 
 Loads = dict[str, Callable[[], float] | None]
 """By row name. None: the peer has no such thing."""

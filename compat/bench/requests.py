@@ -16,7 +16,8 @@ from pathlib import Path
 
 from compat.bench.peers import Peer, PeerMaker, peer_makers, require
 from compat.bench.results import Results, Table
-from compat.bench.rows import GROUPS, ROWS, Row, Settings, Values, folder_of
+from compat.bench.rows import GROUPS, ROWS, Row, folder_of
+from compat.bench.settings import Settings, Values
 
 SERVERS_MAX = 3
 DETAILS = [group for group in GROUPS if group != "overview"]

@@ -11,13 +11,10 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
 
 from compat.bench import load
 from compat.bench.peers import Peer, PeerProcess
-
-if TYPE_CHECKING:
-    from compat.bench.rows import Settings, Values
+from compat.bench.settings import Settings, Values
 
 CONNECTIONS = 16
 CHANGES_PER_SECOND = 50

@@ -6,16 +6,25 @@ import asyncio
 import json
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from compat.replay.docker_cluster_store.trace import SERVER_CLOSED, Exchange, Step
 from compat.replay.docker_cluster_store.wire import Answer, ClosedEarly, ConnectFailed, Connection
 
-if TYPE_CHECKING:
-    from compat.replay.docker_cluster_store.replay import Controller
-
 RETRY_EVERY_S = 0.5
 RETRIES_MAX = 60
+
+
+class Controller(Protocol):
+    """What the scenario does to servers, numbered from 1. All calls block until done."""
+
+    def stop(self, server: int) -> None: ...
+    def kill(self, server: int) -> None: ...
+    def start(self, server: int) -> None: ...
+    def freeze(self, server: int) -> None: ...
+    def thaw(self, server: int) -> None: ...
+    def wait_until_led(self, servers: Sequence[int]) -> None:
+        """Until each of these running servers answers requests and knows a leader."""
 
 
 class Outage:

@@ -13,11 +13,10 @@ import json
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol
 
 from compat.replay.docker_cluster_store import trace
 from compat.replay.docker_cluster_store.compare import Comparer, Difference
-from compat.replay.docker_cluster_store.outages import Outage
+from compat.replay.docker_cluster_store.outages import Controller, Outage
 from compat.replay.docker_cluster_store.trace import Exchange, Scenario, SessionEnd, Step
 from compat.replay.docker_cluster_store.wire import Answer, ClosedEarly, ConnectFailed, Connection
 
@@ -29,18 +28,6 @@ NEIGHBOURS = ("docker/network/v1.0/networks/", "docker/network/v1.0/endpoint_cou
 EXPIRED_WAIT_MS = 1
 WATCHED_AT_LEAST_S = 0.02
 BROKEN_WATCH_S = 2.0
-
-
-class Controller(Protocol):
-    """What the scenario does to servers, numbered from 1. All calls block until done."""
-
-    def stop(self, server: int) -> None: ...
-    def kill(self, server: int) -> None: ...
-    def start(self, server: int) -> None: ...
-    def freeze(self, server: int) -> None: ...
-    def thaw(self, server: int) -> None: ...
-    def wait_until_led(self, servers: Sequence[int]) -> None:
-        """Until each of these running servers answers requests and knows a leader."""
 
 
 @dataclass

@@ -11,7 +11,7 @@ import { TooManyKeys, collect } from "../listing";
 import { folderPath, keyPath } from "../paths";
 import { go, isElsewhere, location_ } from "../router";
 import { Button, Command, Dialog, Loading, Notice, toast } from "../ui";
-import { Gaps } from "./kv-history";
+import { Gaps } from "./kv-gaps";
 
 export interface Job {
   kind: "delete" | "move" | "copy";

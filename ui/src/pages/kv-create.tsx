@@ -7,7 +7,7 @@ import { putKey, readKey } from "../kv";
 import { folderPath, keyPath } from "../paths";
 import { go, location_, setGuard } from "../router";
 import { Button, Link, Notice, PageHead, toast } from "../ui";
-import { Crumbs } from "./kv-folder";
+import { Crumbs } from "./kv-crumbs";
 import { type Draft, ValueField } from "./kv-editor";
 
 export function CreatePage({ dc, prefix }: { dc: string; prefix: string }): JSX.Element {

@@ -1,4 +1,4 @@
-// A folder of keys: its breadcrumb, what is in it, what can be done with what is in it.
+// A folder of keys: what is in it, and what can be done with what is in it.
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { call, partly } from "../api";
@@ -17,6 +17,7 @@ import { go, location_ } from "../router";
 import { type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Empty, Link, Loading, PageHead, Waiting } from "../ui";
 import { type Job, BulkDialog } from "./kv-bulk";
+import { Crumbs } from "./kv-crumbs";
 import { ExportDialog } from "./kv-export";
 import { DeletedButton, DeletedKeys, NoHistory } from "./kv-history";
 import { ImportDialog } from "./kv-import";
@@ -38,25 +39,6 @@ const DETAILS_AT_ONCE = 3;
 /** Rows with long values are read again less often, so that a folder that changes all the time does not fill the line. */
 const DETAILS_BYTES_PER_MS = 50;
 const DETAILS_PAUSE_MAX_MS = 15_000;
-
-export function Crumbs({ dc, path, last = false, to = (prefix) => folderPath(dc, prefix) }: { dc: string; path: string; last?: boolean; to?: (prefix: string) => string }): JSX.Element {
-  const segments = path.split("/");
-  const name = segments.pop() ?? "";
-  let prefix = "";
-  return (
-    <nav class="crumbs" aria-label="Folders">
-      <ol>
-        <li><Link to={to("")}>KV</Link></li>
-        {segments.map((segment) => {
-          prefix += `${segment}/`;
-          return <li key={prefix}><Link to={to(prefix)} title={segment}>{segment || "∅"}</Link></li>;
-        })}
-        {last && name !== "" && <li><span title={name}>{name}</span></li>}
-      </ol>
-      {path !== "" && <CopyButton text={path} what="the path" />}
-    </nav>
-  );
-}
 
 /** The names directly below a prefix, of a list of whole keys. */
 function grouped(keys: string[], prefix: string): string[] {

@@ -17,6 +17,7 @@ import { Badge, Button, Confirm, Empty, Link, Loading, Notice, toast } from "../
 import { restore } from "./kv-bulk";
 import { DiffText, readable } from "./kv-diff";
 import { undo } from "./kv-editor";
+import { Gaps } from "./kv-gaps";
 
 type Version = NonNullable<Change["Before"]>;
 
@@ -33,12 +34,6 @@ function what({ Before, After }: Change): string {
   if (!After) return "deleted";
   const sizes = Before.Size === After.Size ? formatBytes(After.Size) : `${formatBytes(Before.Size)} → ${formatBytes(After.Size)}`;
   return Before.Flags === After.Flags ? sizes : `${sizes}, flags ${Before.Flags} → ${After.Flags}`;
-}
-
-/** What the servers say is missing from a history. */
-export function Gaps({ past, title = "The history is not complete here" }: { past: Past | undefined; title?: string }): JSX.Element | null {
-  if (!past?.warnings.length) return null;
-  return <Notice level="warn" title={title}>{past.warnings.map((warning) => <p key={warning}>{warning}</p>)}</Notice>;
 }
 
 function Refusal({ text }: { text: string }): JSX.Element {

@@ -17,7 +17,7 @@ import { DiffText, readable } from "./kv-diff";
 import { Editor } from "./kv-editor";
 import { Deletion, KeyHistory, NoHistory, historyPath } from "./kv-history";
 import { BookmarkButton } from "./kv-places";
-import { Crumbs } from "./kv-folder";
+import { Crumbs } from "./kv-crumbs";
 import { SessionBox } from "./session-box";
 import { type View, ValueView, viewsOf } from "./kv-value";
 

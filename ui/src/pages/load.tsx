@@ -12,7 +12,7 @@ import { datacenter as dc, location_, queryWith, setQuery } from "../router";
 import { type Column, DataTable } from "../table";
 import { type Load, type LoadRow, type PrefixRow, type ServerLoad, type SizeRow, type TopReport, measured, useTop } from "../top";
 import { Badge, Empty, Link, Notice, PageHead, PathText, Segmented, Tabs, Waiting } from "../ui";
-import { Crumbs } from "./kv-folder";
+import { Crumbs } from "./kv-crumbs";
 
 const DURATIONS = ["2s", "10s", "30s"];
 const FIELDS = ["Client", "Token", "Route", "Resource"] as const;
