@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Set
+from enum import IntEnum
+from typing import NamedTuple
 
 from pyconsul.local.catalog_diff import mark_synced, subject_of
 from pyconsul.local.state import LocalState
@@ -17,8 +19,33 @@ from pyconsul.system.time_slices import in_steps
 
 CHECKS_PER_WRITE, OUTPUT_PER_WRITE = 256, 256 << 10
 WRITES_PER_PLAN_MIN, PLAN_SHARE_MIN = 16, 0.05
-HEALTHY_AND_RENAMED = 0, 2
-"""The rank of an instance that its former service may still need."""
+
+
+class NameChange(IntEnum):
+    """How an instance's service name compares with the one that the catalog lists for its ID."""
+
+    NEW = 0
+    NONE = 1
+    RENAMED = 2
+
+
+class Rank(NamedTuple):
+    """Healthy instances come first. Among equals, new ones are first, and those that leave a name are last."""
+
+    severity: int
+    """Of the instance's worst check. 0 is passing."""
+    naming: NameChange
+
+
+class Place(NamedTuple):
+    """Where the writes of an instance go in the plan. ``Rank`` decides between equal places."""
+
+    turn: int
+    """0 without a rate limit."""
+    waits: bool
+    """Its order among the registrations matters, so it follows the instances whose order does not."""
+    yields_to_successors: bool
+    """It waits, and no removal waits for it."""
 
 
 class Turns:
@@ -69,7 +96,10 @@ class SyncPlan:
         for removed, successor in successors.items():
             self._replaced.setdefault(successor, []).append(removed)
         turn_of = self._order_of_turns(successors, waits)
-        places = {each: (turn_of.get(each, 0), it, it and each not in self._replaced) for each, it in waits.items()}
+        places = {
+            each: Place(turn_of.get(each, 0), waits[each], waits[each] and each not in self._replaced)
+            async for each in in_steps(ranked)
+        }
         ranked.sort(key=lambda each: places[successors.get(each) or each])
         async for service_id in in_steps(self._former_owners_first(ranked)):
             commands += self._of_service(service_id)
@@ -134,12 +164,13 @@ class SyncPlan:
             record = state.checks[check_id].record
             self._changed[record.service_id].append(record)
 
-    def _rank(self, service_id: str) -> tuple[int, int]:
-        """Healthy instances come first. Among equals, new ones are first, and those that leave a name are last."""
+    def _rank(self, service_id: str) -> Rank:
         state = self._state
         worst = max((severity(check.record) for check in state.checks_of(service_id)), default=0)
         name = state.listed_names.get(service_id.lower())
-        return worst, 0 if name is None else 1 if name == state.services[service_id].service else 2
+        if name is None:
+            return Rank(worst, NameChange.NEW)
+        return Rank(worst, NameChange.NONE if name == state.services[service_id].service else NameChange.RENAMED)
 
     def _waits_for(self, added_names: set[str], service_id: str) -> bool:
         """Whether the order between this instance and the registrations of those services matters."""
@@ -153,11 +184,11 @@ class SyncPlan:
         """Those of these services that have no healthy instance besides the ``changed`` ones."""
         state, left = self._state, set(names)
         async for each in in_steps(state.services.keys() - changed - state.withheld if left else ()):
-            if (name := state.services[each].service.lower()) in left and self._rank(each)[0] == 0:
+            if (name := state.services[each].service.lower()) in left and not self._rank(each).severity:
                 left.remove(name)
         return left
 
-    async def _find_successors(self, ranks: dict[str, tuple[int, int]]) -> dict[str, str]:
+    async def _find_successors(self, ranks: dict[str, Rank]) -> dict[str, str]:
         """By removed instance: a healthy one of its service that is written before it, and is all that it waits for.
 
         Each has its own, so the service never has fewer than before and after. If they run out, the rest get the first.
@@ -169,7 +200,8 @@ class SyncPlan:
                 leaving[listed.lower()].append(each)
         healthy: defaultdict[str, list[str]] = defaultdict(list)
         async for each in in_steps(sorted(ranks, key=ranks.__getitem__) if leaving else ()):
-            if ranks[each] < HEALTHY_AND_RENAMED and (name := state.services[each].service.lower()) in leaving:
+            rank, name = ranks[each], state.services[each].service.lower()
+            if not rank.severity and rank.naming != NameChange.RENAMED and name in leaving:
                 healthy[name].append(each)
         return {
             removed: ids[number if number < len(ids) else 0]
