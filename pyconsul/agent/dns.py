@@ -16,7 +16,7 @@ from pyconsul.dns.responder import DnsMetrics
 from pyconsul.dns.server import DnsServer
 from pyconsul.dns.settings import DnsSettings
 from pyconsul.errors import ConfigError, PeerError
-from pyconsul.gossip.pool.resolve import split_host_port
+from pyconsul.gossip.pool.resolve import with_default_port
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import errno_text
 
@@ -66,7 +66,7 @@ def dns_settings(config: RuntimeConfig) -> DnsSettings:
     """Settings of the DNS interface. Raises ConfigError."""
     dns = config.dns
     try:
-        recursors = tuple(join_host_port(*split_host_port(each, DNS_PORT)) for each in dns.recursors)
+        recursors = tuple(join_host_port(*with_default_port(each, DNS_PORT)) for each in dns.recursors)
     except PeerError as error:
         raise ConfigError(f"recursors: {error}") from error
     given = matching_fields(DnsSettings, dns)

@@ -142,7 +142,7 @@ def _configuration(argv: Sequence[str]) -> RuntimeConfig:
 
 
 def _data_dir(config: RuntimeConfig) -> Path:
-    """The agent's data directory. With ``-dev``, a temporary one that is removed at the end (decisions/0006)."""
+    """The agent's data directory. With ``-dev``, a temporary one that is removed at the end."""
     if config.dev:
         import tempfile
 

@@ -14,7 +14,7 @@ import msgspec
 
 from pyconsul.config.sections import TelemetryConfig
 from pyconsul.errors import PeerError
-from pyconsul.gossip.pool.resolve import split_host_port
+from pyconsul.gossip.pool.resolve import with_default_port
 from pyconsul.net.resolver import try_addresses
 from pyconsul.net.stream import close
 from pyconsul.system.log import pairs
@@ -44,7 +44,7 @@ class Sink(msgspec.Struct, frozen=True):
                     await asyncio.to_thread(_send_unix, self.address.removeprefix(UNIX), lines)
                     return
                 local = f"127.0.0.1{self.address}" if self.address.rfind(":") == 0 else self.address
-                host, port = split_host_port(local, STATSD_PORT)
+                host, port = with_default_port(local, STATSD_PORT)
                 await (_send_stream if self.by_tcp else _send_datagrams)(host, port, lines)
         except (OSError, TimeoutError, UnicodeError, PeerError) as error:
             logger.warning("Failed to send metrics", extra=pairs(address=self.address, error=error or "i/o timeout"))

@@ -11,3 +11,15 @@ def split_host_port(address: str) -> tuple[str, int]:
     """The reverse of ``join_host_port``. Raises ValueError."""
     host, _, port = address.rpartition(":")
     return host.strip("[]"), int(port)
+
+
+def partition_address(address: str) -> tuple[str, str | None]:
+    """The host and the unchecked port of an address as people type it.
+
+    The port is None if there is none, as in a bare IPv6 address. With misplaced brackets, the whole text is the host.
+    """
+    if address.startswith("["):
+        host, bracket, rest = address[1:].partition("]")
+        return (host, rest[1:] if rest else None) if bracket and rest[:1] in ("", ":") else (address, None)
+    host, _, port = address.partition(":")
+    return (host, port) if address.count(":") == 1 else (address, None)

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.errors import PeerError, RpcError
 from pyconsul.gossip.member import ALIVE, FAILED
-from pyconsul.gossip.pool.resolve import split_host_port
+from pyconsul.gossip.pool.resolve import with_default_port
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server import rpc_methods
 from pyconsul.server.bootstrap import Conflict, Decision, QueryPeers, decide
@@ -86,7 +86,7 @@ class Bootstrapper:
 
     async def _has_peers(self, member: str) -> bool:
         try:
-            address = join_host_port(split_host_port(member, 0)[0], self._config.rpc_port)
+            address = join_host_port(with_default_port(member, 0)[0], self._config.rpc_port)
             peers = await self._pool.client(address).invoke(rpc_methods.STATUS_PEERS, None, PEERS_SECONDS)
         except (PeerError, RpcError):  # bootstrap mode starts without any other server
             return False

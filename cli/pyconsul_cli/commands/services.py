@@ -6,6 +6,7 @@ import os
 
 from pyconsul.codec.go_flags import INT, PAIRS, STRING, STRINGS, Flag
 from pyconsul.codec.go_numbers import parse_int
+from pyconsul.codec.host_port import partition_address
 from pyconsul.errors import ConfigError
 from pyconsul_cli.command import CliCommand, CommandError, Context, failing, to_bytes
 from pyconsul_cli.hint_tools import command_line
@@ -66,7 +67,7 @@ def _from_flags(context: Context) -> dict[str, Any]:
     flags = context.flags
     tagged = {}
     for tag, text in flags.pairs("tagged-address").items():
-        address, port = _split_address(text)
+        address, port = _tagged_address(text)
         tagged[tag] = {"Address": address, "Port": port}
     return {
         "Kind": flags.string("kind"),
@@ -81,13 +82,13 @@ def _from_flags(context: Context) -> dict[str, Any]:
     }
 
 
-def _split_address(text: str) -> tuple[str, int]:
+def _tagged_address(text: str) -> tuple[str, int]:
     """Raises CommandError."""
-    host, separator, port = text.rpartition(":")
-    if not separator or (":" in host and not host.startswith("[")):
+    host, port = partition_address(text)
+    if port is None:
         raise CommandError(f"Invalid Tagged Address: address {text}: missing port in address")
     try:
-        return host.strip("[]"), parse_int(port)
+        return host, parse_int(port)
     except ValueError as error:
         raise CommandError(f"Invalid Tagged Address: {error}") from error
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyconsul.client.http.errors import SettingsError
+from pyconsul.codec.host_port import partition_address
 from pyconsul.system.windows import IS_WINDOWS
 
 TYPE_CHECKING = False
@@ -89,7 +90,11 @@ class Settings:
         self.authority = rest
         self.host: str
         self.port: int | None
-        self.host, self.port = _split_port(rest)
+        host, port = partition_address(rest)
+        if port and port.isascii() and port.isdigit():
+            self.host, self.port = host, int(port)
+        else:
+            self.host, self.port = host if port is None else rest, None
 
     @property
     def connect_port(self) -> int:
@@ -111,17 +116,3 @@ class Settings:
 
         pair = self.auth if ":" in self.auth else self.auth + ":"
         return f"Basic {b64encode(pair.encode()).decode('ascii')}"
-
-
-def _split_port(address: str) -> tuple[str, int | None]:
-    if address.startswith("["):
-        host, _, rest = address[1:].partition("]")
-        if not rest:
-            return host, None
-        if rest[0] == ":" and rest[1:].isascii() and rest[1:].isdigit():
-            return host, int(rest[1:])
-        return address, None
-    host, separator, port = address.rpartition(":")
-    if separator and port.isascii() and port.isdigit() and ":" not in host:
-        return host, int(port)
-    return address, None

@@ -6,6 +6,7 @@ import ipaddress
 
 import msgspec
 
+from pyconsul.codec.host_port import partition_address
 from pyconsul.errors import PeerError
 from pyconsul.net.resolver import look_up
 
@@ -16,18 +17,12 @@ class ResolvedAddress(msgspec.Struct, frozen=True):
     port: int
 
 
-def split_host_port(text: str, default_port: int) -> tuple[str, int]:
-    """Raises PeerError."""
+def with_default_port(text: str, default_port: int) -> tuple[str, int]:
+    """The host and the port of a configured address. Raises PeerError."""
     _, _, text = text.rpartition("/")
-    if text.startswith("["):
-        host, bracket, rest = text[1:].partition("]")
-        if not bracket or (rest and not rest.startswith(":")):
-            raise PeerError(f"address {text}: missing ']' in address")
-        port = rest[1:]
-    elif text.count(":") == 1:
-        host, _, port = text.partition(":")
-    else:
-        host, port = text, ""
+    host, port = partition_address(text)
+    if host.startswith("["):
+        raise PeerError(f"address {text}: missing ']' in address")
     if not host:
         raise PeerError(f"address {text!r}: missing host")
     if not port:
@@ -39,7 +34,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
 
 async def resolve(text: str, default_port: int) -> list[ResolvedAddress]:
     """All IP addresses of a host. Raises PeerError."""
-    host, port = split_host_port(text, default_port)
+    host, port = with_default_port(text, default_port)
     try:
         return [ResolvedAddress(host, ipaddress.ip_address(host).packed, port)]
     except ValueError:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from itertools import zip_longest
 from typing import Any
 
+from pyconsul.codec.host_port import partition_address
 from pyconsul.codec.url import ascii_host
 from pyconsul.errors import DecodeError
 from pyconsul.net.outbound.stream import OutboundStream
@@ -29,18 +30,16 @@ KNOWN_PORTS = {
 """The names that Consul knows even without ``/etc/services``."""
 
 
-def split_address(address: str, network: str = "tcp") -> tuple[str, int]:
+def dial_target(address: str, network: str = "tcp") -> tuple[str, int]:
     """Host and port. The default host is loopback, and the port may be a service's name. Raises OSError."""
-    host, colon, port = address.rpartition(":")
+    host, port = partition_address(address)
     failed = f"dial {network}: address {address}"
-    if not colon or address.endswith("]"):
-        raise OSError(f"{failed}: missing port in address")
     if "://" in address:
         raise OSError(f"{failed}: expected host:port, not a URL")
-    if host.startswith("[") and host.endswith("]"):
-        host = host[1:-1]
-    elif ":" in host:
+    if port is None and ":" in address and not address.endswith("]"):
         raise OSError(f"{failed}: too many colons in address: an IPv6 address needs brackets")
+    if port is None:
+        raise OSError(f"{failed}: missing port in address")
     digits = port.lstrip().removeprefix("+") or "0"
     if digits.isascii() and digits.isdecimal():
         if len(digits.lstrip("0")) > 5 or int(digits) > 65_535:
@@ -55,7 +54,7 @@ def split_address(address: str, network: str = "tcp") -> tuple[str, int]:
 
 async def resolve(address: str, network: str = "tcp") -> list[Target]:
     """The socket addresses, in the resolver's order but with alternating families. Raises OSError."""
-    host, port = split_address(address, network)
+    host, port = dial_target(address, network)
     try:
         targets = await look_up(ascii_host(host), port)
     except (OSError, ValueError, DecodeError) as error:  # ValueError: an empty label, for one

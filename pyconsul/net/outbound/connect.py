@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from pyconsul.codec.host_port import join_host_port
 from pyconsul.codec.url import Url, parse_url
 from pyconsul.errors import DecodeError
-from pyconsul.net.outbound.addresses import dial, split_address
+from pyconsul.net.outbound.addresses import dial, dial_target
 from pyconsul.net.outbound.http1 import ResponseReader, encode_head
 from pyconsul.net.outbound.message import Headers
 from pyconsul.net.outbound.stream import OutboundStream
@@ -36,7 +36,7 @@ def proxy_of(scheme: str, address: str, given: str | None = None) -> Url | None:
 
     ``given``: the URL of another one, or empty for none.
     """
-    host, port = split_address(address)
+    host, port = dial_target(address)
     source = f"{scheme.upper()}_PROXY" if given is None else "the configured proxy"
     try:
         text = proxy_for(f"{scheme}://{join_host_port(host, port)}") if given is None else given
@@ -66,7 +66,7 @@ def basic_authorization(header: str, url: Url) -> Headers:
 @asynccontextmanager
 async def connected(address: str, tls: Tls | None = None, proxy: Url | None = None) -> AsyncIterator[OutboundStream]:
     """A connection to ``host:port``, through a tunnel if there is a proxy. Raises OSError."""
-    host, port = split_address(address)
+    host, port = dial_target(address)
     with closing(await (dial(address) if proxy is None else dial_proxy(proxy, tls or Tls()))) as stream:
         if proxy is not None:
             try:

@@ -16,7 +16,7 @@ from pyconsul.gossip.foreign import server_refusal
 from pyconsul.gossip.member import FAILED, LEFT, NONE, Member
 from pyconsul.gossip.pool.config import address_filter, lan_merge_check, wan_merge_check
 from pyconsul.gossip.pool.rate_limited_log import RateLimitedLog, printable
-from pyconsul.gossip.pool.resolve import resolve, split_host_port
+from pyconsul.gossip.pool.resolve import resolve, with_default_port
 from pyconsul.gossip.pool.snapshot_file import MemberSnapshotFile
 from pyconsul.gossip.pool.snapshot_writer import RecordWriter
 from pyconsul.storage.files import Files
@@ -153,13 +153,13 @@ async def test_a_full_disk_is_told_and_later_lines_are_written_again(tmp_path: P
     ],
 )
 def test_join_addresses_are_parsed(text: str, expected: tuple[str, int]) -> None:
-    assert split_host_port(text, 8301) == expected
+    assert with_default_port(text, 8301) == expected
 
 
 @pytest.mark.parametrize("text", ["", ":99", "[::1", "[::1]x", "h:0", "h:99999", "h:x"])
 def test_invalid_join_addresses_are_refused(text: str) -> None:
     with pytest.raises(PeerError):
-        split_host_port(text, 8301)
+        with_default_port(text, 8301)
 
 
 async def test_localhost_is_resolved() -> None:
