@@ -20,7 +20,7 @@ CONTROL = """\
 Package: {name}
 Version: {version}-{build}
 Architecture: {architecture}
-Maintainer: The pyconsul developers <pyconsul@localhost>
+Maintainer: {maintainer}
 Installed-Size: {size}
 Section: net
 Priority: optional
@@ -31,6 +31,8 @@ Recommends: ca-certificates
 Description: Consul-compatible server for service discovery and key-value storage
  Servers that hold a replicated key-value store with sessions and locks, know
  which hosts are alive, and tell where services are.
+ .
+ pyconsul is independent of HashiCorp, the maker of Consul.
 """
 CONTROL_AS_CONSUL = f"""\
 Depends: pyconsul (>= {{version}}), passwd
@@ -42,6 +44,12 @@ Description: pyconsul in the place of the package consul
  with the configuration in /etc/consul.d.
 """
 LICENCES = "\nThose of Python and of the libraries in the package pyconsul are in /usr/lib/pyconsul/licenses.\n"
+
+
+def maintainer() -> str:
+    """Whoever builds the package, by the variables of Debian's own tools. The project has no address."""
+    name, address = os.environ.get("DEBFULLNAME") or "The pyconsul developers", os.environ.get("DEBEMAIL")
+    return address if address and "<" in address else f"{name} <{address}>" if address else name
 
 
 def write_scripts(folder: Path, scripts: package_scripts.Scripts) -> None:
@@ -79,7 +87,7 @@ def main() -> None:
         (folder / "usr/share/doc" / name / "copyright").write_text((ROOT / "LICENSE").read_text() + LICENCES)
         (folder / "DEBIAN").mkdir()
         control = (CONTROL + control).format(
-            name=name, version=version, build=build, architecture=architecture, size=size
+            name=name, version=version, build=build, architecture=architecture, size=size, maintainer=maintainer()
         )
         (folder / "DEBIAN/control").write_text(control)
         write_scripts(folder / "DEBIAN", scripts)

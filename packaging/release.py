@@ -45,6 +45,7 @@ STEPS = {
     "wheel": "dev.py wheel",
     "bundle": "dev.py bundle",
     "deb": "dev.py deb",
+    "rpm": "dev.py rpm",
     "image": "dev.py image",
 }
 """What is run, in this order: a script of .ci by itself, all else by Python. Files for users go to dist."""

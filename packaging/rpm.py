@@ -28,6 +28,8 @@ Requires: glibc >= 2.17
 Servers that hold a replicated key-value store with sessions and locks, know
 which hosts are alive, and tell where services are.
 
+pyconsul is independent of HashiCorp, the maker of Consul.
+
 %files
 /usr/bin/pyconsul
 /usr/lib/pyconsul

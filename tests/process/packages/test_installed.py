@@ -60,7 +60,7 @@ def test_the_installed_wheel_works_with_its_oldest_dependencies(
 ) -> None:
     source = tmp_path / "source"  # a build leaves files behind
     source.mkdir()
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
+    for name in ("pyproject.toml", "LICENSE"):
         shutil.copy(ROOT / name, source)
     for name in ("pyconsul", "cli"):
         shutil.copytree(ROOT / name, source / name)
