@@ -35,6 +35,7 @@ UNRELEASED = "unreleased"
 
 STEPS = {
     "fetch": ".ci/run fetch",
+    "ready": "dev.py ready",
     "check": ".ci/run check",
     "test": ".ci/run --no-retry default",
     "slow": ".ci/run --no-retry go-client simulations installation slow",
@@ -133,7 +134,7 @@ def begin_next(folder: Path, version: str) -> str:
         raise Stop(f"{FORMAT_FILE} does not tell the data format")
     with (folder / RELEASES).open("a") as file:
         file.write(f'\n[[release]]\nversion = "{version}"\nname = "v{version}"\nformat = {found[0]}\n')
-    python = folder / ".venv" / "bin" / "python"  # has the packages, if a step has needed them
+    python = folder / ".venv" / "bin" / "python"  # has pytest, which the interfaces import
     run(
         {"logs": f"-m {LOGS} v{version}", "interfaces": f"-m {INTERFACES}"},
         folder,

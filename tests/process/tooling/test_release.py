@@ -41,7 +41,7 @@ name = "cd6912d"
 format = 2
 """
 STEPS = (
-    "fetch", "check", "test", "slow", "bare-machine", "newest-python", "explore", "lowest-versions",
+    "fetch", "ready", "check", "test", "slow", "bare-machine", "newest-python", "explore", "lowest-versions",
     "wheel", "bundle", "deb", "rpm", "image",
 )  # fmt: skip
 MAKE_FILE = '-c \'from pathlib import Path; Path("dist").mkdir(); Path("dist/pyconsul").write_bytes(b"x")\''
