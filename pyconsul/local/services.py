@@ -482,7 +482,8 @@ class LocalServices:
         try:
             async for check_id in in_steps(order):
                 if (check := checks.get(check_id)) is not None:
-                    early = is_long or check.record.status == CRITICAL
+                    # A `status` in a configuration file bridges the start of the service, so it is not cut short.
+                    early = check.record.status == CRITICAL or (is_long and check_id in self._kept_healthy)
                     was_healthy = self._downtime is Downtime.BRIEF and check_id in self._kept_healthy
                     self._runner.follow(check_id, self.state.limited(check.definition), early, was_healthy)
             await self._runner.until_early_results(EARLY_RESULTS_SECONDS)

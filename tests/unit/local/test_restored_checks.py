@@ -69,11 +69,11 @@ class Host:
         await self.agent.register_service(service(), checks)
         await asyncio.sleep(INTERVAL + 1)
 
-    async def restart(self, way):
+    async def restart(self, way, configured=()):
         await self.agent.stop()
         self.boots += way == "reboot"
         await asyncio.sleep(BRIEF_SECONDS + 1 if way == "long stop" else BRIEF_SECONDS / 2)
-        await self.start(had_left=way == "leave")
+        await self.start(way == "leave", configured)
 
     def status(self, check_id="c"):
         return self.agent.state.checks[check_id].record.status
@@ -162,6 +162,19 @@ async def test_an_early_failure_costs_a_service_that_is_still_starting_nothing(h
     host.result = PASSING
     await asyncio.sleep(INTERVAL)
     assert host.catalog.statuses() == {"c": PASSING}
+
+
+@pytest.mark.parametrize("way", [*WAYS_DOWN, "long stop"])
+async def test_a_status_from_a_configuration_file_lasts_until_the_first_regular_run(host, way):
+    configured = [(service(), [probed(status=PASSING)])]
+    await host.start(configured=configured)
+    await asyncio.sleep(INTERVAL + 1)
+    host.result = CRITICAL
+    await host.restart(way, configured)
+    await asyncio.sleep(INTERVAL - 1)
+    assert host.catalog.statuses() == {"c": PASSING}
+    await asyncio.sleep(2)
+    assert host.catalog.statuses() == {"c": CRITICAL}
 
 
 async def test_only_a_few_early_runs_go_on_at_once(host):
