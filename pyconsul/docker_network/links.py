@@ -50,10 +50,16 @@ def add_link(netlink: Any, kind: str, **settings: Any) -> None:
         ) from error
 
 
+def devices_with(netlink: Any, address: str) -> list[int]:
+    """The indexes of those that have this address. On a point-to-point link, ``IFA_ADDRESS`` is the peer's."""
+    own = ((each["index"], each.get_attr("IFA_LOCAL") or each.get_attr("IFA_ADDRESS")) for each in netlink.get_addr())
+    return [device for device, found in own if found == address]
+
+
 def mtu_of(netlink: Any, address: str) -> int:
     """The MTU of the device that has this address."""
-    for found in netlink.get_addr(address=address):
-        (link,) = netlink.get_links(found["index"])
+    for device in devices_with(netlink, address):
+        (link,) = netlink.get_links(device)
         return int(link.get_attr("IFLA_MTU"))
     raise LinkError(f"no interface of this host has the address {address}")
 

@@ -17,7 +17,17 @@ from typing import Any, TypeVar
 from pyroute2 import IPRoute, netns
 
 from pyconsul.docker_network import ports
-from pyconsul.docker_network.links import LinkError, add_link, failing, index, mtu_of, namespace, netlink_in, nsid_of
+from pyconsul.docker_network.links import (
+    LinkError,
+    add_link,
+    devices_with,
+    failing,
+    index,
+    mtu_of,
+    namespace,
+    netlink_in,
+    nsid_of,
+)
 from pyconsul.docker_network.overlay.options import VXLAN_OVERHEAD
 from pyconsul.docker_network.overlay.records import HOSTS_VNI
 from pyconsul.docker_network.ports import BRIDGE, TUNNEL
@@ -289,7 +299,7 @@ def mac_of(address: str) -> str:
 
 def _is_local(address: str) -> bool:
     with failing("this host's addresses cannot be read"), IPRoute() as host:
-        return bool(list(host.get_addr(address=address)))
+        return bool(devices_with(host, address))
 
 
 def _names() -> list[str]:

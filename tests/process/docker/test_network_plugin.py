@@ -95,6 +95,15 @@ async def a_host_gets_another_address() -> None:
     assert "02:42:7f:00:00:09" in shown(HOSTS_VNI, "link", "show", "br0")
 
 
+async def a_point_to_point_address_is_the_hosts_and_its_peer_is_not() -> None:
+    subprocess.run(["ip", "addr", "add", "10.8.0.2", "peer", "10.8.0.1", "dev", "lo"], check=True)
+    paths = new_paths()
+    assert [await paths.segments.is_local(each) for each in ("10.8.0.2", "10.8.0.1")] == [True, False]
+    await paths.start("10.8.0.2")
+    await paths.make(PLAIN)
+    assert " local 10.8.0.2 " in shown(VNI, "link", "show", "vxlan0")
+
+
 async def packets_do_not_go_to_the_former_address_of_a_peer() -> None:
     paths = new_paths()
     await paths.set_peers({"127.0.0.2": "", "127.0.0.3": ""})
@@ -375,6 +384,7 @@ needs_iptables = pytest.mark.skipif(not shutil.which("iptables"), reason="needs 
     "scenario",
     [
         a_host_gets_another_address,
+        a_point_to_point_address_is_the_hosts_and_its_peer_is_not,
         packets_do_not_go_to_the_former_address_of_a_peer,
         new_containers_follow_the_mtu_option_and_a_lowered_mtu_of_the_interface,
         the_kernel_knows_the_addresses_of_connected_containers,
