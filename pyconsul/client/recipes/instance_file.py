@@ -5,6 +5,7 @@ has the mark of the registration whose definition the agent has, until that one 
 
 The second tells whether the process of that mark lives: it locks a byte whose offset is part of the mark. Such locks
 are not inherited, so they end with their process. They need their own file: on macOS, they conflict with ``flock``.
+It is empty, and all instances of a user share it, so that each costs only one descriptor.
 
 Processes of 0.5.0 know only the first file, and write random marks.
 """
@@ -14,6 +15,7 @@ from __future__ import annotations
 import os
 import socket
 import tempfile
+import threading
 import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -33,6 +35,9 @@ HEIRS_OFFSET = 0
 """Forked children share a lock on this byte until they leave the block."""
 
 _offset = PerProcess(lambda: os.urandom(OFFSET.stop - OFFSET.start))
+_locks: dict[Path, Descriptor] = {}
+"""The open files of byte locks. Closing any descriptor of one would release all that this process has in it."""
+_opening = PerProcess(lambda: threading.Lock())
 _instances: weakref.WeakValueDictionary[int, InstanceFile] = weakref.WeakValueDictionary()
 
 
@@ -55,25 +60,20 @@ class InstanceFile:
         self.is_usable = bool(agent)
         self._path = Path()
         self._file: Descriptor | None = None
-        self._locks: Descriptor | None = None
+        self._locks_path = Path()
         _instances[id(self)] = self
 
     @property
     def _mark(self) -> bytes:
         return PREFIX + _offset.get() + self._definition
 
-    @property
-    def _locks_path(self) -> Path:
-        return Path(f"{self._path}.locks")
-
     def join(self) -> bool:
         """Holds a shared lock on the file at the path, creating it if need be. False while the last one deregisters."""
         try:
             while self.is_usable and not _is_at(self._file, self._path):
                 self._lock_anew()
-            if self.is_usable and not _is_at(self._locks, self._locks_path):
-                self._close_locks()
-                self._locks = _open(self._locks_path)
+            if self.is_usable:
+                _open_locks(self._locks_path)
         except BlockingIOError:
             self.drop()
             return False
@@ -88,6 +88,7 @@ class InstanceFile:
 
         self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
+        self._locks_path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
         self._file = _open(self._path)
         fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
@@ -123,27 +124,32 @@ class InstanceFile:
     def _read(self) -> bytes:
         return b"" if self._file is None else os.pread(self._file.number, len(VACANT), 0)
 
-    def _share_byte(self, offset: int) -> None:
-        if self._locks is not None and self._locks.is_open:
-            import fcntl
+    def _lock_byte(self, operation: str, offset: int) -> bool:
+        """Applies ``LOCK_SH``, ``LOCK_EX`` or ``LOCK_UN`` to this instance's byte. False if the file is not open.
 
-            try:
-                fcntl.lockf(self._locks.number, fcntl.LOCK_SH | fcntl.LOCK_NB, 1, offset)
-            except OSError as error:  # another process takes this one for dead, which costs a registration
-                LOGGER.info("%s cannot be locked: %s", self._locks_path, error)
-
-    def _is_free(self, offset: int) -> bool:
-        """Whether no other process has locked this byte."""
-        if self._locks is None:
+        Raises OSError.
+        """
+        locks = _locks.get(self._locks_path)
+        if locks is None or not locks.is_open:
             return False
         import fcntl
 
+        flags = getattr(fcntl, operation) | (0 if operation == "LOCK_UN" else fcntl.LOCK_NB)
+        fcntl.lockf(locks.number, flags, 1, offset ^ int(self._digest[:12], 16))
+        return True
+
+    def _share_byte(self, offset: int) -> None:
         try:
-            fcntl.lockf(self._locks.number, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, offset)
+            self._lock_byte("LOCK_SH", offset)
+        except OSError as error:  # another process takes this one for dead, which costs a registration
+            LOGGER.info("%s cannot be locked: %s", self._locks_path, error)
+
+    def _is_free(self, offset: int) -> bool:
+        """Whether no other process has locked this byte."""
+        try:
+            return self._lock_byte("LOCK_EX", offset) and self._lock_byte("LOCK_UN", offset)
         except OSError:
             return False
-        fcntl.lockf(self._locks.number, fcntl.LOCK_UN, 1, offset)
-        return True
 
     def become_heir(self) -> None:
         """In a forked child, which would keep the lock of a parent that was killed."""
@@ -182,27 +188,33 @@ class InstanceFile:
         return self._file is not None
 
     def close(self) -> None:
-        """After ``leave``. The last process removes the files."""
+        """After ``leave``. The last process removes the instance's file."""
         with suppress(OSError):  # as after it has changed its user
             if _is_at(self._file, self._path):
-                self._locks_path.unlink(missing_ok=True)
                 self._path.unlink()
         self.drop()
 
     def drop(self) -> None:
-        """Closes the files, which releases the locks of this process."""
-        self._close_locks()
+        """Releases the locks of this process."""
         self._close_file()
+        for offset in (HEIRS_OFFSET, int.from_bytes(_offset.get())):
+            self._lock_byte("LOCK_UN", offset)
+        self._locks_path = Path()
 
     def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
             file.close()
 
-    def _close_locks(self) -> None:
-        locks, self._locks = self._locks, None
-        if locks is not None:
-            locks.close()
+
+def _open_locks(path: Path) -> None:
+    """Opens the file anew if a cleaner has removed it, or a daemon has closed it. Raises OSError."""
+    with _opening.get():
+        locks = _locks.get(path)
+        if locks is not None and not (locks.is_open and _is_at(locks, path)):
+            _locks.pop(path).close()
+        if path not in _locks:
+            _locks[path] = _open(path)
 
 
 def _open(path: Path) -> Descriptor:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import tempfile
 
 import pytest
@@ -33,12 +34,20 @@ async def ports(link):
 
 
 @pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (1, 2, 0)])
-async def test_only_the_last_worker_deregisters_and_leaves_no_file(link, tmp_path, order):
+async def test_only_the_last_worker_deregisters_and_removes_the_instances_file(link, tmp_path, order):
     workers = [await start(link) for _ in order]
     for number in order:
         assert await ports(link) == [80]
         await workers[number].__aexit__(None)
-    assert await ports(link) == [] and list(tmp_path.iterdir()) == []
+    assert await ports(link) == [] and [each.name for each in tmp_path.iterdir()] == [f"pyconsul-locks-{os.geteuid()}"]
+
+
+async def test_each_further_instance_takes_one_descriptor(link):
+    blocks = [await start(link)]
+    before = len(os.listdir("/dev/fd"))  # noqa: PTH208
+    blocks += [await link.client.services.registered(f"shop{n}", port=80).__aenter__() for n in range(20)]
+    assert len(os.listdir("/dev/fd")) - before <= 20  # noqa: PTH208
+    await asyncio.gather(*[each.__aexit__(None) for each in blocks])
 
 
 async def test_workers_that_end_together_deregister(link):
