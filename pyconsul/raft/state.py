@@ -103,7 +103,7 @@ class RaftState:
         self.unsaved_votes = 0
         """How many saves of a new term or vote wait for the disk. The driver counts them; safety does not need it."""
         self.keeps_leader = False
-        """Set by the driver of a server that leaves: once removed it hears no leader, but still forwards writes."""
+        """Set by the driver of a server that leaves: once removed it hears no leader, but still forwards requests."""
         self.reset_election_timer()
 
         # As leader. See on_append.py, on_read.py, on_config.py.

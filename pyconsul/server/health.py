@@ -220,7 +220,7 @@ class ServerHealth:
         if raft.is_leader:
             self._behind.is_exceeded = False
         before = self.reads, self.storage, self.is_cut_off, self._is_far_behind
-        is_behind = self._behind.is_exceeded
+        is_behind = self._behind.is_exceeded or self._has_left
         reads = OUT_OF_SERVICE if raft.out_of_service else NO_LEADER if not leader else BEHIND if is_behind else ""
         self.reads = self._problem(self.reads, reads)
         slow = STARVED if self._starved.is_exceeded else DISK_STALLED if self._stalled.is_exceeded else ""
@@ -238,10 +238,16 @@ class ServerHealth:
         for watcher in list(self._watchers):
             call_back(watcher)
 
+    @property
+    def _has_left(self) -> bool:
+        """The leader has removed this server at its request, so it gets no more entries and no read index."""
+        core = self._raft.core
+        return core.keeps_leader and all(each.id != core.id for each in core.configuration.servers)
+
     def _problem(self, before: Problem | None, kind: str) -> Problem | None:
         if (before.kind if before else "") == kind:
             return before
-        if kind in WARNINGS:
+        if kind in WARNINGS and not self._has_left:
             self._logger.warning(WARNINGS[kind])
         elif before is not None and not kind and before.kind in RECOVERIES:
             seconds = self._clock.wall() - before.since_ns / SECOND

@@ -7,7 +7,9 @@ import asyncio
 import pytest
 
 from pyconsul.gossip.member import LEFT
+from pyconsul.model.server_health import BEHIND
 from pyconsul.server import admission, leaving
+from pyconsul.server.backend import ReadMode
 from pyconsul.state.fsm.commands import KVSet
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until
@@ -65,11 +67,13 @@ async def test_a_leaving_server_passes_on_the_leadership_that_another_leaver_han
     await until(lambda: stays.raft.is_leader and stays.raft.core.is_alone, "the last server leads alone")
 
 
-async def test_a_server_that_has_left_forwards_writes_until_it_stops(cluster: Cluster) -> None:
+async def test_a_server_that_has_left_forwards_requests_until_it_stops(cluster: Cluster) -> None:
     leader = await cluster.start_voters()
     leaver = next(each for each in cluster.running if each is not leader)
     await leaver.prepare_leave()
     cluster.fail(cluster.servers.index(leaver), LEFT)
     await until(lambda: leaving.is_removed(leaver.raft), "its removal")
-    await asyncio.sleep(5)
-    assert await leaver.consensus.write(KVSet(b"a", b"1")) is True
+    for seconds in (0.1, 5):
+        await asyncio.sleep(seconds)
+        assert leaver.health.refusal(ReadMode.DEFAULT) and leaver.health.reads.kind == BEHIND  # so reads are forwarded
+        assert await leaver.consensus.write(KVSet(b"a", b"1")) is True
