@@ -28,7 +28,9 @@ LOOPBACK = ("127.", "::1", "[::1]")
 SILENT = (
     f"Start the servers that have stopped. If all are running, check that they reach each other at port {SERVER_PORT}."
 )
-UNREACHED = f"If that lasts, they do not reach each other at port {SERVER_PORT}: their logs tell why."
+UNREACHED = (
+    f"If that lasts, their disks are full, or they do not reach each other at port {SERVER_PORT}: their logs tell why."
+)
 OUTDATED = (
     "If that lasts, start {} again: a server that was removed while it was down has no vote. If that is not enough, "
     f"run pyconsul doctor at the other running servers, and check that they reach each other at port {SERVER_PORT}."

@@ -55,6 +55,9 @@ from pyconsul.system.limits import limit_reached
 from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 
+LOG_END_WAIT_SECONDS = 5.0
+"""If nothing is committed for this long, as when most disks are full, a restarted server serves what is committed."""
+
 FULL_DISK_SECONDS = 1.0
 """How long accepted writes wait on a full disk before they fail with an unknown outcome."""
 
@@ -422,8 +425,10 @@ class RaftLoop:
         self.reads.expire(now)
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
             self._fail_pending(LeadershipLostError(FULL_DISK_UNKNOWN))
-        is_stuck = self._committed_index == core.log.commit < core.last_index
+        is_stuck = self.heard_from_leader and self._committed_index == core.log.commit < core.last_index
         self.uncommitted_seconds = self.uncommitted_seconds + self.tick_seconds if is_stuck else 0.0
+        if self._own_log_end and self.uncommitted_seconds >= LOG_END_WAIT_SECONDS:
+            self._has_state_from = min(self._has_state_from, max(core.commit_index, FIRST_STATE_INDEX))
         if not self._pending or core.log.commit != self._committed_index:
             self._committed_index, self._committed_since = core.log.commit, math.inf
         elif now - self._committed_since >= STALLED_SECONDS:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 
 import msgspec
 import pytest
 
 from pyconsul.api.endpoint import Read
-from pyconsul.errors import NoLeaderError
+from pyconsul.errors import LeadershipLostError, NoLeaderError
 from pyconsul.raft.core import Raft
 from pyconsul.raft.messages import AppendRequest
 from pyconsul.rpc.consul.endpoints import ENDPOINTS
@@ -82,6 +83,35 @@ async def test_a_restarted_server_with_data_serves_stale_reads_although_it_is_be
     deliver_up_to(monkeypatch, 0, cluster)
     consensus = (await start_third(cluster)).consensus
     assert consensus.read_now(ReadMode.STALE) and not consensus.store.kv.get(b"missed")
+
+
+async def test_restarted_servers_serve_stale_reads_although_the_end_of_the_log_cannot_be_committed(
+    cluster, monkeypatch
+) -> None:
+    """As when the followers' disks are full: the leader waited for its last entry for ever, and DNS was down."""
+    leader = await cluster.start_voters()
+    await leader.consensus.write(KVSet(b"kept", b""))
+    await asyncio.sleep(1)
+    step = Raft.step
+
+    def without_entries(core: Raft, message: object) -> None:
+        if isinstance(message, AppendRequest) and message.entries:
+            return
+        step(core, message)
+
+    monkeypatch.setattr(Raft, "step", without_entries)
+    with pytest.raises(LeadershipLostError):
+        await leader.consensus.write(KVSet(b"stuck", b""))
+    first = cluster.servers.index(leader)
+    for number in range(3):
+        await cluster.stop(number)
+    for number in (first, (first + 1) % 3):
+        await cluster.start(number)
+    consensus = cluster.servers[first].consensus
+    await until(lambda: cluster.servers[first].raft.is_leader, "it leads again")
+    assert consensus.read_now(ReadMode.STALE) is None
+    await until(lambda: all(each.consensus.read_now(ReadMode.STALE) for each in cluster.running), "stale reads", 10)
+    assert consensus.store.kv.get(b"kept") and not consensus.store.kv.get(b"stuck")
 
 
 async def test_a_new_server_does_not_call_a_token_unknown(new) -> None:
