@@ -18,7 +18,7 @@ from pyconsul.errors import (
 from pyconsul.net.http.response import Response, text_response
 from pyconsul.net.http.response_info import NO_INFO, ResponseInfo
 from pyconsul.peer_errors import with_rpc_prefix
-from pyconsul.system.failures import INTERNAL
+from pyconsul.system.failures import internal_text
 
 log = logging.getLogger("agent.http")
 
@@ -47,7 +47,7 @@ def error_response(error: BaseException, apply_prefix: str = "", info: ResponseI
             text = apply_prefix + str(error) if kind is ApplyError else str(error)
             return _response(error, status, text, info)
     log.error("Request failed: error=%r", error, exc_info=error)
-    return text_response(500, INTERNAL, info=info)
+    return text_response(500, internal_text(error), info=info)
 
 
 def _response(error: PyconsulError, status: int, text: str, info: ResponseInfo) -> Response:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 from collections.abc import Callable, Iterable
 from typing import ParamSpec
@@ -36,7 +37,13 @@ def error_for_caller(what: str, error: Exception) -> PyconsulError:
     if isinstance(error, PyconsulError) and not isinstance(error, InvariantError):
         return detached(error)
     report(what, error)
-    return PyconsulError(INTERNAL)
+    return PyconsulError(internal_text(error))
+
+
+def internal_text(error: BaseException) -> str:
+    """What a caller is told of an unexpected exception: only the cause that an operator can remove."""
+    is_full = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+    return f"{INTERNAL}: the agent has no space left in its data directory or in TMPDIR" if is_full else INTERNAL
 
 
 def call_each(

@@ -273,6 +273,7 @@ async def test_a_forwarded_error_has_the_rpc_prefix() -> None:
         (RpcError("rpc error getting client: x", sent=False), b"rpc error getting client: x"),
         (DiskFullError("no space left on /data"), b"no space left on /data"),
         (ZeroDivisionError("secret"), b"internal error"),
+        (OSError(28, "secret"), b"internal error: the agent has no space left in its data directory or in TMPDIR"),
     ],
 )
 async def test_consensus_errors_become_status_500_or_503(error: Exception, text: bytes) -> None:
