@@ -29,8 +29,11 @@ OWNER_EXIT_S = 0.08
 """The same while its parent is the owner, which may just as well stay and wait for it."""
 DETACH_PAUSE_S = 0.01
 GENERATIONS_MAX = 8
+PIPES_MAX = 32
+"""Further blocks are left to their TTL by a daemon, so that a fork does not use up the descriptors."""
 
 _inheritances: weakref.WeakValueDictionary[int, Inheritance] = weakref.WeakValueDictionary()
+_pipes: weakref.WeakSet[_Heirs] = weakref.WeakSet()
 _first_left_at = PerProcess(now)
 
 
@@ -82,6 +85,7 @@ class _Heirs:
         self.children = mmap.mmap(-1, GENERATIONS_MAX)
         """How many each generation has had: 0, 1, or 2 for more."""
         self.reader, self.writer = map(Descriptor, os.pipe())
+        _pipes.add(self)
 
 
 class Inheritance:
@@ -100,7 +104,7 @@ class Inheritance:
             _inheritances[id(self)] = self
 
     def prepare_for_fork(self) -> None:
-        if self._heirs is None and self._owner == os.getpid() and not self._has_left:
+        if self._heirs is None and self._owner == os.getpid() and not self._has_left and len(_pipes) < PIPES_MAX:
             try:
                 heirs = _Heirs()
             except OSError as error:

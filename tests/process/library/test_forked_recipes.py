@@ -443,6 +443,22 @@ os._exit(0)
     assert count == "3" and len(warnings) == 2 and all("after detaching" in line for line in warnings)
 
 
+def test_a_fork_takes_only_a_few_descriptors_however_many_blocks_are_open(program):
+    program("""
+from contextlib import ExitStack
+from pyconsul.client import inheritance
+inheritance.PIPES_MAX = 2
+with ExitStack() as blocks:
+    for number in range(10):
+        blocks.enter_context(client.services.registered(f"shop{number}", port=80))
+    before = len(os.listdir("/dev/fd"))
+    in_child()
+    assert len(os.listdir("/dev/fd")) - before <= 4
+    assert client.services.find("shop9")
+assert not client.services.find("shop9")
+""")
+
+
 @pytest.mark.gate
 def test_embedded_servers_go_on_when_a_child_leaves_their_blocks(program, tmp_path):
     with AddressBlock() as block:
