@@ -22,7 +22,6 @@ TIMEOUT_SECONDS = 3.0
 CONCURRENCY = 16
 HTTP_PORT, HTTPS_PORT = 8500, 8501
 SERVER_PORT, TLS_FOLLOWS = 8300, b"\x03"
-ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 PERMISSIONS = (
     "key:read key:write node:read node:write service:read service:write session:write agent:write event:write "
 )
@@ -191,6 +190,8 @@ def _datacenters(client: Client, own: str) -> Datacenters:
 
 def _anonymous(client: Client) -> list[str]:
     """The names of the anonymous token's policies, roles and identities."""
+    from pyconsul_cli.dns_access import ANONYMOUS
+
     token = client.get(f"/v1/acl/token/{ANONYMOUS}").json_object()
     kinds = {"Policies": "Name", "Roles": "Name", "ServiceIdentities": "ServiceName", "NodeIdentities": "NodeName"}
     return [str(each.get(name)) for kind, name in kinds.items() for each in token.get(kind) or ()]

@@ -285,6 +285,11 @@ def test_only_a_default_token_that_allows_more_than_dns_is_a_problem(tmp_path: P
         assert (found, "Note: Without a token" in said) == ([finding] if finding else [], not finding)
         assert "default_policy" not in said
 
+        pyconsul(server, "acl", "set-agent-token", "default", "")
+        pyconsul(server, "acl", "token", "update", "-accessor-id=anonymous", "-policy-name=dns")
+        said = pyconsul(server, "doctor")[1]
+        assert "anonymous token" in said and "cannot be read" not in said
+
 
 def exposed(folder: Path, namespace: str, *flags: str) -> AgentProcess:
     """A single server that the network reaches."""
