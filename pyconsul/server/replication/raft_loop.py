@@ -56,7 +56,7 @@ from pyconsul.system.log import pairs
 from pyconsul.telemetry.metrics import Metrics
 
 LOG_END_WAIT_SECONDS = 5.0
-"""If nothing is committed for this long, as when most disks are full, a restarted server serves what is committed."""
+"""A restarted leader that commits nothing for this long, as if the others' disks are full, serves what is committed."""
 
 FULL_DISK_SECONDS = 1.0
 """How long accepted writes wait on a full disk before they fail with an unknown outcome."""
@@ -160,6 +160,7 @@ class RaftLoop:
         """An applied index, which it learns from its first leader."""
         self._own_log_end = 0 if core.is_incomplete or core.last_index < FIRST_STATE_INDEX else core.last_index
         """The last index at the start; 0 for a new server."""
+        self._log_end_waited_seconds = 0.0
         self.last_contact = clock.monotonic()
         self.last_large_part = 0.0
         """When a part of a large message of the leader last arrived."""
@@ -425,10 +426,12 @@ class RaftLoop:
         self.reads.expire(now)
         if self.disk_full and self._pending and now - self._full_since >= FULL_DISK_SECONDS:
             self._fail_pending(LeadershipLostError(FULL_DISK_UNKNOWN))
-        is_stuck = self.heard_from_leader and self._committed_index == core.log.commit < core.last_index
+        is_stuck = self._committed_index == core.log.commit < core.last_index
         self.uncommitted_seconds = self.uncommitted_seconds + self.tick_seconds if is_stuck else 0.0
-        if self._own_log_end and self.uncommitted_seconds >= LOG_END_WAIT_SECONDS:
-            self._has_state_from = min(self._has_state_from, max(core.commit_index, FIRST_STATE_INDEX))
+        if is_stuck and self.is_leader and core.commit_index < self._own_log_end:
+            self._log_end_waited_seconds += self.tick_seconds
+            if self._log_end_waited_seconds >= LOG_END_WAIT_SECONDS:
+                self._has_state_from = min(self._has_state_from, max(core.commit_index, FIRST_STATE_INDEX))
         if not self._pending or core.log.commit != self._committed_index:
             self._committed_index, self._committed_since = core.log.commit, math.inf
         elif now - self._committed_since >= STALLED_SECONDS:
