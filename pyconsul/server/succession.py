@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
+from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.autopilot import ALIVE, is_replaced, policy_in, removable_voters
@@ -15,6 +16,8 @@ from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNC
 
 NO_VOTE = "This server has no vote yet."
 PREDECESSOR = "The server that this one replaces still has its vote."
+SILENT_NS = 2 * SECOND
+"""After this long a silence, a voter counts as dead although gossip has not found it failed yet."""
 
 
 async def why_not_a_voter(server: ConsensusServer, is_starting: bool) -> str:
@@ -39,6 +42,8 @@ async def _predecessor(server: ConsensusServer, voters: list[str]) -> str:
         return UNCONFIRMED
     if state is None:
         return PREDECESSOR
-    absent = (each for each in state.servers if each.id in suspects and each.node_status != ALIVE and not each.leader)
-    is_dead = any(not each.last_index or each.last_contact_ns > policy.last_contact_threshold_ns for each in absent)
-    return PREDECESSOR if is_dead else ""
+    for each in state.servers:
+        patience_ns = SILENT_NS if each.node_status == ALIVE else policy.last_contact_threshold_ns
+        if each.id in suspects and not each.leader and (not each.last_index or each.last_contact_ns > patience_ns):
+            return PREDECESSOR
+    return ""

@@ -52,6 +52,20 @@ async def test_a_successor_is_ready_when_it_votes_and_its_predecessor_does_not(c
     assert set(leader.raft.core.voters) == {each.config.node_id for each in cluster.running}
 
 
+@pytest.mark.parametrize("was_leader", [True, False])
+async def test_a_successor_is_not_ready_while_gossip_takes_its_predecessor_for_alive(cluster, was_leader) -> None:
+    """A new leader promotes it at once. It was ready then, and stopping the next server lost the quorum."""
+    cluster.configure(autopilot={"ServerStabilizationTime": "2s"})
+    leader = await cluster.start_voters()
+    old = leader if was_leader else next(each for each in cluster.running if each is not leader)
+    await cluster.stop(away := cluster.servers.index(old))
+    cluster._configs[away] = msgspec.structs.replace(cluster._configs[away], node_name="successor")
+    new = await start_successor(cluster, away)
+    await until(lambda: new.config.node_id in new.raft.core.voters, "its promotion")
+    await asyncio.sleep(1)
+    assert await why_not_a_voter(new, is_starting=True) == PREDECESSOR
+
+
 @pytest.mark.parametrize("settings", [{"MinQuorum": 4}, {"CleanupDeadServers": False}])
 async def test_autopilots_settings_keep_a_predecessor_and_its_successor_is_ready(cluster: Cluster, settings) -> None:
     cluster.configure(autopilot=settings)
