@@ -86,11 +86,14 @@ class InstanceFile:
     def _lock_anew(self) -> None:
         import fcntl
 
+        was_removed = self._file is not None
         self.drop()
         self._path = Path(tempfile.gettempdir(), f"pyconsul-instance-{os.geteuid()}-{self._digest}")
         self._locks_path = self._path.with_name(f"pyconsul-locks-{os.geteuid()}")
         self._file = _open(self._path)
         fcntl.flock(self._file.number, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        if was_removed and not self._read():  # by a cleaner, and the mark with it
+            self._write(VACANT)
 
     @contextmanager
     def registering(self) -> Iterator[None]:

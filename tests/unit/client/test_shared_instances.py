@@ -145,6 +145,19 @@ async def test_workers_find_each_other_again_after_their_files_were_removed(link
     await old.__aexit__(None)
 
 
+async def test_a_survivor_takes_over_although_a_cleaner_has_removed_the_files(link, tmp_path):
+    stays, leaves = await start(link, 80), await start(link, 81)
+    for path in list(tmp_path.iterdir()):
+        path.unlink()
+    await asyncio.sleep(6)
+    stays, leaves = (stays, leaves) if await ports(link) == [81] else (leaves, stays)
+    [gone] = await ports(link)
+    await leaves.__aexit__(None)
+    await asyncio.sleep(2)
+    assert await ports(link) == [161 - gone]
+    await stays.__aexit__(None)
+
+
 async def test_the_same_id_at_another_agent_is_another_instance(link):
     elsewhere = HostTransport(MemoryAgent())
     elsewhere.agent_address = "127.0.0.2:8500"
