@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 
-from pyconsul.codec.duration import SECOND
 from pyconsul.errors import PyconsulError
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.autopilot import ALIVE, is_replaced, policy_in, removable_voters
@@ -16,20 +15,19 @@ from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNC
 
 NO_VOTE = "This server has no vote yet."
 PREDECESSOR = "The server that this one replaces still has its vote."
-SILENT_NS = 2 * SECOND
-"""After this long a silence, a voter counts as dead although gossip has not found it failed yet."""
 
 
 async def why_not_a_voter(server: ConsensusServer, is_starting: bool) -> str:
     """A predecessor counts only while a new server ``is_starting``: the others must stay in service meanwhile."""
     core = server.raft.core
-    voters = [each.id for each in core.configurations.at(core.commit_index)[1].servers if each.voter]
+    index, configuration = core.configurations.at(core.commit_index)
+    voters = [each.id for each in configuration.servers if each.voter]
     if core.id not in voters or core.is_incomplete:
         return NO_VOTE
-    return await _predecessor(server, voters) if is_starting and server.raft.started_empty else ""
+    return await _predecessor(server, voters, index) if is_starting and server.raft.started_empty else ""
 
 
-async def _predecessor(server: ConsensusServer, voters: list[str]) -> str:
+async def _predecessor(server: ConsensusServer, voters: list[str], configured_at: int) -> str:
     store = server.consensus.store
     policy = policy_in(store)
     suspects = [each for each in voters if is_replaced(each, voters, store.catalog)]
@@ -43,7 +41,8 @@ async def _predecessor(server: ConsensusServer, voters: list[str]) -> str:
     if state is None:
         return PREDECESSOR
     for each in state.servers:
-        patience_ns = SILENT_NS if each.node_status == ALIVE else policy.last_contact_threshold_ns
-        if each.id in suspects and not each.leader and (not each.last_index or each.last_contact_ns > patience_ns):
+        is_silent = each.node_status != ALIVE and each.last_contact_ns > policy.last_contact_threshold_ns
+        # Gossip may take longer to find a failure than a new leader to promote. But a dead server stores no entry.
+        if each.id in suspects and not each.leader and (is_silent or each.last_index < configured_at):
             return PREDECESSOR
     return ""

@@ -55,7 +55,6 @@ async def test_a_successor_is_ready_when_it_votes_and_its_predecessor_does_not(c
 @pytest.mark.parametrize("was_leader", [True, False])
 async def test_a_successor_is_not_ready_while_gossip_takes_its_predecessor_for_alive(cluster, was_leader) -> None:
     """A new leader promotes it at once. It was ready then, and stopping the next server lost the quorum."""
-    cluster.configure(autopilot={"ServerStabilizationTime": "2s"})
     leader = await cluster.start_voters()
     old = leader if was_leader else next(each for each in cluster.running if each is not leader)
     await cluster.stop(away := cluster.servers.index(old))
