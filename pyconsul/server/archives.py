@@ -19,6 +19,7 @@ from typing import IO
 from pyconsul.config.ca import normalize_names
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError, PyconsulError, detached
+from pyconsul.model.autopilot import AutopilotConfig
 from pyconsul.server.backend import ConsensusApi, ReadMode, SavedSnapshot
 from pyconsul.server.ca import new_ca
 from pyconsul.server.restore_spool import ROWS_MAX, RestoreSpool
@@ -28,7 +29,7 @@ from pyconsul.state.archive.state_reader import Row, StateReader
 from pyconsul.state.archive.state_writer import write_state
 from pyconsul.state.fsm.commands import RestoreEnd, RestorePiece
 from pyconsul.state.own_data import is_unconfirmed, keeps_own_data
-from pyconsul.state.store import CA, INDEX_TABLE
+from pyconsul.state.store import AUTOPILOT, CA, INDEX_TABLE
 from pyconsul.storage.files import Files
 from pyconsul.storage.large_files import SyncingWriter, free
 from pyconsul.system.clock import Clock, random_uuid
@@ -128,6 +129,7 @@ class Archives:
                 await spool.written()
             if config is not None and self._needs_root(config, summary):
                 await spool.add([(CA, await new_ca(normalize_names(config.connect.ca_config), self._clock.wall()))])
+            summary.compare_autopilot(self._consensus.store.autopilot.config)
             restore = _Restore(self._consensus, self._clock)
             await self._consensus.announce_restore(restore.id, summary.size, spool.size)
             try:
@@ -200,6 +202,7 @@ class _Summary:
     warnings: list[str] = field(default_factory=list)
     has_ca: bool = False
     bootstrap_index: int = 0
+    autopilot: AutopilotConfig | None = None
 
     def note(self, rows: list[Row]) -> None:
         for kind, value in rows:
@@ -207,6 +210,20 @@ class _Summary:
                 self.has_ca = True
             elif kind == INDEX_TABLE and value[0] == BOOTSTRAP:
                 self.bootstrap_index = value[1]
+            elif kind == AUTOPILOT:
+                self.autopilot = value
+
+    def compare_autopilot(self, present: AutopilotConfig | None) -> None:
+        """Warns of changes in the settings that decide whether a stopped server keeps its vote."""
+        if present is not None and self.autopilot is not None:
+            old, new = present.serialize(), self.autopilot.serialize()
+            for name, flag in (("MinQuorum", "min-quorum"), ("CleanupDeadServers", "cleanup-dead-servers")):
+                before, after = str(old[name]).lower(), str(new[name]).lower()
+                if before != after:
+                    self.warnings.append(
+                        f"autopilot's {name} is now the snapshot's {after}. To keep {before}, run: "
+                        f"pyconsul operator autopilot set-config -{flag}={before}"
+                    )
 
 
 class _Restore:

@@ -44,6 +44,16 @@ async def test_a_saved_snapshot_restores_the_state() -> None:
     assert (entry["Key"], entry["Flags"], entry["Value"]) == ("a", 7, "ImZpcnN0Ig==")
 
 
+async def test_a_restore_warns_if_it_changes_whether_stopped_servers_keep_their_votes() -> None:
+    api = MemoryAgent()
+    await api.ask("PUT", "/v1/operator/autopilot/configuration", {"MinQuorum": 5, "CleanupDeadServers": True})
+    archive = await saved(api)
+    assert not (await api.respond("PUT", "/v1/snapshot", archive)).info.warnings
+    await api.ask("PUT", "/v1/operator/autopilot/configuration", {"MinQuorum": 3, "CleanupDeadServers": True})
+    [warning] = (await api.respond("PUT", "/v1/snapshot", archive)).info.warnings
+    assert "MinQuorum is now the snapshot's 5" in warning and warning.endswith("set-config -min-quorum=3")
+
+
 @pytest.mark.linux
 async def test_large_files_are_not_closed_by_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     """Freeing their space on the disk takes long."""
