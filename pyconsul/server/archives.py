@@ -221,8 +221,8 @@ class _Summary:
                 before, after = str(old[name]).lower(), str(new[name]).lower()
                 if before != after:
                     self.warnings.append(
-                        f"autopilot's {name} is now the snapshot's {after}. To keep {before}, run: "
-                        f"pyconsul operator autopilot set-config -{flag}={before}"
+                        f"autopilot's {name} is now the snapshot's {after}. If {before} suits this cluster better, "
+                        f"run: pyconsul operator autopilot set-config -{flag}={before}"
                     )
 
 
