@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 
 from pyconsul.errors import PyconsulError
+from pyconsul.model.server_health import BEHIND
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.autopilot import ALIVE, is_replaced, policy_in, removable_voters
 from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNCONFIRMED
@@ -42,7 +43,10 @@ async def _predecessor(server: ConsensusServer, voters: list[str], configured_at
         return PREDECESSOR
     for each in state.servers:
         is_silent = each.node_status != ALIVE and each.last_contact_ns > policy.last_contact_threshold_ns
-        # Gossip may take longer to find a failure than a new leader to promote. But a dead server stores no entry.
-        if each.id in suspects and not each.leader and (is_silent or each.last_index < configured_at):
+        # Gossip may take longer to find a failure than a new leader to promote. But a dead server stores no entry,
+        # and cannot report why. Autopilot never removes one that can, so waiting would not help.
+        reports_cause = any(problem.kind != BEHIND for problem in state.problems.get(each.id, ()))
+        is_missing = each.last_index < configured_at and not reports_cause
+        if each.id in suspects and not each.leader and (is_silent or is_missing):
             return PREDECESSOR
     return ""

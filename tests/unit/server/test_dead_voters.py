@@ -65,6 +65,23 @@ async def test_a_successor_is_not_ready_while_gossip_takes_its_predecessor_for_a
     assert await why_not_a_voter(new, is_starting=True) == PREDECESSOR
 
 
+async def test_a_fourth_server_is_ready_although_another_voters_disk_is_full(cluster: Cluster) -> None:
+    """A rollout that starts the successor first would never get to stop the full one."""
+    leader = await cluster.start_voters()
+    full = next(each for each in cluster.running if each is not leader)
+    full.raft.writer.save = lambda batch: None
+    full.raft.set_disk_full(True)
+    await asyncio.sleep(3)
+    first = msgspec.structs.replace(cluster._configs[0], data_dir=cluster._configs[0].data_dir.with_name("n3"))
+    cluster._configs.append(msgspec.structs.replace(first, node_name="n3"))
+    cluster.servers.append(None)
+    new = await start_successor(cluster, 3)
+    await until(lambda: new.config.node_id in new.raft.core.voters, "its promotion")
+    await asyncio.sleep(3)
+    assert full.raft.core.persisted_index < leader.raft.core.configuration_index
+    assert await why_not_a_voter(new, is_starting=True) == ""
+
+
 @pytest.mark.parametrize("settings", [{"MinQuorum": 4}, {"CleanupDeadServers": False}])
 async def test_autopilots_settings_keep_a_predecessor_and_its_successor_is_ready(cluster: Cluster, settings) -> None:
     cluster.configure(autopilot=settings)
