@@ -302,6 +302,7 @@ class MemberAgent(AgentOperations):
         self.local.sync.cluster_size = lambda: len(self.lan.members())
         self.local.sync.rivals = self.lan.rivals
         self.local.sync.holds_name = self.lan.holds_name
+        self.local.sync.is_leaving = lambda: self.lan.is_leaving
         self.local.sync.status.on_refused = partial(self._tell_refusals, tags)
 
     def _tell_refusals(self, tags: dict[str, str], is_refused: bool) -> None:

@@ -70,6 +70,7 @@ class AntiEntropy:
     ``rivals()``: host:port of other agents with this node name. ``read()`` makes a default read, and returns
     where it was made. ``may_write(secret, name)``: whether a token may write a service; None where writes need none.
     ``holds_name()``: whether the servers' gossip has this agent's address for its name; None without gossip.
+    ``is_leaving()``: whether it has announced its leave. The leader then removes its node, which a write would revive.
 
     ``editing`` is held while the state is changed or compared, which may take several steps; never during IO.
     """
@@ -91,6 +92,7 @@ class AntiEntropy:
         self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
         self.may_write: Callable[[str, str], Awaitable[bool]] | None = None
         self.holds_name: Callable[[], Awaitable[bool]] | None = None
+        self.is_leaving: Callable[[], bool] = lambda: False
         self.editing = asyncio.Lock()
         self.metrics = Metrics()
         self.status = SyncStatus()
@@ -233,7 +235,7 @@ class AntiEntropy:
 
     async def _write_changes(self) -> bool:
         """Returns False if the node is another agent's. Raises PyconsulError."""
-        while self._state.has_changes:
+        while self._state.has_changes and not self.is_leaving():
             if self._is_settled():
                 if await self._write_plan():
                     break
@@ -265,7 +267,7 @@ class AntiEntropy:
             if self._has_later_changes and number >= plan.writes_min:
                 return False
             command = await self._authorized(planned)
-            if not self._is_settled() or plan.is_outdated(command):
+            if self.is_leaving() or not self._is_settled() or plan.is_outdated(command):
                 return False
             if not plan.skip(command) and not await self._write(command, plan):
                 return False

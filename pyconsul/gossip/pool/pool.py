@@ -82,7 +82,7 @@ class GossipPool:
         self._records: RecordWriter | None = None
         self._streams = GossipStreams(self._security, config.compression)
         self._joining: Joining
-        self._left = False
+        self.is_leaving = False
 
     @property
     def primary_key(self) -> str:
@@ -153,7 +153,7 @@ class GossipPool:
     async def stop(self) -> None:
         """Stops without leaving, so that others see a failure. May be called at any time, also repeatedly."""
         driver = self._driver
-        if self.running and not self._left:
+        if self.running and not self.is_leaving:
             self._log.write("serf", logging.WARNING, "serf: Shutdown without a Leave")
         if driver is not None:
             driver.running = False
@@ -316,9 +316,9 @@ class GossipPool:
 
         ``on_sent`` is awaited as soon as the broadcast was sent.
         """
-        if self._left or not self.running:
+        if self.is_leaving or not self.running:
             return
-        self._left = True
+        self.is_leaving = True
         driver = self._enter()
         others = driver.core.swim.others_alive()
         await driver.transmitted(driver.core.serf.begin_leave())

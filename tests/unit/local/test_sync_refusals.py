@@ -73,6 +73,19 @@ async def test_another_address_is_no_rival_while_the_servers_know_the_agent(riva
     assert await here.sync.sync_full() and set(replicated.services()) == {"web"} and not here.sync.is_left_out
 
 
+async def test_an_agent_that_has_announced_its_leave_does_not_revive_its_node() -> None:
+    """Its instances came back without ``serfHealth``, and stayed in DNS for up to a minute after it had exited."""
+    replicated = Replicated()
+    here = local(replicated)
+    await here.register_service(service(), [])
+    here.sync.is_leaving = lambda: True
+    replicated.apply(Deregister("here"))
+    replicated.written.clear()
+    await here.register_service(service(port=1), [ttl(status=PASSING)])
+    assert await here.sync.sync_full()
+    assert replicated.written == [] and not here.sync.status.is_failing
+
+
 @pytest.mark.access_control
 async def test_gossip_decides_where_the_token_sees_no_node() -> None:
     replicated = Replicated()
