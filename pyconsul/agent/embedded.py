@@ -37,7 +37,8 @@ log.addHandler(logging.NullHandler())  # otherwise Python prints warnings on std
 class Server:
     """A server agent that runs inside your program, alone or as one server of a cluster.
 
-    ``async with`` runs it on the current event loop, and ``with`` in a thread of its own.
+    ``async with`` runs it on the current event loop, and ``with`` in a thread of its own. Stop it before the main
+    thread ends, and so before ``atexit``: Python then shuts down the thread pools that it needs.
 
     - ``data_dir``: the directory in which the server keeps its state across restarts.
     - ``node``: the node name, by default the host name. Several servers on one host need different names.
