@@ -233,7 +233,8 @@ class RemoteResolver:
         if entry is not None and (entry.refusal or self._down_policy in ("extend-cache", "async-cache")):
             self._store(secret, entry.resolved, RETRY.delay(), GRACE_SECONDS, entry.refusal)
         else:
-            unresolved = ResolvedToken(UNRESOLVED, ALLOW_ALL if self._down_policy == "allow" else DENY_ALL)
+            is_allowed = self._down_policy == "allow" or (self._down_policy != "deny" and self._default and not secret)
+            unresolved = ResolvedToken(UNRESOLVED, ALLOW_ALL if is_allowed else DENY_ALL)
             self._store(secret, unresolved, RETRY.delay(), GRACE_SECONDS)
 
 
