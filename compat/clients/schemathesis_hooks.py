@@ -4,7 +4,7 @@ import os
 
 import schemathesis
 
-from pyconsul.api.errors import INTERNAL
+from pyconsul.system.failures import INTERNAL
 
 HOST = os.environ["AGENT_ADDRESS"]
 CLOSED = f"{HOST}:1"
