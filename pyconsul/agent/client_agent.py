@@ -93,7 +93,7 @@ class ClientAgent(MemberAgent):
         acl = self.config.acl
         self._remote_tokens = RemoteResolver(
             partial(fetch_rules, self.rpc), self._clock, acl.token_ttl_seconds, acl.down_policy,
-            default=acl.default_policy == "allow", metrics=self.metrics,
+            default=acl.default_policy == "allow", metrics=self.metrics, is_client_agent=True,
         )  # fmt: skip
         self._started.append(self._remote_tokens.stop)
         self.local.sync.may_write = self._may_write

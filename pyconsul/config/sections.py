@@ -937,9 +937,9 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
         "extend-cache",
         "What an agent does when it cannot resolve an ACL token because the servers, or the primary datacenter, are "
         "unreachable. `allow` permits the requests of any such token, even a made-up one, `deny` refuses them, and "
-        "`extend-cache` keeps using expired cache entries and denies other tokens. Requests without a token then get "
-        "`acl.default_policy`, unless the anonymous token is cached. `async-cache` is like `extend-cache`, but never "
-        "makes a request wait for the refresh of an expired entry.",
+        "`extend-cache` keeps using expired cache entries and denies other tokens. At a client agent, requests "
+        "without a token then get `acl.default_policy`, unless the anonymous token is cached. `async-cache` is like "
+        "`extend-cache`, but never makes a request wait for the refresh of an expired entry.",
     )
     token_ttl_seconds: float = setting(
         "acl.token_ttl",

@@ -107,9 +107,8 @@ class _CacheEntry(msgspec.Struct):
         return self.resolved is not None and self.resolved.accessor_id != UNRESOLVED
 
     @property
-    def is_denied_by_outage(self) -> bool:
-        """Each request then asks again, since the servers may be back."""
-        return self.resolved is not None and not self.is_resolved and self.resolved.authorizer is DENY_ALL
+    def is_by_down_policy(self) -> bool:
+        return self.resolved is not None and not self.is_resolved
 
 
 class RemoteResolver:
@@ -128,6 +127,7 @@ class RemoteResolver:
         *,
         default: bool,
         metrics: Metrics,
+        is_client_agent: bool = False,
     ) -> None:
         self._hits, self._misses = metrics.count(ACL_CACHE_HIT), metrics.count(ACL_CACHE_MISS)
         self._times = metrics.sample(ACL_RESOLVE)
@@ -137,6 +137,8 @@ class RemoteResolver:
         self._ttl_seconds = ttl_seconds
         self._down_policy = down_policy
         self._default = default
+        self._allows_anonymous = is_client_agent and default and down_policy != "deny"
+        """Without servers. That opens only the agent's own endpoints; at a server, it would open the data."""
         self._cache: dict[str, _CacheEntry] = {}
         self._pending: dict[str, list[OnTokenFetched]] = {}
         self._tasks = Tasks(reported_as("resolving a token"))
@@ -158,7 +160,7 @@ class RemoteResolver:
         if len(secret) > SECRET_MAX:
             return None  # no token is that long
         entry, now = self._cache.get(secret), self._clock.monotonic()
-        if entry is not None and entry.is_denied_by_outage:
+        if entry is not None and entry.is_by_down_policy and self._down_policy != "allow":  # the servers may be back
             self._misses.total += 1
             return partial(self._recheck if now < entry.until + GRACE_SECONDS else self._refresh, secret)
         if entry is not None and now < entry.until:
@@ -233,7 +235,7 @@ class RemoteResolver:
         if entry is not None and (entry.refusal or self._down_policy in ("extend-cache", "async-cache")):
             self._store(secret, entry.resolved, RETRY.delay(), GRACE_SECONDS, entry.refusal)
         else:
-            is_allowed = self._down_policy == "allow" or (self._down_policy != "deny" and self._default and not secret)
+            is_allowed = self._down_policy == "allow" or (self._allows_anonymous and not secret)
             unresolved = ResolvedToken(UNRESOLVED, ALLOW_ALL if is_allowed else DENY_ALL)
             self._store(secret, unresolved, RETRY.delay(), GRACE_SECONDS)
 

@@ -72,18 +72,19 @@ async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(dow
 
 
 @pytest.mark.parametrize("down_policy", ["extend-cache", "async-cache", "deny"])
-@pytest.mark.parametrize("default", [True, False])
-async def test_without_servers_only_requests_without_a_token_get_the_default_policy(down_policy, default) -> None:
+@pytest.mark.parametrize(("default", "is_client"), [(True, True), (False, True), (True, False)])
+async def test_during_an_outage_a_client_agent_gives_requests_without_a_token_the_default_policy(
+    down_policy: str, default: bool, is_client: bool
+) -> None:
     server = TokenSource()
     server.says = NoServersError()
-    tokens = RemoteResolver(server.ask, server.clock, 30.0, down_policy, default=default, metrics=server.metrics)
-    assert (await resolved(tokens, "")).allows("key:read", "b") == (default and down_policy != "deny")
+    tokens = RemoteResolver(
+        server.ask, server.clock, 30.0, down_policy, default=default, metrics=server.metrics, is_client_agent=is_client
+    )
+    assert (await resolved(tokens, "")).allows("key:read", "b") == (is_client and default and down_policy != "deny")
     assert not (await resolved(tokens, "made up")).allows("key:read", "b")
     server.says = TokenRules("anonymous", [])
-    server.clock.now += 100
-    await resolved(tokens, "")
-    await asyncio.sleep(0)
-    assert tokens.resolve("").accessor_id == "anonymous"
+    assert (await resolved(tokens, "")).accessor_id == "anonymous"
 
 
 async def test_a_resolved_token_is_cached_for_its_ttl() -> None:
