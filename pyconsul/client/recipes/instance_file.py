@@ -201,7 +201,8 @@ class InstanceFile:
         """Releases the locks of this process."""
         self._close_file()
         for offset in (HEIRS_OFFSET, int.from_bytes(_offset.get())):
-            self._lock_byte("LOCK_UN", offset)
+            with suppress(OSError):  # where bytes cannot be locked, it has none
+                self._lock_byte("LOCK_UN", offset)
         self._locks_path = Path()
 
     def _close_file(self) -> None:
