@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -37,6 +38,14 @@ RECHECK_SECONDS = 1.0
 """Meanwhile, a request with a token that the down policy has denied waits this long to learn if the outage is over."""
 UNRESOLVED = "unknown"
 """The accessor ID of tokens that no server has resolved."""
+ANONYMOUS_ALLOWED = (
+    "no server answers, so requests without a token get the default policy allow, whatever the anonymous token's rules "
+    'say. Up to 0.5.0 they were denied; for that, set acl.down_policy = "deny"'
+)
+KEEPING_CACHE = ("extend-cache", "async-cache")
+"""The down policies that go on using expired entries."""
+
+log = logging.getLogger("agent")
 
 OnTokenFetched = Callable[[PyconsulError | None], None]
 
@@ -137,7 +146,7 @@ class RemoteResolver:
         self._ttl_seconds = ttl_seconds
         self._down_policy = down_policy
         self._default = default
-        self._allows_anonymous = is_client_agent and default and down_policy != "deny"
+        self._allows_anonymous = is_client_agent and default and down_policy in KEEPING_CACHE
         """Without servers. That opens only the agent's own endpoints; at a server, it would open the data."""
         self._cache: dict[str, _CacheEntry] = {}
         self._pending: dict[str, list[OnTokenFetched]] = {}
@@ -232,10 +241,13 @@ class RemoteResolver:
 
     def _apply_down_policy(self, secret: str) -> None:
         entry = self._cache.get(secret)
-        if entry is not None and (entry.refusal or self._down_policy in ("extend-cache", "async-cache")):
+        if entry is not None and (entry.refusal or self._down_policy in KEEPING_CACHE):
             self._store(secret, entry.resolved, RETRY.delay(), GRACE_SECONDS, entry.refusal)
         else:
-            is_allowed = self._down_policy == "allow" or (self._allows_anonymous and not secret)
+            is_allowed = self._down_policy == "allow"
+            if self._allows_anonymous and not secret:
+                is_allowed = True
+                log.warning(ANONYMOUS_ALLOWED)
             unresolved = ResolvedToken(UNRESOLVED, ALLOW_ALL if is_allowed else DENY_ALL)
             self._store(secret, unresolved, RETRY.delay(), GRACE_SECONDS)
 

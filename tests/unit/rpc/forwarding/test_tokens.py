@@ -74,14 +74,18 @@ async def test_a_refusal_takes_the_place_of_rights_and_holds_without_servers(dow
 @pytest.mark.parametrize("down_policy", ["extend-cache", "async-cache", "deny"])
 @pytest.mark.parametrize(("default", "is_client"), [(True, True), (False, True), (True, False)])
 async def test_during_an_outage_a_client_agent_gives_requests_without_a_token_the_default_policy(
-    down_policy: str, default: bool, is_client: bool
+    down_policy: str, default: bool, is_client: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     server = TokenSource()
     server.says = NoServersError()
     tokens = RemoteResolver(
         server.ask, server.clock, 30.0, down_policy, default=default, metrics=server.metrics, is_client_agent=is_client
     )
-    assert (await resolved(tokens, "")).allows("key:read", "b") == (is_client and default and down_policy != "deny")
+    is_allowed = is_client and default and down_policy != "deny"
+    for _ in range(3):
+        assert (await resolved(tokens, "")).allows("key:read", "b") == is_allowed
+        server.clock.now += 100
+    assert caplog.text.count("requests without a token get the default policy") == is_allowed
     assert not (await resolved(tokens, "made up")).allows("key:read", "b")
     server.says = TokenRules("anonymous", [])
     assert (await resolved(tokens, "")).accessor_id == "anonymous"
