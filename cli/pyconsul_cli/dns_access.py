@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pyconsul.acl.resolver import ANONYMOUS_ID
 from pyconsul.acl.rules import readable_rules
 from pyconsul.client.http.client import Client
 from pyconsul.client.http.errors import ClientError, StatusError
@@ -14,7 +15,6 @@ from pyconsul.client.http.settings import Settings
 from pyconsul_cli.diagnostics import AgentProbe, Finding
 from pyconsul_cli.hint_tools import lookup_client, start_of
 
-ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 SERVICES, NODES = "/v1/catalog/services", "/v1/catalog/nodes"
 KINDS = ("node", "service", "query", "intention")
 """What a token for DNS may read. Reading intentions follows from reading their service."""
@@ -50,7 +50,7 @@ def wider_access(client: Client, without_token: Client) -> list[str]:
     This reads its rules: they may name any key or service, which no probe would find.
     """
     own = without_token.request("GET", "/v1/acl/token/self")
-    accessor = ANONYMOUS if own.status == 403 else own.expect_ok().json_object()["AccessorID"]  # 403: it has none
+    accessor = ANONYMOUS_ID if own.status == 403 else own.expect_ok().json_object()["AccessorID"]  # 403: it has none
     with lookup_client(client) as lookup:
         token = lookup.get(f"/v1/acl/token/{accessor}", [("expanded", "true")]).json_object()
     rules = [rule for policy in token["ExpandedPolicies"] or () for rule in readable_rules(policy["Rules"])]

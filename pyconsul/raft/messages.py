@@ -56,6 +56,9 @@ class Server(msgspec.Struct, array_like=True, frozen=True):
 class Configuration(msgspec.Struct, array_like=True, frozen=True):
     servers: tuple[Server, ...] = ()
 
+    def has(self, id_: str) -> bool:
+        return any(each.id == id_ for each in self.servers)
+
 
 Position = tuple[int, int]
 """Where a log ends: the term and index of an entry. The greater one of two belongs to the more complete log."""

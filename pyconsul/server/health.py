@@ -242,7 +242,7 @@ class ServerHealth:
     def _has_left(self) -> bool:
         """The leader has removed this server at its request, so it gets no more entries and no read index."""
         core = self._raft.core
-        return core.keeps_leader and all(each.id != core.id for each in core.configuration.servers)
+        return core.keeps_leader and not core.configuration.has(core.id)
 
     def _problem(self, before: Problem | None, kind: str) -> Problem | None:
         if (before.kind if before else "") == kind:

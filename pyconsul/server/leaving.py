@@ -60,8 +60,8 @@ async def step_down(raft: RaftLoop, clock: Clock) -> None:
 
 def is_removed(raft: RaftLoop) -> bool:
     """Whether this server is out of the Raft configuration. The last one needs no removal."""
-    ids = {each.id for each in raft.core.configuration.servers}
-    return raft.core.id not in ids or len(ids) == 1
+    configuration = raft.core.configuration
+    return not configuration.has(raft.core.id) or len(configuration.servers) == 1
 
 
 async def until_removed(raft: RaftLoop, clock: Clock) -> None:

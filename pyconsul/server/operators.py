@@ -231,7 +231,7 @@ class Operators:
     async def _transfer(self, to: str) -> None:
         core = self._raft.core
         self._raft.check_leads()
-        if to and all(each.id != to for each in core.configuration.servers):
+        if to and not core.configuration.has(to):
             raise CallerError(f"Could not find address for server id {to}", 500)
         try:
             core.transfer_leadership(to or self._successor())

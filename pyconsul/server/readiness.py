@@ -64,7 +64,7 @@ def _known_reason(server: ConsensusServer, for_client: bool) -> str:
         return DISK_FULL
     if server.snapshots.installing:
         return RESTORING
-    if all(each.id != core.id for each in core.configuration.servers):
+    if not core.configuration.has(core.id):
         return NOT_A_PEER
     if raft.uncommitted_seconds >= STALLED_SECONDS:
         return STALLED

@@ -18,8 +18,8 @@ from pyconsul.errors import DiskFullError, StorageError
 from pyconsul.storage.reserved_blocks import withheld_bytes
 from pyconsul.system.descriptors import from_reserve
 from pyconsul.system.disk_sync import sync_to_disk
+from pyconsul.system.failures import NO_SPACE
 
-FULL = (errno.ENOSPC, errno.EDQUOT)
 FORBIDDEN = (errno.EACCES, errno.EPERM)
 TOO_MANY_OPEN = (errno.EMFILE, errno.ENFILE)
 PID_BYTES = 12  # the pid in the lock file is padded and overwritten in place, so that it rarely needs disk space
@@ -71,7 +71,7 @@ class Files:
             os.pwrite(handle, f"{os.getpid()}\n".encode().rjust(PID_BYTES), 0)
         except OSError as error:
             # The pid is only for an error message; the lock itself is held. A full disk must not prevent a start.
-            if error.errno not in FULL:
+            if error.errno not in NO_SPACE:
                 os.close(handle)
                 raise
         return handle
@@ -189,7 +189,7 @@ class Guard:
         try:
             yield
         except OSError as error:
-            if error.errno in FULL:
+            if error.errno in NO_SPACE:
                 raise DiskFullError(f"cannot {action} {path}: {_reason(error)}: make room on the disk") from error
             if error.errno in TOO_MANY_OPEN:
                 raise DiskFullError(f"cannot {action} {path}: {_reason(error)}: {_advice(error)}") from error

@@ -15,6 +15,7 @@ Arguments = ParamSpec("Arguments")
 UNEXPECTED = "unexpected error, please report it"
 INTERNAL = "internal error"
 """All that a caller learns of an unexpected exception, whose text may hold secrets."""
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 FAIL_STOP = 70
 """The exit code of an agent that cannot go on: EX_SOFTWARE of sysexits.h. Requested stops exit with 0 or 1."""
@@ -42,7 +43,7 @@ def error_for_caller(what: str, error: Exception) -> PyconsulError:
 
 def internal_text(error: BaseException) -> str:
     """What a caller is told of an unexpected exception: only the cause that an operator can remove."""
-    is_full = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+    is_full = isinstance(error, OSError) and error.errno in NO_SPACE
     return f"{INTERNAL}: the agent has no space left in its data directory or in TMPDIR" if is_full else INTERNAL
 
 

@@ -190,9 +190,9 @@ def _datacenters(client: Client, own: str) -> Datacenters:
 
 def _anonymous(client: Client) -> list[str]:
     """The names of the anonymous token's policies, roles and identities."""
-    from pyconsul_cli.dns_access import ANONYMOUS
+    from pyconsul.acl.resolver import ANONYMOUS_ID
 
-    token = client.get(f"/v1/acl/token/{ANONYMOUS}").json_object()
+    token = client.get(f"/v1/acl/token/{ANONYMOUS_ID}").json_object()
     kinds = {"Policies": "Name", "Roles": "Name", "ServiceIdentities": "ServiceName", "NodeIdentities": "NodeName"}
     return [str(each.get(name)) for kind, name in kinds.items() for each in token.get(kind) or ()]
 

@@ -111,7 +111,7 @@ def gone_actions(members: Collection[str], store: Store, own_id: str) -> list[Ac
 def _alive(member: MemberView, store: Store, configuration: Configuration, own_id: str) -> list[Action]:
     actions: list[Action] = []
     server = member.server
-    if server is not None and (member.id != own_id or any(each.id == own_id for each in configuration.servers)):
+    if server is not None and (member.id != own_id or configuration.has(own_id)):
         actions += _join_raft(server, configuration)
     known = store.catalog.node(member.name)
     if known is not None and known.id and known.id.lower() != member.id.lower():
