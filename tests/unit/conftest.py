@@ -18,9 +18,9 @@ PROCESS_EVENTS = frozenset({"subprocess.Popen", "os.posix_spawn", "os.spawn", "o
 _started: list[str] = []
 
 
-def _audit(event: str, arguments: tuple[object, ...]) -> None:
-    """Only takes note: the code under test might catch an exception."""
-    if event in PROCESS_EVENTS:
+def _audit(event: str, arguments: tuple[object, ...], events: frozenset[str] = PROCESS_EVENTS) -> None:
+    """Only takes note: the code under test might catch an exception. At exit, it outlives the module's names."""
+    if event in events:
         _started.append(f"{event} {arguments[0]!r}")
 
 
