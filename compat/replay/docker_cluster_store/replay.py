@@ -28,6 +28,7 @@ NEIGHBOURS = ("docker/network/v1.0/networks/", "docker/network/v1.0/endpoint_cou
 EXPIRED_WAIT_MS = 1
 WATCHED_AT_LEAST_S = 0.02
 BROKEN_WATCH_S = 2.0
+SESSION_END_TOLERANCE_S = 0.5
 
 
 @dataclass
@@ -93,18 +94,19 @@ class Replay:
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._over = {exchange.number: asyncio.Event() for exchange in scenario.exchanges}
         self._renewed_at: dict[str, float] = {}
+        self._started = 0.0
 
     async def run(self) -> Report:
         loop = asyncio.get_running_loop()
         events = self._events()
-        started = loop.time() - events[0].t
+        self._started = loop.time() - events[0].t
         try:
             await self._plant_neighbours()
             for event in events:
                 if len(self.report.differences) >= self.differences_max:
                     break
                 if self.real_time:
-                    await asyncio.sleep(max(0.0, started + event.t - loop.time()))
+                    await asyncio.sleep(max(0.0, self._started + event.t - loop.time()))
                 await event.happens()
         finally:
             for task in self._tasks.values():
@@ -229,7 +231,15 @@ class Replay:
         if exchange.status == 500:
             self.report.better += self._outage.judge_500(exchange, answer)
             return
+        if exchange.expired and self._has_reached_session_end(exchange):
+            self.report.cut_short += 1
+            return
         self._judge(exchange, await self._follow_up(exchange, answer))
+
+    def _has_reached_session_end(self, watch: Exchange) -> bool:
+        """Random parts of the waits add up, so in real time a watch can last until the next recorded session end."""
+        now = asyncio.get_running_loop().time() - self._started + SESSION_END_TOLERANCE_S
+        return self.real_time and any(watch.t_done < end.t <= now for end in self.scenario.session_ends)
 
     async def _ask(self, exchange: Exchange) -> Answer:
         place = (exchange.host, exchange.conn)
