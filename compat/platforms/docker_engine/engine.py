@@ -115,14 +115,14 @@ class Engine:
     def run_container(self, name: str, network: str, *options: str) -> None:
         self.docker("run", "--detach", f"--name={name}", f"--network={network}", *options, IMAGE, "sleep", "3600")
 
-    def run(self, *command: str) -> subprocess.CompletedProcess[str]:
+    def run(self, *command: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [*self.machine.prefix, *command],
             env=self._environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=COMMAND_S,
+            timeout=timeout_s,
             check=False,
         )
 

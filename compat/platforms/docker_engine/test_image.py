@@ -89,7 +89,7 @@ def run(engine: Engine, arguments: str) -> str:
 def build(engine: Engine, folder: Path, dockerfile: str) -> None:
     """Makes the image ``derived``."""
     (folder / "Dockerfile").write_text(dockerfile)
-    done = engine.try_docker("build", "--network=none", "--tag=derived", str(folder))
+    done = engine.run("docker", "build", "--network=none", "--tag=derived", str(folder), timeout_s=240)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
