@@ -58,8 +58,8 @@ def test_a_restore_in_place_takes_back_only_what_came_after_the_snapshot(cluster
     with page, Bystander(client, page, server=cluster.agents[0]) as bystander:
         client.kv_put("later", b"")
         before = modify_index(client, "later")
-        bystander.allow(LOCK, "what was written after the snapshot is gone, including sessions and locks")
-        bystander.allow(DNS, "services that were registered since are missing from DNS until their agents next sync")
+        bystander.allow(LOCK, "later writes are gone, including sessions and locks")
+        bystander.allow(DNS, "services registered since are missing from DNS until their agents next sync")
         page.run("restore", at=client)
         assert (client.kv_get("app/a"), client.kv_get("later")) == (b"saved", None)
         page.says("Indexes keep rising")
@@ -86,7 +86,8 @@ def test_a_restore_into_a_new_cluster_brings_back_keys_and_tokens(cluster: Clust
         cluster.leader()
 
         bystander.step(2)
-        printed = wait_for("ACLs can be bootstrapped", lambda: page.run("acl bootstrap", at=server))
+        printed = wait_for("ACLs can be bootstrapped", lambda: page.run("pyconsul acl bootstrap", at=server))
+        page.leave_out("secured/operator.token", because="this cluster was not made by pyconsul secure")
         page.environment["CONSUL_HTTP_TOKEN"] = re.findall(r"SecretID: +(\S+)", printed)[0]
 
         bystander.step(3)
