@@ -73,8 +73,11 @@ async def stay_silent(reader, writer):
 async def connect_and_end(address, openings, tls, while_open):
     """Makes a connection for each opening and each ending, and calls ``while_open`` before it ends them."""
 
+    transports = []
+
     async def connect(opening, ending):
         reader, writer = await asyncio.open_connection(address, opening.port)
+        transports.append(writer.transport)
         if opening.port in tls:
             writer.write(bytes([TLS_PROTOCOL]) if opening.port == RPC_PORT else b"")
             await writer.start_tls(tls[opening.port])
@@ -89,6 +92,8 @@ async def connect_and_end(address, openings, tls, while_open):
         ends = [await connect(each, end) for each in openings for end in endings + each.times_out * [stay_silent]]
         await asyncio.to_thread(while_open)
         await asyncio.gather(*ends)
+    for transport in transports:  # one that waits for the end of TLS would outlive the event loop
+        transport.abort()
 
 
 async def answer_http(reader, writer):
