@@ -54,6 +54,7 @@ class HttpServer:
         self._idle.set()
         self._sweeper: FairTicker | None = None
         self._swept_seconds = 0.0
+        self._is_closing = False
 
     async def start(
         self,
@@ -72,6 +73,7 @@ class HttpServer:
         def accept() -> asyncio.Protocol:
             return HttpProtocol(self) if tls is None else tls.accept(lambda: HttpProtocol(self))
 
+        self._is_closing = False
         opened: list[asyncio.Server] = []
         bound: list[tuple[str, int]] = []
         try:
@@ -101,6 +103,7 @@ class HttpServer:
 
     async def close(self, grace_s: float = 5.0) -> None:
         """Stops listening, gives requests in progress ``grace_s`` seconds to finish, then closes all connections."""
+        self._is_closing = True
         for server in self._servers:
             server.close()
         for path in self._sockets:
@@ -124,6 +127,9 @@ class HttpServer:
     def opened(self, connection: HttpProtocol, peer: str, transport: asyncio.Transport) -> None:
         self.connections.add(connection)
         self._idle.clear()
+        if self._is_closing:  # accepted just before, so ``close`` has not seen it
+            connection.abort()
+            return
         transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH_BYTES)
         if are_descriptors_short(transport):
             self.refusals.log(transport, NO_DESCRIPTORS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 import struct
 from pathlib import Path
@@ -13,6 +14,7 @@ from pyconsul.api.app import App
 from pyconsul.api.blocking import in_task
 from pyconsul.api.call import Call
 from pyconsul.net.http.response import Response
+from pyconsul.net.loop import loop_factory
 from pyconsul.testing.config import agent_config
 from pyconsul.testing.local_backend import META
 from tests.kit.virtual_time import until
@@ -230,3 +232,20 @@ async def test_a_dead_local_socket_is_replaced_and_a_living_one_is_not(tmp_path:
         await here.server.start(unix_sockets=[path])
         with pytest.raises(OSError):
             await there.server.start(unix_sockets=[path])
+
+
+@pytest.mark.parametrize("iterations", range(1, 6))
+def test_a_connection_that_is_accepted_while_the_server_stops_is_closed(iterations: int) -> None:
+    async def stop_while_accepting() -> None:
+        async with http_port() as here:
+            with socket.create_connection(("127.0.0.1", here.port)) as client:
+                for _ in range(iterations):
+                    await asyncio.sleep(0)
+                await here.server.close(grace_s=0)
+                client.setblocking(False)
+                with contextlib.suppress(ConnectionResetError):
+                    async with asyncio.timeout(DEADLINE_S):
+                        assert await asyncio.get_running_loop().sock_recv(client, 1) == b""
+
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        runner.run(stop_while_accepting())
