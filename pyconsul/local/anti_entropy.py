@@ -186,6 +186,7 @@ class AntiEntropy:
         async with self._syncing:
             if not await self._decide_owner(reader.store.catalog):
                 return False
+            was_listed = self._is_listed(reader.store.catalog)
             is_all = await self._compare(reader.store.catalog)
             self.status.compared()
             self._paused_until = -math.inf
@@ -196,7 +197,7 @@ class AntiEntropy:
         if not is_all and not self.status.is_failing:
             self.schedule_full_sync()
         if not self._node_logged:
-            self._log_node(reader.store.catalog)
+            self._log_node(reader.store.catalog, was_listed)
         return True
 
     def problem(self) -> str:
@@ -397,10 +398,16 @@ class AntiEntropy:
         async for _ in in_steps(self._state.follow_aliases(self._clock.monotonic())):
             pass
 
-    def _log_node(self, catalog: Catalog) -> None:
-        """Logs once that the catalog has this node. The leader registers it as soon as gossip knows it."""
-        if catalog.node(self._node().node) is None:
-            if self._clock.monotonic() < self._node_until:
+    def _is_listed(self, catalog: Catalog) -> bool:
+        return catalog.node(self._node().node) is not None
+
+    def _log_node(self, catalog: Catalog, was_listed: bool) -> None:
+        """Logs once that the catalog has this node. The leader registers it as soon as gossip knows it.
+
+        It does so without the agent's metadata, so a node that was not listed at the comparison needs another one.
+        """
+        if not was_listed:
+            if self._is_listed(catalog) or self._clock.monotonic() < self._node_until:
                 self.schedule_full_sync()
             return
         self._node_logged = True

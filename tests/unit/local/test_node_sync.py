@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from pyconsul.errors import NoLeaderError
+from pyconsul.local.anti_entropy import NODE_SECONDS, STAGGER_SECONDS
 from pyconsul.local.catalog_diff import mark_differences, mark_synced
 from pyconsul.local.services import LocalServices
 from pyconsul.local.state import LocalState
@@ -16,8 +17,8 @@ from pyconsul.server.backend import ReadMeta, ReadMode
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.state.store import Store
-from pyconsul.system.clock import SystemClock, seeded_random
-from tests.unit.local.harness import planned, state
+from pyconsul.system.clock import Clock, SystemClock, seeded_random
+from tests.unit.local.harness import WallClock, planned, state
 
 LAN = {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
 NODE = Node("11111111-2222-3333-4444-555555555555", "here", "10.0.0.1", "dc1", LAN, {"rack": "1"})
@@ -65,10 +66,10 @@ class Replicated:
 class Agent:
     """``node`` is what the agent's configuration says."""
 
-    def __init__(self, replicated: Replicated) -> None:
+    def __init__(self, replicated: Replicated, clock: Clock | None = None) -> None:
         self.node = NODE
         self.local = LocalServices(
-            LocalState("here", seeded_random(1)), lambda: replicated, lambda: self.node, SystemClock(),
+            LocalState("here", seeded_random(1)), lambda: replicated, lambda: self.node, clock or SystemClock(),
             seeded_random(1), logging.getLogger("agent"),
         )  # fmt: skip
 
@@ -162,3 +163,26 @@ async def test_a_node_that_the_leader_registers_late_gets_its_metadata() -> None
     replicated.apply(Deregister("here"))
     assert await agent.local.sync.sync_full()
     assert replicated.store.catalog.node("here") is None
+
+
+@pytest.mark.parametrize("age_seconds", [0, 2 * NODE_SECONDS])
+async def test_a_node_that_the_leader_registers_during_a_sync_gets_its_metadata_within_seconds(
+    age_seconds: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    replicated, clock = Replicated(), WallClock()
+    agent = Agent(replicated, clock)
+    await agent.local.configure([(Service("here", "web", "web"), [])], [])
+    write = replicated.write
+
+    async def after_the_leader(command: Command[bool]) -> bool:
+        if replicated.store.catalog.node("here") is None:
+            replicated.apply(Register(changed(meta={})))
+        return await write(command)
+
+    monkeypatch.setattr(replicated, "write", after_the_leader)
+    clock.passed += age_seconds
+    assert await agent.local.sync.sync_full_if_due()
+    assert replicated.shown().meta == {}
+    clock.passed += STAGGER_SECONDS
+    assert await agent.local.sync.sync_full_if_due()
+    assert replicated.shown() == NODE
