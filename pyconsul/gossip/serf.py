@@ -181,7 +181,9 @@ class Serf(SerfBase):
             self.context.log(LOGGER, logging.DEBUG, "serf: Refuting an older leave intent")
             self.join_intent()
             return False
-        if intent.ltime <= member.status_ltime:
+        # A push/pull may have brought this intent's Lamport time first, as that of a member that stays.
+        tie = member.status == FAILED and intent.ltime == member.status_ltime
+        if intent.ltime <= member.status_ltime and not tie:
             return False
         status = {ALIVE: LEAVING, FAILED: LEFT}.get(member.status, member.status)
         changed = self._change(member, status=status, status_ltime=intent.ltime)

@@ -139,6 +139,20 @@ def test_a_leave_intent_that_passed_us_by_is_refuted_when_states_are_exchanged(b
     assert {intent.ltime for intent in bench.sent_serf(JoinIntent)} <= {refutation.ltime}, "it is said once"
 
 
+def test_a_member_whose_leave_intent_was_overtaken_by_a_push_pull_does_not_stay_failed(bench: Bench) -> None:
+    """A push/pull has the Lamport time of a leaving member's intent, but does not say that it is leaving."""
+    bench.meet(1)
+    merged(bench, SerfState(18, {"p1": 17}, (), 0, (), 0))
+    bench.hear_serf(LeaveIntent(17, "p1"))
+    bench.hear(Dead(1, "p1", "p1"))
+    merged(bench, SerfState(18, {"p1": 16}, ("p1",), 0, (), 0))
+    assert bench.member("p1").status == FAILED, "an earlier leave says nothing about this failure"
+    for _ in range(2):
+        merged(bench, SerfState(18, {"p1": 17}, ("p1",), 0, (), 0))
+        assert bench.member("p1").status == LEFT
+    assert list(bench.kinds()).count("member-leave") == 1
+
+
 def test_of_two_intents_at_one_time_the_members_own_counts(bench: Bench) -> None:
     """If the first intent with a Lamport time won, a running server could count as leaving and stay out of Raft."""
     bench.meet(1)
