@@ -206,6 +206,8 @@ class Serf(SerfBase):
             if fresh and node is not None and node.alive:
                 self.node_joined(node)  # it was pruned before its refutation arrived
             return fresh
+        if member.status == LEFT and not first_hand:
+            return False  # our push/pulls would present the time of its return as that of a leave
         # On a tie the member's own join intent wins: the sender of the leave intent had not seen it.
         tie = first_hand and member.status == LEAVING and intent.ltime == member.status_ltime
         if intent.ltime <= member.status_ltime and not tie:

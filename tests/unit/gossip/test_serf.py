@@ -153,6 +153,16 @@ def test_a_member_whose_leave_intent_was_overtaken_by_a_push_pull_does_not_stay_
     assert list(bench.kinds()).count("member-leave") == 1
 
 
+def test_a_leave_is_not_passed_on_with_the_time_of_a_return_that_we_missed(bench: Bench) -> None:
+    """If the member has crashed since its return, the others would take the crash for a leave."""
+    bench.meet(1)
+    bench.hear_serf(LeaveIntent(17, "p1"))
+    bench.hear(Dead(1, "p1", "p1"))
+    merged(bench, SerfState(21, {"p1": 20}, (), 0, (), 0))
+    state = decode_state(bench.core.serf.local_state())
+    assert (state.left_members, state.status_ltimes["p1"]) == (("p1",), 17)
+
+
 def test_of_two_intents_at_one_time_the_members_own_counts(bench: Bench) -> None:
     """If the first intent with a Lamport time won, a running server could count as leaving and stay out of Raft."""
     bench.meet(1)
