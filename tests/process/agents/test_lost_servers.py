@@ -47,6 +47,7 @@ def test_a_lookup_finds_the_server_that_replaces_a_failed_one(tmp_path: Path) ->
         listed.write_text(new.address)
         new.start()
         wait_for("it has found the new server", lambda: sees(new, {new.name, client.name}), 60)
+        wait_for("it has read that server's reply", lambda: known_servers(client))
         client.kv_put("a", b"1")
 
 
