@@ -94,7 +94,8 @@ class SwimNode:
 
 class Member(msgspec.Struct, frozen=True):
     """A member as Serf knows it. ``status_ltime``: Lamport time of the last intent that counted. ``leave_time``:
-    monotonic seconds when it left or failed."""
+    monotonic seconds when it left or failed. ``announced_dead``: SWIM's dead message about it was its own, which a
+    member that crashes never sends."""
 
     name: str
     address: bytes
@@ -104,6 +105,7 @@ class Member(msgspec.Struct, frozen=True):
     versions: bytes = b""
     status_ltime: int = 0
     leave_time: float = 0.0
+    announced_dead: bool = False
 
     @property
     def address_text(self) -> str:

@@ -22,7 +22,7 @@ from pyconsul.gossip.coordinates import Coordinates
 from pyconsul.gossip.lamport import LamportClock
 from pyconsul.gossip.member import ALIVE, FAILED, LEAVING, LEFT, Member, SwimNode, endpoint_text
 from pyconsul.gossip.members import Members
-from pyconsul.gossip.messages import Alive, NodeState
+from pyconsul.gossip.messages import STATE_LEFT, Alive, NodeState
 from pyconsul.gossip.name_conflicts import NameConflicts
 from pyconsul.gossip.queries import Queries
 from pyconsul.gossip.queue import BroadcastQueue
@@ -182,7 +182,7 @@ class Serf(SerfBase):
             self.join_intent()
             return False
         # A push/pull may have brought this intent's Lamport time first, as that of a member that stays.
-        tie = member.status == FAILED and intent.ltime == member.status_ltime
+        tie = member.status == FAILED and member.announced_dead and intent.ltime == member.status_ltime
         if intent.ltime <= member.status_ltime and not tie:
             return False
         status = {ALIVE: LEAVING, FAILED: LEFT}.get(member.status, member.status)
@@ -279,7 +279,8 @@ class Serf(SerfBase):
         if member is None or member.status not in (ALIVE, LEAVING):
             return
         status = LEFT if member.status == LEAVING else FAILED
-        changed = self._change(member, status=status, leave_time=self.context.now)
+        announced = node.state == STATE_LEFT
+        changed = self._change(member, status=status, leave_time=self.context.now, announced_dead=announced)
         if status == LEFT:
             self._record_gone(node.name)
         elif self.recorder is not None:

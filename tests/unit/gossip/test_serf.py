@@ -153,8 +153,21 @@ def test_a_member_whose_leave_intent_was_overtaken_by_a_push_pull_does_not_stay_
     assert list(bench.kinds()).count("member-leave") == 1
 
 
+@pytest.mark.parametrize("ltime", [17, 20], ids=["before its join intent", "after its join intent"])
+def test_a_crash_stays_a_failure_when_a_peer_that_missed_the_return_says_left(bench: Bench, ltime: int) -> None:
+    """Such a peer, of Consul or 0.5.0, sends the old leave with the latest Lamport time that it has heard of."""
+    bench.meet(1, 2)
+    bench.hear_serf(LeaveIntent(17, "p1"))
+    bench.hear(Dead(1, "p1", "p1"))
+    bench.meet(1, incarnation=2)
+    bench.hear_serf(JoinIntent(ltime, "p1"))
+    bench.hear(Dead(2, "p1", "p2"))
+    merged(bench, SerfState(21, {"p1": ltime}, ("p1",), 0, (), 0))
+    assert (bench.member("p1").status, bench.member("p1").status_ltime) == (FAILED, ltime)
+
+
 def test_a_leave_is_not_passed_on_with_the_time_of_a_return_that_we_missed(bench: Bench) -> None:
-    """If the member has crashed since its return, the others would take the crash for a leave."""
+    """If the member has crashed since its return, Consul's agents would take the crash for a leave."""
     bench.meet(1)
     bench.hear_serf(LeaveIntent(17, "p1"))
     bench.hear(Dead(1, "p1", "p1"))
