@@ -66,11 +66,10 @@ def test_a_failed_server_in_bootstrap_mode_is_given_up(tmp_path: Path) -> None:
         ca_file = create_certificates(tmp_path / "tls") / "consul-agent-ca.pem"
         founder.arguments += ["-hcl", f'tls {{ defaults {{ ca_file = "{ca_file}" verify_outgoing = true }} }}']
         founder.start()
-        first.start()
-        command_output(first, "join", founder.address)
+        for agent in (first, second):  # both while it runs: a server that joins later does not learn of a suspect
+            agent.start()
+            command_output(agent, "join", founder.address)
         founder.kill9()
-        second.start()
-        command_output(second, "join", first.address)
         command_output(first, *printed_command(first, "has begun a cluster"))
         wait_for("the others have a leader", lambda: first.request("PUT", "/v1/kv/a").status == 200, 120)
 
