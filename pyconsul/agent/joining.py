@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
 from functools import partial
 
 from pyconsul.agent.auto_join.lookup import lookups
@@ -137,16 +137,17 @@ class RetryJoin:
         self._logger.info("Joining cluster...", extra=pairs(cluster=self._name))
         async with asyncio.TaskGroup() as group:
             for lookup in self._lookups:
-                group.create_task(self._retry_lookup(lookup))
+                group.create_task(self._run_source(lookup))
             if self._addresses:
-                await self._retry()
+                await self._run_source(None)
 
-    async def _retry_lookup(self, lookup: str) -> None:
-        async with discovery(lookup, self._logger, self._name, LOOKUP_SECONDS) as discover:
+    async def _run_source(self, lookup: str | None) -> None:
+        """The attempts of a lookup, or of the plain addresses (None)."""
+        found = discovery(lookup, self._logger, self._name, LOOKUP_SECONDS) if lookup else nullcontext()
+        async with found as discover:
             await self._retry(lookup, discover)
 
-    async def _retry(self, lookup: str | None = None, discover: Source | None = None) -> None:
-        """The attempts of one source: by default, that of the plain addresses."""
+    async def _retry(self, lookup: str | None, discover: Source | None) -> None:
         logger, name = self._logger, self._name
         for attempt in itertools.count(1):
             addresses = await discover() if discover else self._addresses
@@ -177,14 +178,14 @@ class RetryJoin:
             if remedy := join_remedy(error, name == "WAN"):
                 fields["remedy"] = f"{remedy.text}: -retry-join{'-wan' if remedy.wan else ''}={remedy.host}"
             logger.warning("Join cluster failed, will retry", extra=pairs(**fields))
-            if not await self._pause(pause):
+            if not await self._pause(pause, lookup):
                 return
 
     def _knows_other_members(self) -> bool:
         """Whether it has joined in any way. The WAN pool does not tell: a datacenter's servers join it unasked."""
         return self._name == "LAN" and self._pool.count() > 1
 
-    async def _pause(self, seconds: float) -> bool:
+    async def _pause(self, seconds: float, lookup: str | None) -> bool:
         """Waits for the next attempt. Returns whether it is still needed."""
         await asyncio.sleep(seconds)
         return not self._is_over()
@@ -195,7 +196,7 @@ class RetryJoin:
 
 
 class ClientJoin(RetryJoin):
-    """A client agent's ``retry_join``: until it has joined in any way, and then whenever it has no live server.
+    """A client agent's ``retry_join``: at its start, and then whenever it has no live server.
 
     All agents lose their servers together, and gossip tells all when one has found a server. So they take turns.
     """
@@ -213,22 +214,22 @@ class ClientJoin(RetryJoin):
         (self._has_server if has_server else self._has_no_server).set()
         (self._has_no_server if has_server else self._has_server).clear()
 
-    async def run(self) -> None:
-        await super().run()
-        sources = [*self._lookups, *([None] if self._addresses else [])]
+    async def _run_source(self, lookup: str | None) -> None:
+        await super()._run_source(lookup)
         while self._unexhausted:
             await self._has_no_server.wait()
             async with asyncio.TaskGroup() as group:
-                searches = [group.create_task(self._search(source)) for source in sources]
+                search = group.create_task(self._search(lookup))
                 await self._has_server.wait()
-                for search in searches:
-                    search.cancel()
+                search.cancel()
 
-    async def _pause(self, seconds: float) -> bool:
+    async def _pause(self, seconds: float, lookup: str | None) -> bool:
+        # Plain addresses cost no cloud anything, so a starting agent takes no turns for them.
+        enough = self._is_member if lookup else self._has_server
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._is_member.wait()
-        return not (self._is_member.is_set() or self._is_over())
+                await enough.wait()
+        return not (enough.is_set() or self._is_over())
 
     async def _search(self, lookup: str | None) -> None:
         """The attempts of one source during an outage."""

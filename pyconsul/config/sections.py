@@ -135,8 +135,8 @@ class JoinConfig(msgspec.Struct, frozen=True, kw_only=True):
         "30s",
         "Longest pause between attempts to join the LAN pool: for addresses, the pause starts at 1 s and grows up to "
         "this value. Lower values join sooner, and query a cloud's API more often. A value below 100ms, such as 0, "
-        "is raised to 100ms with a warning. A client agent that has joined and has no live server starts at 5 s, and "
-        "adds up to 2 s per member.",
+        "is raised to 100ms with a warning. A client agent that has lost its servers starts at 5 s, and adds up "
+        "to 2 s per member.",
         flag="retry-interval",
     )
     retry_interval_wan_seconds: float = setting(

@@ -46,6 +46,9 @@ class Pool:
     def count(self) -> int:
         return 1 + len(self._known)
 
+    def has_other_members(self) -> bool:
+        return bool(self._known)
+
     def gossip(self, has_server: bool) -> None:
         self._known, self.has_server = self.others, has_server
         for agent in self.agents:
@@ -78,7 +81,7 @@ class Pool:
             self.exits += 1
 
         pool: Any = self
-        config, logger = agent_config(retry_join=[entry], **settings).join, logging.getLogger("test")
+        config, logger = agent_config(retry_join=entry.split(","), **settings).join, logging.getLogger("test")
         self.agents = [ClientJoin(pool, config, logger, exit_agent) for _ in range(agents)]
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(agent.run()) for agent in self.agents]
@@ -118,6 +121,21 @@ async def test_a_first_join_that_finds_only_client_agents_is_not_the_last(pool: 
         pool.answers = "server"
         await asyncio.sleep(38)
         assert pool.has_server
+
+
+@pytest.mark.parametrize("entries", ["the-server", f"{LOOKUP},the-server"])
+@pytest.mark.parametrize("size", [2, 100])
+async def test_a_starting_agent_that_meets_only_client_agents_keeps_trying_its_addresses(
+    pool: Pool, size: int, entries: str
+) -> None:
+    """After a power cut, client agents may be up before the servers."""
+    pool.others, pool.answers = [SimpleNamespace(name="peer", status=ALIVE)] * (size - 1), ""
+    async with pool.running(entries, retry_max=1):
+        pool.gossip(has_server=False)
+        await asyncio.sleep(2)
+        pool.answers = "server"
+        await asyncio.sleep(1.1)
+        assert (pool.has_server, pool.exits) == (True, 0)
 
 
 async def test_a_short_absence_costs_nothing(pool: Pool, caplog: pytest.LogCaptureFixture) -> None:
