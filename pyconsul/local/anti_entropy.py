@@ -26,7 +26,7 @@ from pyconsul.errors import (
 )
 from pyconsul.local.catalog_diff import blocked_message, mark_differences, mark_synced, subject_of
 from pyconsul.local.node_owner import has_other_id, may_be_misaddressed, other_owner
-from pyconsul.local.state import LocalState
+from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.local.sync_plan import SyncPlan, Turns
 from pyconsul.local.sync_status import Subject, SyncStatus
 from pyconsul.model.catalog import Check, Node
@@ -366,6 +366,8 @@ class AntiEntropy:
                 return False
             else:
                 self._refused(command, error)
+                if _is_denied(error) and isinstance(command, Register) and command.service is not None:
+                    await self._write_maintenance(command.service.id, plan)
         else:
             self._takes_over &= subject[0] != "node"
             self.status.accepted(subject)
@@ -375,6 +377,16 @@ class AntiEntropy:
             self.status.waiting_since = None
         mark_synced(self._state, command, self._node())
         return True
+
+    async def _write_maintenance(self, service_id: str, plan: SyncPlan) -> None:
+        """An operator can take an instance out of DNS even if the token that registered it has been deleted."""
+        state, check_id = self._state, maintenance_id(service_id)
+        if check_id in state.dirty_checks and (check := state.checks[check_id]).operator_secret:
+            state.overriding_secret = check.operator_secret
+            try:
+                await self._write(Register(self._node(), None, [check.record], skip_node_update=True), plan)
+            finally:
+                state.overriding_secret = ""
 
     def _refused(self, command: Register | Deregister, error: PyconsulError) -> None:
         """The change is retried after the next full sync: it must not block the others."""

@@ -76,6 +76,8 @@ def _same_check(remote: Check, local: Check, output_may_differ: bool) -> bool:
 
 def given_secret(state: LocalState, command: Register) -> str:
     """The secret of the token that registered the command's service or check; empty if there was none."""
+    if state.overriding_secret:
+        return state.overriding_secret
     if command.service is not None:
         return state.secrets.get(command.service.id, "")
     checks = [state.checks[check.check_id] for check in command.checks if check.check_id in state.checks]

@@ -402,8 +402,11 @@ class LocalServices:
         if write is not None:
             await self.writer.wait_patiently(write, is_worse)
 
-    async def set_maintenance(self, service_id: str, enable: bool, reason: str) -> None:
-        """Switches maintenance of a service, or of the node (empty ID), on or off. It needs no space on the disk."""
+    async def set_maintenance(self, service_id: str, enable: bool, reason: str, secret: str = "") -> None:
+        """Switches maintenance of a service, or of the node (empty ID), on or off. It needs no space on the disk.
+
+        ``secret``: of the caller's token.
+        """
         async with self.sync.editing:
             verb = "entered" if enable else "left"
             if service_id:
@@ -412,6 +415,8 @@ class LocalServices:
                 self._logger.info(f"Node {verb} maintenance mode")
             check_id = maintenance_id(service_id)
             self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
+            if enable:
+                self.state.checks[check_id].operator_secret = secret
             write = await self._save((), [check_id, *self._remove_stand_ins(check_id, service_id)])
         with contextlib.suppress(DiskFullError):  # the writer reports and retries it
             await self._finish(write)

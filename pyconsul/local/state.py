@@ -60,6 +60,8 @@ class LocalState:
         """Secrets of the tokens that registered services, by service ID. Anti-entropy syncs each service with its
         token.
         """
+        self.overriding_secret = ""
+        """Replaces all others during one write: see ``LocalCheck.operator_secret``."""
         self.discards_output = False
         """``discard_check_output``: from now on, checks have no output."""
         self.dirty_node = False

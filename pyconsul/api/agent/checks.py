@@ -207,7 +207,7 @@ async def service_maintenance(call: Call) -> Response:
     enable = _enable(call)
     if service_id not in call.api.local.state.services:
         raise CallerError(UNKNOWN_SERVICE.format(service_id), 404)
-    await call.api.local.set_maintenance(service_id, enable, call.query.get("reason"))
+    await call.api.local.set_maintenance(service_id, enable, call.query.get("reason"), call.effective_token)
     return EMPTY
 
 

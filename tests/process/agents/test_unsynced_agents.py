@@ -117,6 +117,42 @@ def test_a_deleted_token_is_reported_until_the_service_has_another(tmp_path: Pat
 
 
 @pytest.mark.access_control
+@pytest.mark.parametrize("deleted", ["service", "operator"])
+def test_maintenance_needs_the_token_of_the_service_or_of_the_operator(tmp_path: Path, deleted: str) -> None:
+    with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
+        cluster.start()
+        server, client = cluster.agents[0], cluster.start_client(2)
+        identity = b'{"ServiceIdentities": [{"ServiceName": "web"}]}'
+        made = {each: server.request("PUT", "/v1/acl/token", identity).json() for each in ("service", "operator")}
+
+        def listed(query: str = "") -> list[object]:
+            return server.request("GET", f"/v1/health/service/web{query}").json()
+
+        client.token = made["service"]["SecretID"]
+        assert client.request("PUT", "/v1/agent/service/register", WEB).status == 200
+        wait_for("web passes", lambda: listed("?passing"))
+        if deleted == "service":
+            server.request("DELETE", f"/v1/acl/token/{made['service']['AccessorID']}")
+        client.token = made["operator"]["SecretID"]
+        assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=true").status == 200
+        assert listed() and not listed("?passing")
+        assert not any(client.token in each.read_text() for each in (client.data_dir / "checks").glob("*.json"))
+        client.token = MANAGEMENT
+        if deleted == "operator":  # the catalog loses the service, and gets it back with its maintenance
+            server.request("DELETE", f"/v1/acl/token/{made['operator']['AccessorID']}")
+            server.request(
+                "PUT", "/v1/catalog/deregister", json.dumps({"Node": client.name, "ServiceID": "web"}).encode()
+            )
+            assert client.request("PUT", "/v1/agent/check/warn/service:web").status == 200
+            assert listed() and not listed("?passing")
+            assert client.request("PUT", "/v1/agent/check/pass/service:web").status == 200
+            assert not listed("?passing")
+        assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=false").status == 200
+        assert listed("?passing")
+    cluster.assert_no_tracebacks()
+
+
+@pytest.mark.access_control
 def test_a_token_for_one_service_learns_why_that_is_not_in_the_catalog(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
