@@ -366,8 +366,8 @@ class AntiEntropy:
                 return False
             else:
                 self._refused(command, error)
-                if _is_denied(error) and isinstance(command, Register) and command.service is not None:
-                    await self._write_maintenance(command.service.id, plan)
+                if _is_denied(error) and not self._state.overriding_secret:
+                    await self._write_as_operator(command, plan)
         else:
             self._takes_over &= subject[0] != "node"
             self.status.accepted(subject)
@@ -378,13 +378,19 @@ class AntiEntropy:
         mark_synced(self._state, command, self._node())
         return True
 
-    async def _write_maintenance(self, service_id: str, plan: SyncPlan) -> None:
-        """An operator can take an instance out of DNS even if the token that registered it has been deleted."""
-        state, check_id = self._state, maintenance_id(service_id)
-        if check_id in state.dirty_checks and (check := state.checks[check_id]).operator_secret:
-            state.overriding_secret = check.operator_secret
+    async def _write_as_operator(self, denied: Register | Deregister, plan: SyncPlan) -> None:
+        """Repeats what begins or ends a service's maintenance, and nothing else, with the token that asked for it."""
+        state, command = self._state, denied
+        if isinstance(denied, Deregister):
+            check_id = denied.check_id
+        elif denied.service is not None and (check_id := maintenance_id(denied.service.id)) in state.dirty_checks:
+            command = Register(self._node(), None, [state.checks[check_id].record], skip_node_update=True)
+        else:
+            return
+        if check_id in state.operator_secrets and not plan.is_outdated(command):
+            state.overriding_secret = state.operator_secrets[check_id]
             try:
-                await self._write(Register(self._node(), None, [check.record], skip_node_update=True), plan)
+                await self._write(command, plan)
             finally:
                 state.overriding_secret = ""
 

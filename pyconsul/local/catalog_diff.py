@@ -76,8 +76,6 @@ def _same_check(remote: Check, local: Check, output_may_differ: bool) -> bool:
 
 def given_secret(state: LocalState, command: Register) -> str:
     """The secret of the token that registered the command's service or check; empty if there was none."""
-    if state.overriding_secret:
-        return state.overriding_secret
     if command.service is not None:
         return state.secrets.get(command.service.id, "")
     checks = [state.checks[check.check_id] for check in command.checks if check.check_id in state.checks]
@@ -89,6 +87,8 @@ def mark_synced(state: LocalState, command: Register | Deregister, node: Node) -
     if isinstance(command, Deregister):
         state.removed_services.discard(command.service_id)
         state.removed_checks.discard(command.check_id)
+        if command.check_id not in state.checks:
+            state.operator_secrets.pop(command.check_id, None)
     else:
         if not command.skip_node_update and command.node == node:
             state.dirty_node = False

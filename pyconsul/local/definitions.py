@@ -98,11 +98,10 @@ class LocalCheck:
     """A check with its current status. Times are monotonic seconds, None if not set.
 
     ``deadline``: when its TTL expires. ``output_due``: when a changed output must be synced at the latest.
-    ``critical_since``: when the current run of critical results began. ``operator_secret``: of the token that began a
-    service's maintenance, in case the servers refuse the service's own. It is not stored.
+    ``critical_since``: when the current run of critical results began.
     """
 
-    __slots__ = ("critical_since", "deadline", "definition", "operator_secret", "output_due", "record")
+    __slots__ = ("critical_since", "deadline", "definition", "output_due", "record")
 
     def __init__(self, record: Check, definition: CheckDefinition) -> None:
         self.record = record
@@ -110,7 +109,6 @@ class LocalCheck:
         self.deadline: float | None = None
         self.output_due: float | None = None
         self.critical_since: float | None = None
-        self.operator_secret = ""
 
 
 def check_rules(definition: CheckDefinition) -> None:

@@ -415,8 +415,8 @@ class LocalServices:
                 self._logger.info(f"Node {verb} maintenance mode")
             check_id = maintenance_id(service_id)
             self.state.set_maintenance(service_id, enable, reason, self._clock.monotonic())
-            if enable:
-                self.state.checks[check_id].operator_secret = secret
+            if secret:
+                self.state.set_operator_secret(check_id, secret)
             write = await self._save((), [check_id, *self._remove_stand_ins(check_id, service_id)])
         with contextlib.suppress(DiskFullError):  # the writer reports and retries it
             await self._finish(write)

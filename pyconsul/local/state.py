@@ -60,8 +60,10 @@ class LocalState:
         """Secrets of the tokens that registered services, by service ID. Anti-entropy syncs each service with its
         token.
         """
+        self.operator_secrets: dict[str, str] = {}
+        """Secrets of the tokens that began or ended the maintenance of services, by check ID. They are not stored."""
         self.overriding_secret = ""
-        """Replaces all others during one write: see ``LocalCheck.operator_secret``."""
+        """One of those, while a write that the servers have refused is repeated with it."""
         self.discards_output = False
         """``discard_check_output``: from now on, checks have no output."""
         self.dirty_node = False
@@ -213,6 +215,7 @@ class LocalState:
         self._timers.forget(check_id)
         self.dirty_checks.discard(check_id)
         self.removed_checks.add(check_id)
+        self.operator_secrets.pop(check_id, None)
         return True
 
     def limited(self, definition: CheckDefinition) -> CheckDefinition:
@@ -307,6 +310,13 @@ class LocalState:
         )
         self.add_check(definition, now, "maintenance")
         return True
+
+    def set_operator_secret(self, check_id: str, secret: str) -> None:
+        """After ``set_maintenance``. If the servers have refused that maintenance before, another token may succeed."""
+        if check_id in self.checks and secret != self.operator_secrets.get(check_id):
+            self.dirty_checks.add(check_id)
+        if check_id in self.checks or check_id in self.removed_checks:
+            self.operator_secrets[check_id] = secret
 
     # Timers
 

@@ -153,6 +153,28 @@ def test_maintenance_needs_the_token_of_the_service_or_of_the_operator(tmp_path:
 
 
 @pytest.mark.access_control
+@pytest.mark.parametrize("agent_token", [MANAGEMENT, ""], ids=["agent token", "no agent token"])
+def test_maintenance_that_was_refused_can_be_repeated_and_ended(tmp_path: Path, agent_token: str) -> None:
+    with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
+        cluster.start()
+        server, client = cluster.agents[0], cluster.start_client(2)
+        assert client.request("PUT", "/v1/agent/token/agent", json.dumps({"Token": agent_token}).encode()).status == 200
+        made = server.request("PUT", "/v1/acl/token", b'{"ServiceIdentities": [{"ServiceName": "web"}]}').json()
+        passing = partial(server.request, "GET", "/v1/health/service/web?passing")
+        client.token = made["SecretID"]
+        assert client.request("PUT", "/v1/agent/service/register", WEB).status == 200
+        server.request("DELETE", f"/v1/acl/token/{made['AccessorID']}")
+        assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=true").status == 200  # it is cached
+        assert passing().json()
+        client.token = MANAGEMENT
+        assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=true").status == 200
+        assert not passing().json()
+        assert client.request("PUT", "/v1/agent/service/maintenance/web?enable=false").status == 200
+        assert passing().json()
+    cluster.assert_no_tracebacks()
+
+
+@pytest.mark.access_control
 def test_a_token_for_one_service_learns_why_that_is_not_in_the_catalog(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1, extra=acl_flags(), token=MANAGEMENT) as cluster:
         cluster.start()
