@@ -55,6 +55,8 @@ def run_all(agent: AgentProcess, folder: Path, consul: str) -> dict[str, str]:
             [consul, *words], env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60
         )
         text = re.sub(rf"{own}|\b[0-9a-f]{{8}}(-[0-9a-f-]{{27}})?\b|\d+", "…", done.stdout + done.stderr)
+        if words[0] == "exec":  # it prints a node's output and its exit code in either order
+            text = "\n".join(sorted(text.splitlines()))
         said[f"{number} {command.strip()}"] = f"{done.returncode}: {' '.join(text.split())}"
     return said
 
