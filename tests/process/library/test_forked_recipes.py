@@ -14,7 +14,7 @@ from tests.kit.processes import AddressBlock
 
 CLEANS_UP = pytest.mark.skipif(not hasattr(os, "waitid"), reason="on macOS, daemons clean up only from Python 3.13 on")
 PRELUDE = """
-import asyncio, os, signal, sys, threading, time, pyconsul
+import asyncio, logging, os, signal, sys, threading, time, pyconsul
 from pyconsul import testing
 from pyconsul.testing.processes import wait_for
 client, parent = pyconsul.Client(sys.argv[1]), os.getpid()
@@ -156,6 +156,7 @@ def test_a_view_in_a_child_keeps_a_whole_state_and_does_not_wait_in_an_outage(pr
     program("""
 from pyconsul.client.recipes import views
 views.RELOAD_S = views.RELOAD_IN_OUTAGE_S = 600
+logging.disable()  # CPython leaves stderr locked in a child that is forked while another thread writes to it
 
 def use():
     assert set(view.value) == {"a", "b"}
@@ -214,6 +215,7 @@ views.RELOAD_S = 600
 if is_back := sys.argv[2] == "is back":
     views.RELOAD_IN_OUTAGE_S = 600
 connect, attempts = ThreadTransport.open, []
+logging.disable()  # a fork while the view's thread logs the outage would leave stderr locked
 
 async def only_for_the_child(*arguments):
     if os.getpid() == parent:
