@@ -48,7 +48,7 @@ from pyconsul.state.fsm.commands import Command, Deregister, Register
 from pyconsul.system.log import pairs
 from pyconsul.system.pem import use_pem
 from pyconsul.system.retry import RetryPolicy
-from pyconsul.system.tasks import NamedWork, Tasks
+from pyconsul.system.tasks import NamedWork
 
 ROOTS_RETRY = RetryPolicy(30.0)
 
@@ -62,7 +62,6 @@ class ClientAgent(MemberAgent):
 
     def _make_core(self) -> None:
         self.servers = ServerList(self._random)
-        self._join_tasks = Tasks(self.crash)
         self._has_http = self._warned_of_translation = False
         waiting = WaitingDialer(self.config.tls.auto_encrypt)
         self.rpc = ClientRpc(
@@ -142,13 +141,10 @@ class ClientAgent(MemberAgent):
         self._tasks.supervise("server monitor", monitor.run, self._part_logger)
         self._tasks.supervise("rebalance", monitor.rebalance, self._part_logger)
 
-    def _start_joins(self, config: RuntimeConfig) -> None:
-        if self._left:
-            return
-        self._started.append(self._join_tasks.stop)
+    def _joins(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         if config.join.retry:
-            self._join_tasks.supervise("retry_join", self._retry_join.run, self._logger)
-        self._join_tasks.supervise("rejoin LAN", partial(rejoin, self.lan), self._logger)
+            yield "retry_join", self._retry_join.run
+        yield "rejoin LAN", partial(rejoin, self.lan)
 
     def _background_tasks(self, config: RuntimeConfig) -> Iterator[NamedWork]:
         yield from super()._background_tasks(config)
@@ -162,10 +158,6 @@ class ClientAgent(MemberAgent):
 
     def _routes(self) -> Iterable[Route]:
         return client_routes(ROUTES, self.rpc)
-
-    async def leave(self) -> list[str]:
-        self._join_tasks.cancel()
-        return await super().leave()
 
     async def _leave_cluster(self) -> list[str]:
         await self.lan.leave()

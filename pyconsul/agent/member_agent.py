@@ -132,7 +132,7 @@ class MemberAgent(AgentOperations):
         persists = config.acl.enable_token_persistence and not config.dev
         self.tokens = AgentTokenStore(agent_tokens(config), data_dir if persists else None)
         self.certificates = LeafCertificateCache(lambda: self.ca, self._clock, self._random, logger)
-        self._tasks = Tasks(self.crash)
+        self._tasks, self._join_tasks = Tasks(self.crash), Tasks(self.crash)
         self._events = UserEvents(
             self.node_name, self.local.state, self._read_key, lambda command: self.consensus.write(command),
             self._tasks, logger,
@@ -270,13 +270,14 @@ class MemberAgent(AgentOperations):
         self._started.append(self.local.stop)
         self._started.append(self.certificates.stop)
         self._logger.info("Consul agent running!")
-        self._start_joins(config)
+        self._started.append(self._join_tasks.stop)
+        for name, work in () if self._left else self._joins(config):
+            self._join_tasks.supervise(name, work, self._logger)
         for name, work in self._background_tasks(config):
             self._tasks.supervise(name, work, self._logger)
 
-    def _start_joins(self, config: RuntimeConfig) -> None:
-        for name, work in joins(config.join, self.lan, self.wan, self._logger, self._join_exhausted):
-            self._tasks.supervise(name, work, self._logger)
+    def _joins(self, config: RuntimeConfig) -> Iterator[NamedWork]:
+        return joins(config.join, self.lan, self.wan, self._logger, self._join_exhausted)
 
     def _join_exhausted(self) -> None:
         self._fail(RetryError(JOIN_EXHAUSTED), 1)
@@ -344,6 +345,7 @@ class MemberAgent(AgentOperations):
         if self._left:
             return warnings
         self._left = True
+        self._join_tasks.cancel()  # a join would undo the leave
         self._part_logger.info(f"{self._ROLE} starting leave")
         async with self._until_failure():
             if self.local.sync.is_left_out:

@@ -1,4 +1,4 @@
-"""Client agents that have no live server use ``retry_join`` again."""
+"""Client agents that have no live server use ``retry_join`` again. A leave ends the joins of any agent."""
 
 from __future__ import annotations
 
@@ -79,3 +79,20 @@ def test_a_leave_ends_the_attempt_in_progress(tmp_path: Path) -> None:
             client.signal(signal.SIGTERM)
             assert held.read() == ""  # its writer is gone
         assert client.request("GET", "/v1/agent/self").status == 200
+
+
+def test_a_leave_ends_the_joins_of_a_server(tmp_path: Path) -> None:
+    """A join undid the leave: the server failed instead, and kept its vote."""
+    os.mkfifo(fifo := tmp_path / "held")
+    flags = [
+        f"-retry-join=exec=sh -c 'sleep 600 > {fifo}; :'",
+        "-hcl=leave_on_terminate = true",
+        '-hcl=performance { leave_drain_time = "10s" }',
+    ]
+    with Cluster(tmp_path, 1, flags, expect=2) as cluster:
+        [server] = cluster.agents
+        server.start()
+        with fifo.open() as held:
+            server.signal(signal.SIGTERM)
+            assert held.read() == ""  # its writer is gone
+        assert server.request("GET", "/v1/agent/self").status == 200
