@@ -108,7 +108,9 @@ class Serf(SerfBase):
             self.swim.announce(meta)
 
     def join_intent(self) -> None:
-        """Broadcasts a join intent: after a join, and to refute a leave intent."""
+        """Broadcasts a join intent: after a join, and to refute a leave intent. It would undo our own leave."""
+        if self.leaving:
+            return
         intent = JoinIntent(self.clock.time, self.me)
         self.clock.witness(intent.ltime)
         self._join_intent(intent)

@@ -303,6 +303,15 @@ def test_a_graceful_leave_is_broadcast(bench: Bench) -> None:
     assert [intent.node for intent in bench.sent_serf(LeaveIntent)][:1] == ["me"]
 
 
+def test_a_join_during_the_leave_does_not_undo_it(bench: Bench) -> None:
+    bench.meet(1)
+    bench.core.context.enter(bench.now)
+    bench.core.serf.begin_leave()
+    bench.core.serf.join_intent()
+    bench.advance(0.5)
+    assert bench.member("me").status == LEAVING and not bench.sent_serf(JoinIntent)
+
+
 def test_too_large_tags_are_refused(bench: Bench) -> None:
     with pytest.raises(ConfigError, match="exceeds limit of 512 bytes"):
         bench.core.serf.set_tags({"a": "x" * 600})
