@@ -49,6 +49,7 @@ class SimAgent(ServerAgent):
         self._server = server
         self._logger = self._part_logger = logger
         self._tasks = Tasks(cluster.runtime.failures.append)
+        self._join_tasks = Tasks(cluster.runtime.failures.append)
         self._started = [server.stop]
         self._left = False
         self._owner = owner
