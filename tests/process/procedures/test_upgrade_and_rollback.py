@@ -10,9 +10,19 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul import __version__
 from pyconsul.formats import LOG_FORMAT
-from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, call_api, command_output, wait_for
-from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, WRITE, Bystander
+from tests.kit.processes import (
+    MANAGEMENT,
+    PYCONSUL,
+    AgentProcess,
+    Cluster,
+    call_api,
+    command_output,
+    new_token,
+    wait_for,
+)
+from tests.process.procedures.bystander import CHECK, DNS, HEARTBEAT, KINDS, LOCK, RULES, WRITE, Bystander
 from tests.releases.released import RELEASES, Release
 from tests.support.procedure import Procedure
 
@@ -25,20 +35,30 @@ OLDEST_READER = next(release for release in RELEASES if release.format >= LOG_FO
 """The oldest release that reads the data of a new cluster."""
 TOO_OLD = [release for release in RELEASES if release.format < LOG_FORMAT][-1]
 """The newest release that cannot read the data of a new cluster."""
+AGENT_TOKEN, DNS_TOKEN = "22222222-2222-3333-4444-555555555555", "33333333-2222-3333-4444-555555555555"
+ACLS = f"""acl {{
+  enabled = true default_policy = "deny"
+  tokens {{ initial_management = "{MANAGEMENT}" agent = "{AGENT_TOKEN}" default = "{DNS_TOKEN}" }}
+}}"""
 
 
 @contextmanager
-def cluster_of(program: Sequence[str], folder: Path) -> Iterator[Cluster]:
+def cluster_of(program: Sequence[str], folder: Path, *, acls: bool = False) -> Iterator[Cluster]:
     """Three servers and a client agent, which read the directory ``config`` and have the key ``kept``."""
     (folder / "config").mkdir()
     (folder / "config/agent.hcl").write_text(f'data_dir = "{folder}/unused"\nbind_addr = "127.0.0.1"')
-    with Cluster(folder, 3, [f"-config-dir={folder}/config"], failover=True) as cluster:
+    if acls:
+        (folder / "config/acl.hcl").write_text(ACLS)
+    token = MANAGEMENT if acls else ""
+    with Cluster(folder, 3, [f"-config-dir={folder}/config"], token=token, failover=True) as cluster:
         for server in cluster.agents:
             server.arguments += [f"-retry-join={each.address}" for each in cluster.agents]
         client = cluster.new_client(9)
         for agent in (*cluster.agents, client):
             agent.command = [*program, "agent"]
         cluster.start()
+        if acls:
+            create_tokens_of_agents(cluster.leader())
         client.start()
         cluster.wait_until_whole()
         wait_for("the cluster survives a loss", lambda: is_healthy(autopilot_state(client)))
@@ -47,8 +67,15 @@ def cluster_of(program: Sequence[str], folder: Path) -> Iterator[Cluster]:
     cluster.assert_no_tracebacks()
 
 
+def create_tokens_of_agents(server: AgentProcess) -> None:
+    for name, secret, nodes in (("agents", AGENT_TOKEN, "write"), ("dns", DNS_TOKEN, "read")):
+        rules = f'node_prefix "" {{ policy = "{nodes}" }} service_prefix "" {{ policy = "read" }}'
+        call_api(server, "PUT", "/v1/acl/policy", {"Name": name, "Rules": rules})
+        call_api(server, "PUT", "/v1/acl/token", {"SecretID": secret, "Policies": [{"Name": name}]})
+
+
 def autopilot_state(agent: AgentProcess) -> str:
-    return command_output(agent, "operator", "autopilot", "state")
+    return command_output(agent, "operator", "autopilot", "state", f"-token={agent.token}")
 
 
 def is_healthy(state: str) -> bool:
@@ -118,6 +145,24 @@ def test_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
             assert not is_forgotten.search(page.attempt("doctor", at=client).stdout)
             page.run("raft verify", at=client)
         assert (LOCK, 7) in bystander.seen
+        assert client.kv_get("kept") == b"1"
+
+
+@pytest.mark.access_control
+def test_tokens_keep_their_rights_through_an_upgrade_and_a_rollback(tmp_path: Path) -> None:
+    older = LAST.program(tmp_path / "release")
+    with cluster_of(older, tmp_path, acls=True) as cluster:
+        [client] = cluster.clients
+        token = new_token(client, "web", RULES)
+        for program, version in ((PYCONSUL, __version__), (older, LAST.version)):
+            page = Procedure(PAGE, "Steps", tmp_path)
+            with Bystander(client, page, token, cluster.agents[0]) as bystander:
+                for restart in (restart_servers, restart_client):
+                    restart(program, cluster, page, bystander)
+                    for agent in (*cluster.agents, client):
+                        statuses = [agent.request("PUT", "/v1/kv/kept", token=each).status for each in (token, "")]
+                        assert statuses == [403, 403], agent.name
+            wait_for(f"all have version {version}", lambda: versions(client) == {version})  # noqa: B023
         assert client.kv_get("kept") == b"1"
 
 
