@@ -135,8 +135,13 @@ class Steps:
         await first
 
     async def _retire(self, host: Host) -> None:
-        host.is_wanted = False
-        await self._leave(host)
+        if self._is_dispensable(host):
+            host.is_wanted = False
+            await self._leave(host)
+
+    def _is_dispensable(self, host: Host) -> bool:
+        """Two steps at once could take all servers, and leave no cluster to heal."""
+        return self._cluster.servers != [host]
 
     async def _leave(self, host: Host) -> None:
         await request(host, "PUT", "/v1/agent/leave", seconds_max=30.0)
@@ -209,7 +214,7 @@ class Steps:
     async def _demote(self) -> None:
         (host,) = self._choose(1)
         await host.stop()
-        host.is_server = False
+        host.is_server = not self._is_dispensable(host)
         self._operator.start(host)
         await self._until_ready(host)
         await self._operator.add_bystander(host)
