@@ -106,6 +106,8 @@ def survive(agent, arguments, rounds, kills_leaders):
         observers = Observers(stack, client, agent.address)
         parent = stack.enter_context(running([*command, *arguments], folder / "shop.log"))
         wait_for("one leads", terms)
+        if arguments == UWSGI:  # else a reload may begin with the only worker that has registered
+            wait_for("all workers have loaded", lambda: has_loaded(folder / "shop.log"))
         workers = wait_for("the workers answer", lambda: observers.workers(0, -1))
         for number in range(rounds):
             if number % 2 == 0 and arguments == UWSGI:
