@@ -18,6 +18,8 @@ pytestmark = pytest.mark.storage
 
 FULL = ROOT / "tests/unit/state/archive/data" / "full.snap"
 OF_SERVERS = sorted(ROOT.glob("tests/releases/raft/*/snapshots/*.snap"))
+WITHOUT_KEYS = ("f6094e4", "246c517e", "8c1dd303")
+"""The releases whose recorded snapshot happens to contain no key."""
 
 SHOWN = """\
  ID           2-30-1795429324374
@@ -62,7 +64,7 @@ def test_inspect_reads_the_own_snapshot_of_a_server_of_each_release(
     counts = {each["Name"]: each["Count"] for each in found["Stats"]}
     assert found["Meta"]["Index"] == int(file.name.split("-")[1])
     assert counts["Register"] and counts.get("KVS", 0) == sum(each["Count"] for each in found["StatsKV"] or ())
-    assert ("KVS" in counts) == (file.parts[-3] not in ("f6094e4", "246c517e")), "only those have no key"
+    assert ("KVS" in counts) == (file.parts[-3] not in WITHOUT_KEYS)
 
 
 def test_inspect_refuses_a_damaged_snapshot_of_a_server(

@@ -9,6 +9,7 @@ from collections import defaultdict
 import pytest
 
 from pyconsul.codec.duration import SECOND
+from pyconsul.formats import FORMAT
 from pyconsul.local import check_runner, last_run
 from pyconsul.local.check_runner import EARLY_RUNS_MAX, Probe
 from pyconsul.local.definitions import CheckDefinition
@@ -19,6 +20,7 @@ from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.state.fsm.commands import Register
 from pyconsul.system.clock import SystemClock, seeded_random
 from tests.kit.virtual_time import elapsed
+from tests.releases import layouts
 from tests.unit.local.harness import NODE, Replicated, full_disk, service, state, ttl
 
 pytestmark = pytest.mark.virtual_time
@@ -215,3 +217,7 @@ async def test_a_full_disk_neither_stops_a_quick_restart_nor_hides_a_reboot(host
         assert host.status() == PASSING
         await host.restart("reboot")
         assert host.status() == CRITICAL
+
+
+def test_the_record_of_the_last_run_keeps_its_released_layout():
+    layouts.check_json("last-run", {last_run.NAME: last_run._Record}, FORMAT)
