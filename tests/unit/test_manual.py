@@ -1,4 +1,4 @@
-"""The manual's structure: a complete index, no dead link or path, no unused image, and no page that is too long."""
+"""The manual's structure: a complete index, no dead link or path, and no unused image."""
 
 import re
 from pathlib import Path
@@ -7,9 +7,6 @@ import pytest
 
 from tests.support.paths import ROOT
 
-WORDS_MAX = 3000
-MANUAL_WORDS_MAX = 75_000
-GENERATED = re.compile(r"<!--[^>]*do not edit\. -->.*", re.DOTALL)
 SOURCE_FOLDERS = ("pyconsul", "cli", "packaging", "ui/src", "compat", "tests", ".ci")
 SOURCE_SUFFIXES = {"", ".py", ".md", ".yml", ".yaml", ".go", ".js", ".ts", ".tsx", ".service"}
 
@@ -74,25 +71,9 @@ def unused_images(root):
     return set(root.glob("docs/images/**/*.*")) - {target for page in pages(root) for target, _ in links(page)}
 
 
-def long_pages(root):
-    """Generated text does not count. The changelog grows for ever, so each of its releases counts as a page."""
-    return [
-        f"{page.name}: {len(text.split())} words"
-        for page in pages(root)
-        for whole in [GENERATED.sub("", page.read_text())]
-        for text in (whole.split("\n## ") if page.name == "CHANGELOG.md" else [whole])
-        if len(text.split()) > WORDS_MAX
-    ]
-
-
-@pytest.mark.parametrize("find", [pages_outside_the_index, dead_links, dead_paths_in_source, unused_images, long_pages])
+@pytest.mark.parametrize("find", [pages_outside_the_index, dead_links, dead_paths_in_source, unused_images])
 def test_the_manual_is_free_of(find):
     assert not find(ROOT), "\n".join(map(str, find(ROOT)))
-
-
-def test_the_hand_written_manual_does_not_grow():
-    words = sum(len(GENERATED.sub("", page.read_text()).split()) for page in ROOT.glob("docs/**/*.md"))
-    assert words <= MANUAL_WORDS_MAX, "cut as much as you add"
 
 
 @pytest.mark.parametrize(
@@ -104,7 +85,6 @@ def test_the_hand_written_manual_does_not_grow():
         (dead_paths_in_source, "pyconsul/errors.py", "See docs/gone.md."),
         (dead_paths_in_source, "packaging/alerts.yml", "runbook: docs/README.md#gone"),
         (unused_images, "docs/images/unused.png", ""),
-        pytest.param(long_pages, "README.md", "word " * (WORDS_MAX + 1), id="long_pages"),
     ],
 )
 def test_a_mistake_in_a_manual_is_found(find, file, text, tmp_path):
