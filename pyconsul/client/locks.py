@@ -17,6 +17,7 @@ from pyconsul.client.cancellation import shielded
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
+from pyconsul.client.http.urls import clean_path
 from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import LOGGER, WAIT_S, Requests, is_outage, objects
 from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, adopt_session, end_session, hidden_behind
@@ -45,9 +46,12 @@ class InUseError(ClientError):
 
 
 def command_key(prefix: str) -> str:
-    """The key that ``pyconsul lock PREFIX`` and ``consul lock PREFIX`` acquire."""
+    """Returns the key that ``pyconsul lock PREFIX`` and ``consul lock PREFIX`` acquire.
+
+    As in Consul, doubled slashes, ``.`` and ``..`` in the prefix are resolved.
+    """
     prefix = prefix.removeprefix("/")
-    return f"{prefix.rstrip('/')}/.lock" if prefix else ".lock"
+    return clean_path(f"{prefix}/.lock") if prefix else ".lock"
 
 
 class AsyncLock:
