@@ -112,10 +112,7 @@ def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
     except PyconsulError as error:
         _print_error(f"==> {error}")
         return 1
-    if not config.log.json:
-        sys.stdout.write(banner(config, node_id))
-        sys.stdout.flush()
-    logs.start()
+    logs.start("" if config.log.json else banner(config, node_id))
     process = _Process(argv, config, node_id, data_dir, logs)
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:

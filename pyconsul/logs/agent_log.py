@@ -1,7 +1,7 @@
 """The agent's log: to stdout, a file, syslog, and the readers of ``/v1/agent/monitor``.
 
 All code logs with Python's ``logging``, below the logger ``agent``. One thread writes the lines, so that a slow disk or
-terminal never blocks the event loop. If it cannot keep up, lines are dropped and counted.
+terminal never blocks the event loop. If it cannot keep up, or a write fails, lines are dropped and counted.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import BinaryIO
 
 from pyconsul.config.sections import LogConfig
@@ -20,6 +21,7 @@ from pyconsul.errors import ConfigError
 from pyconsul.logs.journal import is_journal, priority, with_priority
 from pyconsul.logs.log_file import LogFile
 from pyconsul.logs.log_lines import LEVELS, json_line, parse_level, text_line
+from pyconsul.logs.log_output import LogOutput, write_all
 from pyconsul.system.clock import SystemClock
 from pyconsul.system.retry import RetryPolicy
 
@@ -35,6 +37,7 @@ MONITOR_LINES_MAX = 512
 """Lines queued for one monitor; older ones are dropped."""
 CLOSE_SECONDS_MAX = 5.0
 RETRY = RetryPolicy(0.1)
+LINES_DROPPED = "Log lines dropped"
 
 
 class Monitor:
@@ -78,12 +81,17 @@ class AgentLog:
         level = parse_level(config.level)
         if level is None:
             raise ConfigError(f"Invalid log level: {config.level}. Valid log levels are: [{' '.join(LEVELS)}]")
-        self._output: BinaryIO | None = output or sys.stdout.buffer
-        self._to_journal = is_journal(self._output, os.environ)
+        stream = output or sys.stdout.buffer
+        self._to_journal = is_journal(stream, os.environ)
+        # Python's buffer is bypassed: after a failure, it would hide how much was written, and write the rest later.
+        self._stdout = LogOutput(
+            partial(write_all, getattr(stream, "raw", stream).write),
+            lambda count, error: self._for_stdout(logging.WARNING, self._loss_notice(count, error)),
+        )
         self._format = json_line if config.json else text_line
         self._facility = facility_of(config)
         self._file: LogFile | None = None
-        self._file_failed = False
+        self._file_output: LogOutput | None = None
         if config.file:
             self._file = LogFile(
                 config.file,
@@ -92,6 +100,7 @@ class AgentLog:
                 config.rotate_seconds,
                 config.rotate_max_files,
             )
+            self._file_output = LogOutput(self._file.write, self._loss_notice)
         self._level = level
         self._monitors: list[Monitor] = []
         self._queue: deque[tuple[int, str]] = deque()
@@ -111,8 +120,9 @@ class AgentLog:
     def level(self) -> int:
         return self._level
 
-    def start(self) -> None:
-        """Starts the thread, which writes the queued lines first."""
+    def start(self, banner: str = "") -> None:
+        """Prints ``banner`` on stdout, and starts the thread, which writes the queued lines first."""
+        self._stdout.write(banner.splitlines())
         self._thread = threading.Thread(target=self._write_all, name="log-writer", daemon=True)
         self._thread.start()
 
@@ -210,42 +220,34 @@ class AgentLog:
                 fields: dict[str, object] = {"count": self._dropped}
                 if self._failure is not None:
                     fields["error"] = type(self._failure).__name__
-                self._queue.append((logging.WARNING, self._own_line("Log lines dropped", fields)))
+                self._queue.append((logging.WARNING, self._own_line(LINES_DROPPED, fields)))
                 self._dropped, self._failure = 0, None
             lines, self._queue = self._queue, deque()
             return lines
 
     def _write(self, lines: list[tuple[int, str]]) -> None:
-        if self._file is not None:
-            try:
-                self._file.write(_bytes([line for _, line in lines]))
-                self._file_failed = False
-            except OSError as error:
-                # A full disk may have room again later: every batch is tried, and the failure is logged once.
-                if not self._file_failed:
-                    lines = [*lines, (logging.WARNING, self._own_line("Log file cannot be written", {"error": error}))]
-                self._file_failed = True
-        if self._output is not None:
-            output_lines = [with_priority(level, line) if self._to_journal else line for level, line in lines]
-            try:
-                self._output.write(_bytes(output_lines))
-                self._output.flush()
-            except (OSError, ValueError):
-                # stdout is closed (a broken pipe or terminal), so the error cannot be reported either.
-                self._output = None
+        if (file := self._file_output) is not None:
+            was_failing = file.lost > 0
+            file.write([line for _, line in lines])
+            if file.lost and not was_failing:  # the other outputs report it, once
+                lines = [*lines, (logging.WARNING, self._own_line("Log file cannot be written", {"error": file.error}))]
+        self._stdout.write([self._for_stdout(level, line) for level, line in lines])
         if self._facility is not None:
             for level, line in lines:
                 syslog.syslog(priority(level) | self._facility, line.encode("utf-8", "replace").decode())
+
+    def _for_stdout(self, level: int, line: str) -> str:
+        return with_priority(level, line) if self._to_journal else line
+
+    def _loss_notice(self, count: int, error: str) -> str:
+        """The line with which an output reports the lines that it could not write."""
+        return self._own_line(LINES_DROPPED, {"count": count, "error": error})
 
     def _own_line(self, message: str, pairs: dict[str, object]) -> str:
         record = self._logger.makeRecord(
             self._logger.name, logging.WARNING, "", 0, message, (), None, extra={"pairs": pairs}
         )
         return self._format(record)
-
-
-def _bytes(lines: list[str]) -> bytes:
-    return "".join(f"{line}\n" for line in lines).encode("utf-8", "replace")
 
 
 def facility_of(config: LogConfig) -> int | None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import ConfigError
+from pyconsul.logs.log_output import write_all
 from pyconsul.system.clock import Clock, GracePeriod
 from pyconsul.system.descriptors import from_reserve
 from pyconsul.system.oserrors import go_error
@@ -48,26 +49,25 @@ class LogFile:
             raise ConfigError(f"Failed to setup logging: {go_error('open', self.path, error)}") from error
 
     def write(self, data: bytes) -> None:
-        """Writes one or more complete lines. Raises OSError."""
+        """Writes one or more complete lines. Raises OSError: an IncompleteWriteError if the file was open."""
         full = self._bytes and self._bytes + len(data) > self._max_bytes
         if full or self._clock.monotonic() - self._opened_seconds >= self._max_seconds:
-            os.close(self._handle)
-            self._handle = -1
+            self.close()
+        if self._handle < 0:  # also if the last attempt to begin a file failed
             self._open_next()
-        if self._handle < 0:  # the last attempt to begin a file failed
-            self._open_next()
-        view = memoryview(data)
-        while view:
-            view = view[os.write(self._handle, view) :]
-        self._bytes += len(data)
+        write_all(self._append, data)
+
+    def _append(self, data: memoryview) -> int:
+        count = os.write(self._handle, data)
+        self._bytes += count
+        return count
 
     def close(self) -> None:
-        if self._handle >= 0:
-            os.close(self._handle)
-            self._handle = -1
+        handle, self._handle = self._handle, -1  # first: a close that fails has released the descriptor, too
+        if handle >= 0:
+            os.close(handle)
 
     def _open_next(self) -> None:
-        self._handle = -1
         self._bytes = 0
         self._opened_seconds = self._clock.monotonic()
         stamp = int(self._clock.wall() * SECOND)

@@ -288,14 +288,14 @@ def test_a_file_that_cannot_be_made_is_told(tmp_path: Path) -> None:
 def test_a_file_that_fails_later_is_told_once_and_tried_again(
     logs: Callable[..., tuple[AgentLog, io.BytesIO]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    one, output = logs(file=f"{tmp_path}/x.log")
-    failures = [True, True, False]
+    failures = [True, True, False, False]  # the last batch is preceded by the count of the lost lines
 
     def write(self: LogFile, data: bytes) -> None:
         if failures.pop(0):
             raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(LogFile, "write", write)
+    one, output = logs(file=f"{tmp_path}/x.log")
     for text in ("a", "b", "c"):
         one._write([(logging.INFO, text)])
     assert output.getvalue().count(b"Log file cannot be written: error=") == 1
