@@ -12,6 +12,7 @@ import math
 import time
 from collections import defaultdict
 from collections.abc import AsyncGenerator
+from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -112,6 +113,8 @@ class JwksCache:
         self._url = url
         self._ca_pem = ca_pem
         self._discovery = discovery
+        self._jwks_url = "" if discovery else url
+        """With discovery, what the last good discovery document named."""
         self._keys: list[PyJWK] = []
         self._failure = ""
         self._tried = self._warned = -math.inf
@@ -136,7 +139,7 @@ class JwksCache:
             yield key
         if not await self._await_fetch(next_fetch, arrived + SECONDS_MAX) and not known:
             raise _failed(self._url, TIMED_OUT)
-        if self._failure and not known:
+        if self._failure and not known and not self._matching(key_id):
             raise CallerError(self._failure, 500)
         if not self._keys:
             raise _failed(self._url, "it publishes no keys that sign")
@@ -164,14 +167,34 @@ class JwksCache:
         self._fetches_begun += 1
         begun = time.monotonic()
         try:
-            self._failure, self._keys = "", await self._fetch_jwks()
+            if not self._discovery or await self._discover(begun):
+                self._failure, self._keys = "", await self._fetch_jwks()
+            elif self._jwks_url:
+                with suppress(CallerError):  # the failure of the discovery is already recorded
+                    self._keys = await self._fetch_jwks()
         except Exception as error:
-            self._failure = str(error_for_caller("fetching the keys of an identity provider", error))
-            if self._keys and begun - self._warned >= JWKS_TTL_SECONDS:
-                self._warned = begun
-                log.warning("An identity provider fails; logins use its known keys", extra=pairs(error=self._failure))
+            self._record_failure(error, begun)
         finally:
             self._tried, self._fetches_ended, self._fetching = begun, self._fetches_begun, None
+
+    async def _discover(self, begun: float) -> bool:
+        """Reads the address of the keys from the discovery document. On a failure, returns False and keeps the last."""
+        url = f"{self._url.rstrip('/')}/.well-known/openid-configuration"
+        try:
+            if not (jwks_url := (await fetch_json(url, self._ca_pem)).get("jwks_uri")):
+                raise _failed(url, "it names no jwks_uri")
+        except CallerError as error:
+            self._record_failure(error, begun)
+            return False
+        self._jwks_url = str(jwks_url)
+        return True
+
+    def _record_failure(self, error: Exception, begun: float) -> None:
+        """Marks the provider as failing, so that logins with known keys stop waiting for it, and warns."""
+        self._tried, self._failure = begun, str(error_for_caller("fetching the keys of an identity provider", error))
+        if self._keys and begun - self._warned >= JWKS_TTL_SECONDS:
+            self._warned = begun
+            log.warning("An identity provider fails; logins use its known keys", extra=pairs(error=self._failure))
 
     def _matching(self, key_id: str | None) -> list[PyJWK]:
         """A token or a key without a key ID matches all."""
@@ -180,13 +203,9 @@ class JwksCache:
     async def _fetch_jwks(self) -> list[PyJWK]:
         from jwt import PyJWK, PyJWTError
 
-        url = self._url
-        if self._discovery:
-            about = await fetch_json(f"{url.rstrip('/')}/.well-known/openid-configuration", self._ca_pem)
-            url = str(about.get("jwks_uri", ""))
-        published = (await fetch_json(url, self._ca_pem)).get("keys")
+        published = (await fetch_json(self._jwks_url, self._ca_pem)).get("keys")
         if not isinstance(published, list):
-            raise _failed(url, "it publishes no keys that sign")
+            raise _failed(self._jwks_url, "it publishes no keys that sign")
         keys = []
         for each in published:
             try:

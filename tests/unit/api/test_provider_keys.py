@@ -21,11 +21,16 @@ OLD, NEW = Issuer(), Issuer()
 
 
 class KeyEndpoint:
-    """Takes the place of the network and of the clock. ``fetches``: when the keys were requested."""
+    """Takes the place of the network and of the clock. ``fetches``: when the keys were requested.
+
+    ``discovery``: the discovery document, or None while it is down. The keys are served only at ``keys_url``.
+    """
 
     def __init__(self, field: str) -> None:
         self.clock = SetClock()
         self.keys = [OLD.jwk]
+        self.keys_url = "https://ci.example/keys" if field == "OIDCDiscoveryURL" else "https://ci.example"
+        self.discovery: dict[str, str] | None = {"jwks_uri": self.keys_url}
         self.is_down = False
         self.responds = asyncio.Event()
         self.responds.set()
@@ -35,7 +40,11 @@ class KeyEndpoint:
 
     async def fetch_json(self, url: str, ca_pem: str) -> dict[str, Any]:
         if "openid" in url:
-            return {"jwks_uri": "https://ci.example/keys"}
+            if self.discovery is None:
+                raise CallerError(f"cannot ask {url}: status 503", 500)
+            return self.discovery
+        if url != self.keys_url:
+            return {"keys": [OLD.jwk]}  # a former address may go on serving withdrawn keys
         keys = self.keys
         self.fetches.append(self.clock.now)
         self.requested.set()
@@ -78,6 +87,37 @@ async def test_known_keys_outlast_an_outage_with_few_warnings(
     endpoint.clock.now += 100 * JWKS_TTL_SECONDS
     assert await endpoint.login(OLD) == 200
     assert len(caplog.records) == 2
+
+
+with_discovery = pytest.mark.parametrize("endpoint", ["OIDCDiscoveryURL"], indirect=True)
+
+
+@with_discovery
+@pytest.mark.parametrize("document", [None, {"error": "maintenance"}])
+async def test_keys_are_replaced_from_their_last_address_while_discovery_is_down(
+    endpoint: KeyEndpoint, document: dict[str, str] | None, caplog: pytest.LogCaptureFixture
+) -> None:
+    assert await endpoint.login(OLD) == 200
+    endpoint.discovery, endpoint.keys = document, [NEW.jwk | {"kid": "2"}]
+    assert await endpoint.login(NEW, "2") == 200
+    assert await endpoint.login(OLD) == 500
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+
+@with_discovery
+async def test_the_former_address_of_moved_keys_is_not_used_when_discovery_goes_down(endpoint: KeyEndpoint) -> None:
+    assert await endpoint.login(OLD) == 200
+    endpoint.keys_url, endpoint.keys = "https://keys.example", [NEW.jwk]
+    endpoint.discovery, endpoint.is_down = {"jwks_uri": endpoint.keys_url}, True
+    assert await endpoint.login(NEW) == 403
+    endpoint.discovery, endpoint.is_down = None, False
+    assert [await endpoint.login(NEW), await endpoint.login(OLD)] == [200, 403]
+
+
+@with_discovery
+async def test_a_login_fails_if_discovery_has_never_worked(endpoint: KeyEndpoint) -> None:
+    endpoint.discovery = None
+    assert await endpoint.login(OLD) == 500
 
 
 async def test_a_response_that_is_no_key_set_withdraws_no_key(endpoint: KeyEndpoint) -> None:
