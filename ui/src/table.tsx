@@ -13,6 +13,8 @@ export interface Column<Row> {
   largestFirst?: boolean;
   /** A track of a CSS grid; "minmax(0, 1fr)" when missing. */
   width?: string;
+  /** The network addresses that the cell shows. A flexible column widens so that the longest fits on one line. */
+  addresses?: (row: Row) => (string | undefined)[];
   numeric?: boolean;
   /** Not shown on narrow screens. */
   wideOnly?: boolean;
@@ -22,6 +24,12 @@ export interface Column<Row> {
 
 const VIRTUAL_FROM = 150;
 const OVERSCAN = 12;
+/** The characters of a full IPv6 address with brackets and port. No column widens further for a longer host name. */
+const ADDRESS_LENGTH_MAX = 47;
+/** In rem: what addresses leave to the main column and to other flexible ones, and the gap between two columns. */
+const MAIN_REM_MIN = 8;
+const FLEXIBLE_REM_MIN = 5;
+const GAP_REM = 1.1;
 const NARROW = window.matchMedia("(max-width: 720px)");
 
 /** As people count: c2 before c10. */
@@ -66,7 +74,7 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
     const timer = setTimeout(() => props.onVisible?.(shown.slice(0, 200)), virtual ? 120 : 0);
     return () => clearTimeout(timer);
   }, [shownKey, sorted]);
-  const template = columns.map(({ width }) => width ?? "minmax(0, 1fr)").join(" ");
+  const template = useMemo(() => gridTemplate(columns, rows), [columns, rows]);
 
   return (
     <div class={`table ${virtual ? "virtual" : ""} ${props.compact ? "compact" : "as-cards"}`} role="table" aria-label={label} aria-rowcount={sorted.length + 1} aria-colcount={columns.length}>
@@ -112,6 +120,25 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
   );
 }
 
+/**
+ * The widths of the columns. Each row is a grid of its own, so the browser cannot fit a column to all its cells.
+ * A column of addresses is as wide as the longest with a copy button, as far as the other columns leave room.
+ */
+function gridTemplate<Row>(columns: Column<Row>[], rows: Row[]): string {
+  const tracks = columns.map(({ width = "minmax(0, 1fr)", addresses, main }) => {
+    const [, least = width, flexible] = /minmax\((.+), (.+)\)/.exec(width) ?? [];
+    let length = 0;
+    if (addresses) for (const row of rows) for (const address of addresses(row)) length = Math.max(length, Math.min(address?.length ?? 0, ADDRESS_LENGTH_MAX));
+    const keptRem = length ? 0 : Math.max(parseFloat(least), !flexible ? 0 : main ? MAIN_REM_MIN : FLEXIBLE_REM_MIN);
+    return { width, leastRem: parseFloat(least), flexible, length, keptRem };
+  });
+  const takenRem = tracks.reduce((sum, { keptRem }) => sum + keptRem + GAP_REM, -GAP_REM);
+  const totalLength = tracks.reduce((sum, { length }) => sum + length, 0);
+  return tracks.map(({ width, leastRem, flexible, length }) => (
+    length ? `minmax(clamp(${leastRem}rem, ${length}ch + 1.5rem, (100% - ${takenRem}rem) * ${length / totalLength}), ${flexible})` : width
+  )).join(" ");
+}
+
 /** A click beside the links and buttons of a row, and not in their own cells, is one on its main link. */
 function openRow(event: MouseEvent & { currentTarget: HTMLElement }): void {
   const link = event.currentTarget.querySelector<HTMLAnchorElement>("a.row-link");
@@ -122,8 +149,8 @@ function openRow(event: MouseEvent & { currentTarget: HTMLElement }): void {
   else link.dispatchEvent(new MouseEvent("click", { bubbles: true, cancelable: true, ctrlKey, metaKey, shiftKey, altKey }));
 }
 
-function cellClass<Row>({ numeric, wideOnly, main, title }: Column<Row>): string {
-  return `cell ${numeric ? "numeric" : ""} ${wideOnly ? "wide-only" : ""} ${main ? "main" : ""} ${title ? "" : "bare"}`;
+function cellClass<Row>({ addresses, numeric, wideOnly, main, title }: Column<Row>): string {
+  return `cell ${addresses ? "address" : ""} ${numeric ? "numeric" : ""} ${wideOnly ? "wide-only" : ""} ${main ? "main" : ""} ${title ? "" : "bare"}`;
 }
 
 function useNarrow(): boolean {

@@ -126,7 +126,9 @@ function Requests({ report }: { report: TopReport }): JSX.Element {
   const by = choice("by", GROUPINGS);
   const rows = report.By[by];
   const load = loadColumns(report.Seconds);
-  const subjects = FIELDS.filter((id) => rows.some((row) => row[id])).map((id, at) => ({ id, title: id, main: at === 0, render: CELLS[id] }));
+  const subjects = FIELDS.filter((id) => rows.some((row) => row[id])).map((id, at) => (
+    { id, title: id, main: at === 0, addresses: id === "Client" ? ({ Client }: LoadRow) => [Client?.Address ?? ""] : undefined, render: CELLS[id] }
+  ));
   const most = <Row,>(title: string, among: Row[], of: (row: Row) => number, show: (perSecond: number) => string, cell: (row: Row) => ComponentChildren) => {
     const [row] = among.filter((each) => of(each) > 0).sort((a, b) => of(b) - of(a));
     return <div class="figure"><dt>{title}</dt><dd><span class="figure-value">{row ? show(of(row) / report.Seconds) : "none"}</span> {row && cell(row)}</dd></div>;

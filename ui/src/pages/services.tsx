@@ -195,7 +195,7 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
     },
     { id: "Node", title: "Node", width: "minmax(0, 1.6fr)", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)} title={node.Node}>{node.Node}</Link> },
     {
-      id: "address", title: "Address", width: "minmax(0, 1.7fr)",
+      id: "address", title: "Address", width: "minmax(0, 1.7fr)", addresses: ({ node, service }) => [addressOf({ Node: node, Service: service })],
       render: ({ node, service }) => {
         const address = addressOf({ Node: node, Service: service });
         return <span class="with-copy">{address} <CopyButton text={address} what={`the address of ${service.ID}`} /></span>;
