@@ -33,6 +33,7 @@ from pyconsul.api.router import Router
 from pyconsul.api.routes import ROUTES
 from pyconsul.api.top.responses import metered
 from pyconsul.codec.percent import PERCENT, unescape
+from pyconsul.codec.printable import find_unprintable
 from pyconsul.codec.utf8 import to_text
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.errors import CallerError, DecodeError
@@ -366,7 +367,7 @@ def _decoded(path: bytes) -> bytes:
 
 
 def _is_unprintable(path: bytes, caller: Caller) -> bool:
-    return not caller.settings.disable_http_unprintable_char_filter and not to_text(path).isprintable()
+    return not caller.settings.disable_http_unprintable_char_filter and bool(find_unprintable(to_text(path)))
 
 
 def _path_of_absolute(target: bytes) -> bytes:

@@ -42,11 +42,13 @@ def _failing(prefix: str, key: str) -> Iterator[None]:
         try:
             yield
         except StatusError as error:
-            if error.code != 400 or error.body or key.isprintable():
-                raise
             from shlex import quote
 
-            start = key[: next(at for at, char in enumerate(key) if not char.isprintable())]
+            from pyconsul.codec.printable import find_unprintable
+
+            if error.code != 400 or error.body or not (found := find_unprintable(key)):
+                raise
+            start = key[: found.start()]
             raise CommandError(
                 f"{prefix}: {one_line(key)} has an unprintable character, which agents refuse in a URL. To name all "
                 f"keys that begin like it: -recurse {quote(start)}"

@@ -107,6 +107,12 @@ async def test_unprintable_paths_are_refused_unless_the_filter_is_disabled(setti
     assert (await agent.fetch("GET", "/v1/kv/%FF%20%C3%BC")).status == 404
 
 
+@pytest.mark.parametrize("character", ["\U0001fae8", "\U0001fae9"], ids=["Unicode 15", "Unicode 16"])
+async def test_a_key_may_have_a_character_that_is_newer_than_the_interpreter(character: str) -> None:
+    path = "/v1/kv/" + "".join(f"%{byte:02X}" for byte in character.encode())
+    assert (await MemoryAgent().fetch("PUT", path)).status == 200
+
+
 async def test_path_query_block_method_and_network_are_checked_in_this_order() -> None:
     agent = MemoryAgent(
         agent_config(http_config={"block_endpoints": ["/v1/event"], "allow_write_http_from": ["10.0.0.0/8"]})
