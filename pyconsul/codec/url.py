@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from ipaddress import IPv6Address
 from typing import NamedTuple
 from urllib.parse import quote as percent_encode
 
@@ -93,7 +94,10 @@ def _unescaped(text: str) -> bytes:
 
 
 def _authority(text: str) -> tuple[str | None, str, str]:
-    """Userinfo, host and port. A port alone is on this machine."""
+    """Userinfo, host and port. A port alone is on this machine.
+
+    As in Go, an IPv6 address needs no brackets if a port follows it: the last colon is the port's.
+    """
     userinfo, at, address = text.rpartition("@")
     if _beyond_userinfo(userinfo):
         raise DecodeError("invalid userinfo: percent-encode the special characters of user name and password")
@@ -107,12 +111,20 @@ def _authority(text: str) -> tuple[str | None, str, str]:
         raise DecodeError(f"invalid port {quote(f':{port}')} after host")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
-    elif ":" in host:
+    elif ":" in host and not _is_ipv6(host):
         raise DecodeError("too many colons in address: an IPv6 address needs brackets")
     host = _unescaped(host).decode("utf-8", "replace")
     if found := _beyond_host(host) or _control(host):
         raise DecodeError(f"invalid character {quote(found[0])} in host name")
     return userinfo if at else None, ascii_host(host) or "127.0.0.1", port
+
+
+def _is_ipv6(host: str) -> bool:
+    try:
+        IPv6Address(host)
+    except ValueError:
+        return False
+    return True
 
 
 def ascii_host(host: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from contextlib import aclosing
 from urllib.parse import unquote
 
@@ -12,7 +13,7 @@ from pyconsul.local.check_sockets import failure_text
 from pyconsul.local.check_tls import WITHOUT_AGENT_TLS, CheckTls
 from pyconsul.local.definitions import CheckDefinition, StatusAndOutput
 from pyconsul.model.catalog import CRITICAL, PASSING
-from pyconsul.net.outbound.connect import connected, proxy_of
+from pyconsul.net.outbound.connect import connected, connected_to_unix_socket, proxy_of
 from pyconsul.net.outbound.http2 import Http2Connection
 from pyconsul.net.outbound.tls import ONLY_HTTP2
 from pyconsul.net.proxy import proxy_note
@@ -59,14 +60,20 @@ async def run_grpc(
     await import_in_thread("h2.connection")
     target = definition.grpc
     address, _, service = target.partition("/")
-    authority = f"localhost{address}" if address.startswith(":") else address
+    address = re.sub(r"%25(?=[A-Za-z])", "%", address)  # gRPC writes an IPv6 zone as in a URL: [fe80::1%25eth0]
+    path = _socket_path(address)
+    authority = "localhost" if path else f"localhost{address}" if address.startswith(":") else address
     security = tls.of(definition, ONLY_HTTP2) if definition.grpc_use_tls else None
     if security is not None and security.server_name:
         authority = security.server_name
     elif security is not None and address.startswith(":"):
         security = security._replace(server_name="localhost")
     try:
-        async with asyncio.timeout(timeout_seconds), connected(address, security, proxy_of("https", address)) as stream:
+        if path:
+            connection = connected_to_unix_socket(path, security)
+        else:
+            connection = connected(address, security, proxy_of("https", address))
+        async with asyncio.timeout(timeout_seconds), connection as stream:
             status = await _health(Http2Connection(stream), "https" if security else "http", authority, service)
     except GrpcError as error:
         return CRITICAL, str(error)
@@ -78,6 +85,12 @@ async def run_grpc(
     if status != "SERVING":
         return CRITICAL, f"gRPC {target} serving status: {status}"
     return PASSING, f"gRPC check {target}: success"
+
+
+def _socket_path(address: str) -> str:
+    """The path in gRPC's address ``unix:PATH``. Empty for other addresses, such as a port of a host named ``unix``."""
+    scheme, _, path = address.partition(":")
+    return path if scheme == "unix" and not path.isdecimal() else ""
 
 
 async def _health(connection: Http2Connection, scheme: str, authority: str, service: str) -> str:

@@ -9,7 +9,7 @@ import os
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_network
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from pyconsul.codec.ip import parse_ip
 
@@ -22,7 +22,7 @@ METADATA_HOSTS = (
 
 def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
     """None: connect directly, as always for loopback addresses and metadata services."""
-    parts = urlsplit(url)
+    parts = _split(url)
     proxy = _variable(f"{parts.scheme}_proxy", environ)
     host, port = (parts.hostname or "").rstrip("."), parts.port or PORTS.get(parts.scheme, 0)
     if not proxy or host == "localhost":
@@ -40,7 +40,7 @@ def proxy_for(url: str, environ: Mapping[str, str] = os.environ) -> str | None:
 
 def describe_route(url: str, environ: Mapping[str, str] = os.environ) -> str:
     """For errors: whether the URL's host is reached through the environment's proxy. Empty if there is none."""
-    parts = urlsplit(url)
+    parts = _split(url)
     name = f"{parts.scheme}_proxy".upper()
     if proxy := proxy_for(url, environ):
         address = proxy.rpartition("@")[2].rpartition("://")[2].rstrip("/")
@@ -59,6 +59,13 @@ def proxy_note(url: str) -> str:
 def with_both_no_proxy_lists(environ: Mapping[str, str] = os.environ) -> dict[str, str]:
     """A copy of the environment in which ``NO_PROXY`` also has the entries of ``no_proxy``."""
     return {**environ, "NO_PROXY": f"{environ.get('NO_PROXY', '')},{environ.get('no_proxy', '')}"}
+
+
+def _split(url: str) -> SplitResult:
+    """The parts of a URL. As in Go, an IPv6 address needs no brackets if a port follows it."""
+    parts = urlsplit(url)
+    host, _, port = parts.netloc.rpartition("@")[2].rpartition(":")
+    return parts._replace(netloc=f"[{host}]:{port}") if ":" in host and "[" not in host else parts
 
 
 def _variable(name: str, environ: Mapping[str, str]) -> str:

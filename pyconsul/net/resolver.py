@@ -48,8 +48,7 @@ if hasattr(os, "register_at_fork"):  # not on Windows
 
 async def look_up(host: str, port: int) -> list[Target]:
     """The socket addresses, in the resolver's order. Raises OSError, or ValueError for what cannot be a name."""
-    name = host.encode("idna")
-    found = _ask_system(name, socket.AI_NUMERICHOST) if _is_address(host) else await _look_up_name(name)
+    found = _targets_of_address(host) if _is_address(host) else await _look_up_name(host.encode("idna"))
     return [(family, (address[0], port, *address[2:])) for family, address in found]
 
 
@@ -70,6 +69,19 @@ def _is_address(host: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def _targets_of_address(host: str) -> list[Target]:
+    """The socket address of an IP address. glibc takes an interface's name as the zone only of link-local addresses,
+    and its index for all. As in Go, the name of an unknown interface counts as no zone.
+    """
+    address, _, zone = host.partition("%")
+    if zone and not zone.isdecimal():
+        try:
+            host = f"{address}%{socket.if_nametoindex(zone)}"
+        except OSError:
+            host = address
+    return _ask_system(host.encode("idna"), socket.AI_NUMERICHOST)
 
 
 async def _look_up_name(name: bytes) -> list[Target]:

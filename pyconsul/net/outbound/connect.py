@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from base64 import b64encode
 from collections.abc import AsyncIterator
@@ -19,6 +20,7 @@ from pyconsul.net.outbound.stream import OutboundStream
 from pyconsul.net.outbound.tls import ONLY_HTTP1, Tls, secure
 from pyconsul.net.proxy import proxy_for
 from pyconsul.system.log import pairs
+from pyconsul.system.oserrors import errno_text
 
 log = logging.getLogger("agent")
 
@@ -75,6 +77,22 @@ async def connected(address: str, tls: Tls | None = None, proxy: Url | None = No
                 raise ConnectionError(f"proxy {proxy.address}: {error}") from error
         if tls is not None:
             await secure(stream, host, tls)
+        yield stream
+
+
+@asynccontextmanager
+async def connected_to_unix_socket(path: str, tls: Tls | None = None) -> AsyncIterator[OutboundStream]:
+    """A connection to a Unix socket. With TLS, its host counts as ``localhost``. Raises OSError."""
+    try:
+        transport, stream = await asyncio.get_running_loop().create_unix_connection(OutboundStream, path)
+    except OSError as error:
+        raise OSError(f"dial unix {path}: connect: {errno_text(error)}") from error
+    except (NotImplementedError, ValueError) as error:  # on Windows, or for a path with a null byte
+        raise OSError(f"dial unix {path}: connect: invalid argument") from error
+    stream.transports.append(transport)
+    with closing(stream):
+        if tls is not None:
+            await secure(stream, "localhost", tls)
         yield stream
 
 

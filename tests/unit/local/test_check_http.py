@@ -152,3 +152,14 @@ async def test_a_check_never_retries(response: bytes) -> None:
     async with serving(response) as (address, asked):
         assert (await run_http(CheckDefinition(http=f"http://{address}"), LONG_S))[0] != PASSING
     assert len(asked) == 1
+
+
+async def test_a_failed_check_of_an_ipv6_address_without_brackets_names_its_proxy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with serving(b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n") as (proxy, asked):
+        monkeypatch.setenv("HTTP_PROXY", proxy)
+        monkeypatch.setenv("NO_PROXY", "other")
+        status, output = await run_http(CheckDefinition(http="http://2001:db8::4:8080/up"), LONG_S)
+    assert asked[0].startswith(b"GET http://[2001:db8::4]:8080/up ")
+    assert status == CRITICAL and f"2001:db8::4 is reached through the proxy {proxy}" in output

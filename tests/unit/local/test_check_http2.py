@@ -7,6 +7,8 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from h2.config import H2Configuration
@@ -14,6 +16,7 @@ from h2.connection import H2Connection
 from h2.events import DataReceived, RequestReceived, StreamEnded
 
 from pyconsul.codec.duration import SECOND
+from pyconsul.local import check_http2
 from pyconsul.local.check_http2 import decode_response, encode_request, run_grpc, run_h2ping
 from pyconsul.local.definitions import CheckDefinition
 from pyconsul.model.catalog import CRITICAL, PASSING
@@ -86,6 +89,32 @@ async def test_the_grpc_health_status_decides_the_status_of_the_check(service: s
     async with serving() as address:
         target = address + service
         assert await run_grpc(CheckDefinition(grpc=target), LONG_S) == (status, output.format(target))
+
+
+async def test_a_grpc_check_reaches_a_unix_socket_in_the_working_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    definition, authorities = CheckDefinition(grpc="unix:app.sock/db"), []
+    missing = "rpc error: code = Unavailable desc = connection error: dial unix app.sock: connect: no such file"
+    status, output = await run_grpc(definition, LONG_S)
+    assert status == CRITICAL and output.startswith(missing)
+    async with asyncio.TaskGroup() as connections:
+        serve = partial(health_server, authorities=authorities)
+        async with await asyncio.start_unix_server(lambda *ends: connections.create_task(serve(*ends)), "app.sock"):
+            assert await run_grpc(definition, LONG_S) == (PASSING, "gRPC check unix:app.sock/db: success")
+    assert authorities == ["localhost"]
+
+
+@pytest.mark.parametrize(
+    ("given", "dialled"), [("[::1%25lo]:1", "[::1%lo]:1"), ("[::1%25]:1", "[::1%25]:1"), ("unix:1", "unix:1")]
+)
+async def test_a_grpc_check_decodes_a_zone_and_tells_a_port_from_a_socket_name(
+    monkeypatch: pytest.MonkeyPatch, given: str, dialled: str
+) -> None:
+    monkeypatch.setattr(check_http2, "connected", connected := Mock(side_effect=ConnectionRefusedError))
+    await run_grpc(CheckDefinition(grpc=given), LONG_S)
+    assert connected.call_args.args[0] == dialled
 
 
 async def test_a_ping_is_answered() -> None:

@@ -81,3 +81,14 @@ async def test_a_silent_address_does_not_hide_the_next(monkeypatch: pytest.Monke
         monkeypatch.setattr(addresses, "_connect", silent_first)
         monkeypatch.setattr(addresses, "NEXT_ADDRESS_SECONDS", 0.01)
         assert (await run_tcp(CheckDefinition(tcp=f"web:{port}"), 60))[0] == PASSING
+
+
+@pytest.mark.parametrize("by_name", [True, False])
+async def test_an_ipv6_address_that_is_not_link_local_may_have_a_zone(by_name: bool) -> None:
+    index, name = socket.if_nameindex()[0]
+    targets = await addresses.resolve(f"[::1%{name if by_name else index}]:80")
+    assert targets == [(socket.AF_INET6, ("::1", 80, 0, index))]
+
+
+async def test_an_unknown_interface_counts_as_no_zone() -> None:
+    assert await addresses.resolve("[::1%unknown]:80") == [(socket.AF_INET6, ("::1", 80, 0, 0))]
