@@ -24,6 +24,7 @@ from pyconsul.errors import CallerError, ConfigError, StorageError
 from pyconsul.local.check_runner import PROBES
 from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import reject_orphan_checks
+from pyconsul.local.shared_check_ids import checks_in_files, shared_id_warnings
 from pyconsul.logs.agent_log import facility_of
 from pyconsul.state.own_data import is_unconfirmed, what_is_at_stake
 
@@ -71,7 +72,7 @@ def check_all(config: RuntimeConfig) -> list[str]:
         raise ConfigError(str(error)) from error
     kinds = {check.kind for check in chain(checks, *(own for _, own in services))}
     has_scripts = any(PROBES[kind].is_script for kind in kinds & PROBES.keys())
-    warnings = [*config.warnings, *plans_of(config.watches)[1]]
+    warnings = [*config.warnings, *plans_of(config.watches)[1], *shared_id_warnings(checks_in_files(services, checks))]
     if has_scripts and not config.enable_local_script_checks:
         warnings.append(NEEDS_FLAG)
     if config.server and is_unconfirmed(config):

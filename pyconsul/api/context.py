@@ -93,7 +93,7 @@ class Api:
         self.timeouts = Timeouts()
         self.seen_requests = SeenRequests()
         self.wildcard_warnings = WarnOnce("the wildcards of ingress gateways")
-        self.service_warnings = WarnOnce("services that need unsupported features")
+        self.service_warnings = WarnOnce("services that need unsupported features or share a check ID")
         """Once, because agents send a service again with each change of its checks."""
         self.response_cache = ResponseCache(clock)
         self.request_limits = RequestLimits(clock, self.metrics, lambda: backend.consensus.is_leader)

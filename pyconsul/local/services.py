@@ -28,6 +28,7 @@ from pyconsul.local.last_run import Downtime, LastRun
 from pyconsul.local.lost_checks import are_stand_ins, kind_of, stand_ins, stand_ins_for
 from pyconsul.local.persistence import FileChanges, LocalFiles
 from pyconsul.local.saved import SavedCheck, SavedReport, SavedService
+from pyconsul.local.shared_check_ids import checks_in_files, shared_id_warnings
 from pyconsul.local.state import LocalState, maintenance_id
 from pyconsul.model.catalog import CRITICAL, Node, Service, severity
 from pyconsul.model.unsupported import service_warnings
@@ -191,6 +192,7 @@ class LocalServices:
                 self.state.add_service(service, (), now)
                 self.state.withheld.discard(service.id)
             await self._restore_checks(now)
+            self._warn_of_shared_ids(checks_in_files(services, checks), replaceable=self._configured_checks)
             new = check_ids - self.state.checks.keys()
             async for check in in_steps(every):
                 self.state.add_check(check, now)
@@ -280,10 +282,13 @@ class LocalServices:
 
     async def register_service(
         self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool = False, secret: str = ""
-    ) -> None:
-        """``secret``: of the token that registers it. Raises StorageError; a new service is then rolled back."""
+    ) -> list[str]:
+        """Adds or replaces a service with its checks. Returns warnings about their IDs, which it has logged.
+
+        ``secret``: of the token that registers it. Raises StorageError; a new service is then rolled back.
+        """
         try:
-            await self._register_service(service, checks, replace_checks, secret)
+            return await self._register_service(service, checks, replace_checks, secret)
         finally:  # also if the caller has hung up
             if service.id in self.state.withheld and self.state.services[service.id] is service:
                 self.state.withheld.remove(service.id)
@@ -291,7 +296,7 @@ class LocalServices:
 
     async def _register_service(
         self, service: Service, checks: Sequence[CheckDefinition], replace_checks: bool, secret: str
-    ) -> None:
+    ) -> list[str]:
         async with self.sync.editing:
             new, now = service.id not in self.state.services, self._clock.monotonic()
             if new and service.id not in self.state.removed_services:
@@ -300,12 +305,14 @@ class LocalServices:
             self.state.secrets[service.id] = secret
             self._warn_of(service)
             restored = self._restore_lost_service(service, now) if new else []
+            warnings = self._warn_of_shared_ids(checks)
             gone = self.state.add_service(service, checks, now, replace_checks)
             gone += [each for each in are_stand_ins(self.state.checks_of(service.id)) if self.state.remove_check(each)]
             self._configured_services.discard(service.id)
             self._configured_checks.difference_update(each.check_id for each in checks)
             write = await self._save([service.id], [*restored, *(each.check_id for each in checks), *gone])
         await (self._finish_new_service(service, write) if is_unsaved else self._finish(write))
+        return warnings
 
     async def _finish_new_service(self, service: Service, write: Write | None) -> None:
         try:
@@ -324,6 +331,21 @@ class LocalServices:
         warn_of_names(service, self._logger)
         for warning in service_warnings(service):
             self._logger.warning(warning)
+
+    def _warn_of_shared_ids(self, checks: Iterable[CheckDefinition], replaceable: Container[str] = ()) -> list[str]:
+        """Logs and returns a warning for each ID that these checks share, with each other or with an existing check.
+
+        ``replaceable``: the IDs of existing checks that are meant to be replaced.
+        """
+
+        def existing(check_id: str) -> list[CheckDefinition]:
+            spellings = self.state.check_spellings.of(check_id)
+            return [self.state.checks[each].definition for each in spellings if each not in replaceable]
+
+        warnings = shared_id_warnings(checks, existing)
+        for warning in warnings:
+            self._logger.warning(warning)
+        return warnings
 
     def _restore_lost_service(self, service: Service, now: float) -> list[str]:
         """Gives a service that was lost with its file the checks that it had. Returns their IDs."""
@@ -351,11 +373,16 @@ class LocalServices:
             gone = [check_id for each in services for check_id in self.state.remove_service(each) or ()]
             return await self._save(services, gone)
 
-    async def register_check(self, definition: CheckDefinition) -> None:
-        """Raises CallerError (404) if its service does not exist, and StorageError; a new check is then rolled back."""
+    async def register_check(self, definition: CheckDefinition) -> list[str]:
+        """Adds or replaces a check. Returns warnings about its ID, which it has logged.
+
+        Raises CallerError (404) if its service does not exist, and StorageError; a new check is then rolled back.
+        """
         check_id = definition.check_id
         async with self.sync.editing:
             new = check_id not in self.state.checks
+            is_refused = definition.service_id and definition.service_id not in self.state.services
+            warnings = [] if is_refused else self._warn_of_shared_ids([definition])
             check = self.state.add_check(definition, self._clock.monotonic())
             self._configured_checks.discard(check_id)
             write = await self._save((), [check_id])
@@ -370,6 +397,7 @@ class LocalServices:
             write = await self._save((), gone)
         if new or gone:
             await self._finish(write)
+        return warnings
 
     async def deregister_check(self, check_id: str) -> bool:
         """Returns False if there is no such check."""

@@ -16,6 +16,7 @@ from pyconsul.api.context import Api
 from pyconsul.api.endpoint import AgentEndpoint, AsyncHandler, Route
 from pyconsul.api.guards import filtered, own_node
 from pyconsul.api.schemas import map_of, ref
+from pyconsul.api.warnings import warned
 from pyconsul.codec.fields import TEXT, Field, Predicate, Reader, a_map
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.numbers import parse_bool
@@ -115,8 +116,7 @@ async def register(call: Call) -> Response:
     if call.access is not UNCHECKED:
         await may_alias(call, definition)
         _may_register(call)  # again: another registration may have come in meanwhile
-    await call.api.local.register_check(definition)
-    return EMPTY
+    return warned(EMPTY, await call.api.local.register_check(definition))
 
 
 def check_definition(given: dict[str, Any], scripts_enabled: bool) -> CheckDefinition:

@@ -64,13 +64,14 @@ async def register(call: Call) -> Response:
     replace = call.query.get("replace-existing-checks") if "replace-existing-checks" in call.query else "no"
     if call.access is not UNCHECKED:
         await _may_register(call, found)
+    warnings: list[str] = []
     for service, checks in found:
         was_refused = local.sync.refusal_of(service.id)
-        await local.register_service(service, checks, replace in ("", "true"), call.token)
+        warnings += await local.register_service(service, checks, replace in ("", "true"), call.token)
         if was_refused:  # an unchanged service is not written, but its token or the servers' room may have changed
             await local.sync.retry_refused(service.id)
-    unsynced = _sync_warnings(call.api, (service for service, _ in found))
-    return warned(EMPTY, unsynced + [warning for service, _ in found for warning in service_warnings(service)])
+    warnings += _sync_warnings(call.api, (service for service, _ in found))
+    return warned(EMPTY, warnings + [warning for service, _ in found for warning in service_warnings(service)])
 
 
 def _sync_warnings(api: Api, services: Iterable[Service]) -> list[str]:

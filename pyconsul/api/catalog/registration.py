@@ -26,6 +26,7 @@ from pyconsul.api.schemas import DONE
 from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
 from pyconsul.errors import CallerError, PreconditionError, PyconsulError
+from pyconsul.local.shared_check_ids import shared_id_warnings
 from pyconsul.mesh.service_kinds import kind_errors, sidecar_of
 from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
 from pyconsul.model.common import NAMESPACE, READ_ONLY_INDEXES
@@ -87,8 +88,10 @@ async def register(call: Call) -> Response:
     too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
     if too_much:
         raise call.caller.from_leader(CallerError(too_much[0].what, 500))
+    catalog = call.api.consensus.store.catalog
+    warnings = shared_id_warnings(command.checks, lambda check_id: [catalog.check(command.node.node, check_id)])
     response = TRUE if await _changes_nothing(call, command) else await write(call, command)
-    return call.api.service_warnings.report(response, service_warnings(command.service))
+    return call.api.service_warnings.report(response, [*warnings, *service_warnings(command.service)])
 
 
 async def _changes_nothing(call: Call, command: Register) -> bool:

@@ -1,0 +1,54 @@
+"""Warns of checks that share an ID. A node keeps only one of them, so that a dead service may pass."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from pyconsul.codec.quote import quote, shortened
+from pyconsul.local.definitions import CheckDefinition
+from pyconsul.model.catalog import Check, Service
+
+OWNERS_SHOWN_MAX = 3
+
+AnyCheck = Check | CheckDefinition
+
+
+def shared_id_warnings(
+    checks: Iterable[AnyCheck], existing: Callable[[str], Iterable[AnyCheck | None]] = lambda check_id: ()
+) -> list[str]:
+    """One warning for each ID that ``checks`` give to different checks, or take from another service or the node.
+
+    ``existing(check_id)``: the checks that the node already has with this ID. The catalog ignores the case of IDs.
+    """
+    by_id: dict[str, list[AnyCheck]] = {}
+    for check in checks:
+        given = by_id.setdefault(check.check_id.lower(), [])
+        if not given or check != given[-1]:
+            given.append(check)
+    warnings = []
+    for given in by_id.values():
+        check_id, owners = given[0].check_id, [check.service_id for check in given]
+        owners[:0] = [old.service_id for old in existing(check_id) if old is not None and old.service_id not in owners]
+        if len(owners) > 1:
+            warnings.append(_warning(check_id, owners))
+    return warnings
+
+
+def checks_in_files(
+    services: Iterable[tuple[Service, Sequence[CheckDefinition]]], checks: Iterable[CheckDefinition]
+) -> list[CheckDefinition]:
+    """All checks of a configuration. Of a service that is defined twice, only the later, overriding one counts."""
+    latest = {service.id: own for service, own in services}
+    return [*(check for own in latest.values() for check in own), *checks]
+
+
+def _warning(check_id: str, service_ids: Sequence[str]) -> str:
+    distinct = list(dict.fromkeys(service_ids))
+    owners = [f"service {quote(shortened(each))}" if each else "the node" for each in distinct[:OWNERS_SHOWN_MAX]]
+    if len(distinct) > OWNERS_SHOWN_MAX:
+        owners.append(f"{len(distinct) - OWNERS_SHOWN_MAX} more")
+    return (
+        f"Check ID {quote(shortened(check_id))} is given to {len(service_ids)} checks, of {' and '.join(owners)}. A "
+        "node keeps only one check for an ID, whatever its case, and a service without a check counts as healthy. "
+        "Give each check its own ID"
+    )
