@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from pyconsul.codec.quote import quote
 from pyconsul.system.oserrors import exec_error
+from pyconsul.system.shell import shell_of, shell_warning
 
 if sys.platform == "win32":
     from pyconsul_cli.windows_job import JobProcess
@@ -42,12 +43,14 @@ def start(
 ) -> subprocess.Popen[bytes]:
     """Runs the words by ``$SHELL -c`` (``/bin/sh``), joined by spaces, or directly. On Windows the shell is ``cmd``.
 
-    Raises ChildStartError.
+    Warns on stderr of a shell that runs no commands. Raises ChildStartError.
 
     ``before`` is the ``preexec_fn``; see ``die_with_parent`` for what it may do. The child gets the descriptors that
     the caller passed on, and none of ours, which Python closes on exec.
     """
-    argv = [environ.get("SHELL") or "/bin/sh", "-c", " ".join(words)] if shell else list(words)
+    argv = [shell_of(environ), "-c", " ".join(words)] if shell else list(words)
+    if shell and sys.platform != "win32" and (warning := shell_warning(environ)):
+        io.stderr.write(os.fsencode(f"Warning: {warning}\n"))
     io.stdout.flush()
     io.stderr.flush()
     options: dict[str, Any] = {"stdin": stdin, "stdout": io.stdout, "stderr": io.stderr, "env": dict(environ)}

@@ -11,6 +11,7 @@ import threading
 from pyconsul.client.blocking import Lock
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.urls import clean_path
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore, InUseError, command_key
 from pyconsul.client.requests import Requests
 from pyconsul.client.threads import ThreadTransport
@@ -86,9 +87,8 @@ def run(context: Context) -> int:
 def _set_up(context: Context, limit: int, events: Events) -> Lock:
     prefix, *words = context.args
     prefix = prefix.removeprefix("/")
-    kind = "lock" if limit == 1 else "semaphore"
     more: dict[str, Any] = {
-        "session_name": context.flags.string("name") or f"Consul {kind} for '{' '.join(words)}' at '{prefix}'",
+        "session_name": context.flags.string("name") or f"Consul lock for '{' '.join(words)}' at '{prefix}'",
         "errors_max": context.flags.integer("monitor-retry"),
         "on_lost": lambda: events.put(("lost", signal.SIGTERM)),
     }
@@ -98,7 +98,9 @@ def _set_up(context: Context, limit: int, events: Events) -> Lock:
         _verbose(context, f"Setting up lock at path: {key}")
         return Lock(AsyncLock(requests, key, **more))
     _verbose(context, f"Setting up semaphore (limit {limit}) at prefix: {prefix}")
-    return Lock(AsyncSemaphore(requests, prefix, limit, **more))
+    if not prefix:
+        raise CommandError("Lock setup failed: missing prefix")
+    return Lock(AsyncSemaphore(requests, clean_path(prefix), limit, **more))
 
 
 def _no_node_advice(agent: dict[str, Any], datacenter: str) -> str:
@@ -232,7 +234,8 @@ COMMANDS = {
             Flag("verbose", BOOL, "Print each step of acquiring and releasing the lock."),
         ),
         about="Acquires a distributed lock at the key PREFIX/.lock, runs COMMAND, and releases the lock when COMMAND "
-        "exits. If the lock is lost in the meantime, COMMAND is terminated.",
+        "exits. If the lock is lost in the meantime, COMMAND is terminated. Doubled slashes, . and .. in PREFIX are "
+        "resolved as in a file's path.",
         examples=("lock deploy/web ./deploy.sh", "lock -n=3 -timeout=10s jobs/convert convert.sh"),
     )
 }

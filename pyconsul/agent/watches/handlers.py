@@ -16,6 +16,7 @@ from pyconsul.net.outbound.tls import Tls
 from pyconsul.system.log import pairs
 from pyconsul.system.oserrors import exit_text
 from pyconsul.system.processes import StartError, start_child
+from pyconsul.system.shell import shell_of, shell_warning
 
 DEFAULT_HEADERS = [("User-Agent", "pyconsul"), ("Content-Type", "application/json")]
 
@@ -33,8 +34,10 @@ async def handle(handler: ScriptHandler | HttpHandler, payload: bytes, index: in
 
 async def _run(script: ScriptHandler, payload: bytes, index: int, logger: logging.Logger) -> None:
     environ = {**os.environ, "CONSUL_INDEX": str(index)}
-    words = [environ.get("SHELL") or "/bin/sh", "-c", *script.words] if script.by_shell else list(script.words)
+    words = [shell_of(environ), "-c", *script.words] if script.by_shell else list(script.words)
     logged = script.words[0] if script.by_shell else list(script.words)
+    if script.by_shell and (warning := shell_warning(environ)):
+        logger.warning(warning, extra=pairs(watch_handler=logged))
     output = Output(OUTPUT_BYTES_MAX)
     try:
         process, pipes = await start_child(words, output, payload, environ, outlives_caller=True)

@@ -1,5 +1,5 @@
 """Commands that start programs, or that need a process of their own."""
 
-from tests.unit.cli.conftest import agent, run
+from tests.unit.cli.conftest import agent, environ, run
 
-__all__ = ["agent", "run"]
+__all__ = ["agent", "environ", "run"]

@@ -1,0 +1,66 @@
+"""``pyconsul lock`` at a server in memory: its keys, and the shell that runs its command or a watch's handler."""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import sys
+
+import pytest
+
+from pyconsul.agent.watches.handlers import handle
+from pyconsul.agent.watches.plans import ScriptHandler
+from tests.unit.cli.canned_agent import Run
+
+FALSE = shutil.which("false") or ""
+LIST_KEYS_AND_SESSIONS = """
+import http.client, os
+agent = http.client.HTTPConnection(os.environ["CONSUL_HTTP_ADDR"])
+for path in ("/v1/kv/?keys", "/v1/session/list"):
+    agent.request("GET", path)
+    print(agent.getresponse().read().decode())
+"""
+
+
+@pytest.mark.parametrize(
+    ("limit", "prefix", "key"),
+    [(1, "a//b", "a/b/.lock"), (2, "a//b", "a/b/.lock"), (2, "./a/../b/", "b/.lock")],
+)
+def test_a_prefix_is_cleaned_to_the_key_that_consul_takes(
+    run: Run, environ: dict[str, str], limit: int, prefix: str, key: str
+) -> None:
+    """The keys and the session's name are those of Consul 1.16.1."""
+    child = (sys.executable, "-S", "-c", LIST_KEYS_AND_SESSIONS)
+    code, stdout, stderr = run("lock", f"-n={limit}", "-shell=false", prefix, *child, environ=environ)
+    assert (code, stderr) == (0, "") and f'"{key}"' in stdout
+    assert '"Consul lock for ' in stdout and f" at '{prefix}'" in stdout
+
+
+def test_a_semaphore_without_a_prefix_is_refused_in_the_words_of_consul(run: Run, environ: dict[str, str]) -> None:
+    assert run("lock", "-n=2", "/", "true", environ=environ) == (1, "", "Lock setup failed: missing prefix\n")
+
+
+def test_a_shell_that_runs_nothing_gets_a_warning_and_the_exit_code_stays(run: Run, environ: dict[str, str]) -> None:
+    code, stdout, stderr = run("lock", "job", "echo ran", environ={**environ, "SHELL": FALSE})
+    assert (code, stdout) == (0, "")
+    assert stderr.startswith(f"Warning: SHELL is {FALSE}, which runs no commands. Set SHELL=/bin/sh\n")
+
+
+@pytest.mark.parametrize(("shell", "flag"), [("/bin/sh", "-shell"), ("", "-shell"), (FALSE, "-shell=false")])
+def test_a_command_that_runs_gets_no_warning_about_the_shell(
+    run: Run, environ: dict[str, str], shell: str, flag: str
+) -> None:
+    assert run("lock", flag, "job", "echo", "ran", environ={**environ, "SHELL": shell}) == (0, "ran\n", "")
+
+
+def test_watch_also_warns_of_a_shell_that_runs_nothing(run: Run, environ: dict[str, str]) -> None:
+    code, _, stderr = run("watch", "-type=key", "-key=a", "cat", environ={**environ, "SHELL": FALSE})
+    assert code == 1 and stderr.startswith(f"Warning: SHELL is {FALSE}, which runs no commands.")
+
+
+async def test_an_agent_warns_of_a_watch_handler_whose_shell_runs_nothing(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SHELL", FALSE)
+    await handle(ScriptHandler(("cat",), by_shell=True), b"null", 7, logging.getLogger("watch"))
+    assert caplog.messages[0] == f"SHELL is {FALSE}, which runs no commands. Set SHELL=/bin/sh"
