@@ -103,7 +103,8 @@ def _of_response(context: Context) -> str:
         if NO_CHANGES.search(response.body[:200]):
             return hidden_results(client, response)
     is_empty = response.status == 404 or response.body.strip() in (b"[]", b"{}", b"null")
-    return hidden_results(client, response) if is_empty and context.command.name != "health" else ""
+    warns_itself = context.command.name in ("health", "kv export")
+    return hidden_results(client, response) if is_empty and not warns_itself else ""
 
 
 def _misplaced(context: Context, words: Sequence[str]) -> str:

@@ -1,4 +1,4 @@
-"""``pyconsul kv export`` of more data than one batch."""
+"""``pyconsul kv export`` of more data than one batch, and of keys that ACLs hide."""
 
 from __future__ import annotations
 
@@ -6,15 +6,20 @@ import io
 import json
 import tracemalloc
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from pyconsul.client.http import client, json_lists
+from pyconsul.testing.config import agent_config
+from pyconsul.testing.local_backend import LocalBackend
+from pyconsul.testing.local_thread import running_local_server
 from pyconsul_cli.command import Io
 from pyconsul_cli.main import main
 from pyconsul_cli.output import to_json
+from tests.unit.cli.canned_agent import CannedAgent, Run
 
 
 def export(monkeypatch: pytest.MonkeyPatch, body: bytes, stdout: Any, status: int = 200) -> tuple[int, bytes]:
@@ -59,3 +64,43 @@ def test_it_needs_less_than_twice_the_data_in_memory(monkeypatch: pytest.MonkeyP
         assert tracemalloc.get_traced_memory()[1] < 2 * 1000 * 3000
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.access_control
+def test_an_export_warns_only_if_acls_may_have_left_out_keys(run: Run) -> None:
+    config = agent_config(acl={"enabled": True, "default_policy": "deny"})
+    with running_local_server(config, partial(LocalBackend, management_secret="m")) as address:
+        environ = {"CONSUL_HTTP_ADDR": address}
+        as_operator = partial(run, environ={**environ, "CONSUL_HTTP_TOKEN": "m"})
+
+        def exported(*words: str) -> tuple[list[str], str]:
+            code, stdout, stderr = run("kv", "export", *words, environ=environ)
+            assert code == 0
+            return [entry["key"] for entry in json.loads(stdout)], stderr
+
+        for key in ("app/a", "vault/b"):
+            as_operator("kv", "put", key, "x")
+        as_operator("acl", "policy", "create", "-name=app", '-rules=key_prefix "app/" { policy = "read" }')
+        token = json.loads(as_operator("acl", "token", "create", "-policy-name=app", "-format=json")[1])["SecretID"]
+        assert exported("-token=m") == (["app/a", "vault/b"], "")
+        assert exported(f"-token={token}", "app/") == (["app/a"], "")
+        for prefix, visible in (("", ["app/a"]), ("vault/", [])):
+            found, warning = exported(f"-token={token}", prefix)
+            assert found == visible and warning.startswith("Warning: the export lacks keys")
+            assert f'key_prefix "{prefix}" {{ policy = "read" }}' in warning
+        found, warning = exported()
+        assert found == [] and warning.startswith("Warning: the export may lack keys") and "-token" in warning
+        anonymous = "-accessor-id=00000000-0000-0000-0000-000000000002"
+        assert as_operator("acl", "token", "update", anonymous, "-policy-name=app")[0] == 0
+        assert exported("app/") == (["app/a"], "")
+        assert exported()[1] == exported("-token=anonymous")[1] == warning
+
+
+@pytest.mark.parametrize(("policy", "warns"), [("deny", True), ("allow", False)])
+def test_an_export_without_a_token_succeeds_if_the_agent_does_not_tell_its_permissions(
+    run: Run, agent: CannedAgent, policy: str, warns: bool
+) -> None:
+    agent.more_headers = {"X-Consul-Default-Acl-Policy": policy}
+    agent.says("POST /v1/internal/acl/authorize", b"", 403)
+    code, stdout, stderr = run("kv", "export", environ=agent.environ)
+    assert (code, stdout, "may lack keys" in stderr) == (0, "[]\n", warns)
