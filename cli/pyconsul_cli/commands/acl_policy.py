@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 
 LIST = LISTS["policy"]
 PATH = "/v1/acl/policy"
+RULES_UNCHANGED = (
+    "Warning: -rules is empty, so the rules are unchanged. To remove them all, give empty input: -rules=- < /dev/null"
+)
 
 
 def create(context: Context) -> int:
@@ -55,6 +58,8 @@ def update(context: Context) -> int:
     policy = {**base, **given, "ID": id_, "Name": context.flags.string("name") or old["Name"]}
     with failing("Error updating policy"):
         POLICIES.show(context, context.warn(client.put(f"{PATH}/{id_}", (), json_body(policy))).json_object())
+    if "rules" in context.flags.given and "Rules" not in given and base.get("Rules"):
+        context.err(RULES_UNCHANGED)
     return 0
 
 
@@ -134,7 +139,7 @@ COMMANDS = {
         flags=(_NAME, id_flag("policy"), *_CONTENT, NO_MERGE_FLAG, *OUTPUT_FLAGS),
         about="Updates the ACL policy that -id or -name selects. With both flags, -name renames the policy. Fields "
         "that no flag sets keep their values, unless -no-merge is given. With -no-merge and without -rules, the "
-        "policy loses all its rules.",
+        "policy loses all its rules. An empty -rules counts as not given; an empty file or stdin removes the rules.",
         examples=("acl policy update -name app -rules @app.hcl",),
     ),
     "acl policy delete": CliCommand(

@@ -61,7 +61,7 @@ def run(context: Context) -> int:
     if at and keys:
         raise CommandError("Cannot specify both -at and -keys!")
     client = context.client()
-    if keys:
+    if keys and (as_json or not (recurse and flags.boolean("detailed"))):
         return _print_keys(context, client, key, as_json)
     with failing("Error querying Consul agent"):
         query = [("recurse", "")] if recurse else []
@@ -131,6 +131,8 @@ def _detailed(context: Context, entry: dict[str, Any]) -> bytes:
         ("Session", entry.get("Session") or "-"),
     ]
     head = to_bytes("".join(f"{label:<{LABEL_WIDTH}}{value}\n" for label, value in lines))
+    if context.flags.boolean("keys"):
+        return head + b"\n"  # Consul leaves the line of the value empty
     value = _printable_value(context, entry)
     return head + (b"Value".ljust(LABEL_WIDTH) + value if value else b"Value") + b"\n"
 
@@ -149,7 +151,12 @@ COMMANDS = {
                 value_name="moment",
             ),
             Flag("base64", BOOL, "Print the values encoded in base64."),
-            Flag("detailed", BOOL, "Also print each key's indexes, its flags, and the session that locks it."),
+            Flag(
+                "detailed",
+                BOOL,
+                "Also print each key's indexes, its flags, and the session that locks it. With -keys, this needs "
+                "-recurse.",
+            ),
             FORMAT_FLAG,
             Flag("keys", BOOL, "List the names of the keys that begin with PREFIX, without values."),
             Flag(

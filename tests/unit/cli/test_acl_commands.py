@@ -87,3 +87,15 @@ def test_the_anonymous_token_is_found_by_its_name(acl: Run) -> None:
     assert code == 0 and "- dns\n" in shown
     code, _, told = acl("token", "delete", "-accessor-id=anonymous")
     assert code == 1 and "anonymous token" in told
+
+
+def test_a_policy_update_with_empty_rules_keeps_the_rules_and_says_so(acl: Run) -> None:
+    rules = 'key "a" { policy = "read" }'
+    acl("policy", "create", "-name=p", f"-rules={rules}")
+    code, stdout, stderr = acl("policy", "update", "-name=p", "-rules=")
+    assert code == 0 and rules in stdout and "the rules are unchanged" in stderr
+    assert acl("policy", "update", "-name=p", "-description=d")[2] == ""
+    for flags in (["-rules=-"], ["-rules=", "-no-merge"]):  # the first is the remedy that the warning names
+        acl("policy", "update", "-name=p", f"-rules={rules}")
+        code, stdout, stderr = acl("policy", "update", "-name=p", *flags)
+        assert (code, stderr) == (0, "") and rules not in stdout

@@ -434,3 +434,14 @@ def test_no_write_is_sent_to_a_path_that_agents_redirect(run: Run, agent: Canned
     code, stdout, stderr = run(*line.split(), environ=agent.environ)
     assert (code, stdout) == (1, "") and set(agent.requests) <= {"GET /v1/agent/self"}
     assert "so nothing was sent" in stderr
+
+
+def test_kv_get_with_keys_recurse_and_detailed_prints_all_but_the_values(run: Run, agent: CannedAgent) -> None:
+    entries = [{"Key": key, "Flags": 5, "CreateIndex": 6, "ModifyIndex": 7, "Value": "eA=="} for key in ("a/b", "a/c")]
+    agent.says("GET /v1/kv/a?recurse", entries)
+    block = (
+        "CreateIndex      6\nFlags            5\nKey              {}\nLockIndex        0\nModifyIndex      7\n"
+        "Session          -\n\n"
+    )
+    printed = run("kv", "get", "-keys", "-recurse", "-detailed", "a", environ=agent.environ)
+    assert printed == (0, block.format("a/b") + "\n" + block.format("a/c"), "")
