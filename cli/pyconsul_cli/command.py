@@ -222,7 +222,7 @@ class Context:
 
     def client(self) -> Client:
         """A new client, from flags and environment. Raises CommandError for invalid settings."""
-        from pyconsul.client.http.environment import LEFT_OVERS, resolve
+        from pyconsul.client.http.environment import is_token_overridden, resolve
         from pyconsul_cli.agent_client import AgentClient
 
         texts = {flag.name: self.flags.string(flag.name) for flag in CLIENT_FLAGS}
@@ -234,8 +234,7 @@ class Context:
             # Consul reads its settings twice and warns each time.
             self.log("WARN", warning)
             self.log("WARN", warning)
-        lost = self.environ.get("CONSUL_HTTP_TOKEN", "").strip(LEFT_OVERS) not in ("", settings.token)
-        if lost and not (texts["token"] or texts["token-file"] or self._clients):
+        if not self._clients and is_token_overridden(self.environ, texts, settings.token):
             self.hint("CONSUL_HTTP_TOKEN is not used: CONSUL_HTTP_TOKEN_FILE wins over it. Unset that, or use -token.")
         client = AgentClient(settings, *self._common_query())
         self._clients.append(client)

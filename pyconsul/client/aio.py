@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 import aiohttp
@@ -17,6 +17,7 @@ from pyconsul.client.http.redirects import require_followable
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.http.tls import context
 from pyconsul.client.http.urls import encode_query, escape_host, escape_path
+from pyconsul.client.pool import TRIM_INTERVAL_SECONDS, Pool
 from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Query, Transport, now
 from pyconsul.system.forks import Owner, PerProcess
@@ -24,43 +25,96 @@ from pyconsul.system.forks import Owner, PerProcess
 CONNECT_S = 10.0
 """The longest connect timeout: a firewall may drop packets silently. It has to expire before the request's timeout,
 which leaves open whether the request was sent."""
+KEEPALIVE_SECONDS = 15.0
+"""Any connection is closed after this long without a request, before a firewall or load balancer drops it silently."""
+
+
+class _Connections:
+    """The connections of one process to one agent, from the first request until ``close``.
+
+    A connection for requests is an aiohttp session that serves one request at a time. aiohttp's own pool would not do:
+    it uses its connections in turn, so that a light load keeps all of a former burst open, and it cannot keep a spare.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._tls = context(settings) if settings.scheme == "https" and not settings.socket_path else None
+        self._cookies = aiohttp.CookieJar()
+        """Shared, so that a load balancer with sticky sessions sends all connections to the same agent."""
+        self._pool: Pool[aiohttp.ClientSession] = Pool()
+        self._open: set[aiohttp.ClientSession] = set()
+        """All sessions that are not closed, whether idle or busy."""
+        self._trimming: asyncio.Task[None] | None = None
+        self._is_closed = False
+        # A stream closes its connection. Only one that was refused leaves it idle, and that is not worth keeping.
+        self.for_streams = self._new_session(TRIM_INTERVAL_SECONDS)
+
+    def _new_session(self, keepalive_seconds: float) -> aiohttp.ClientSession:
+        settings = self._settings
+        connector = (
+            aiohttp.UnixConnector(settings.socket_path, limit=0, keepalive_timeout=keepalive_seconds)
+            if settings.socket_path
+            else aiohttp.TCPConnector(limit=0, keepalive_timeout=keepalive_seconds, ssl=self._tls or True)
+        )
+        headers = {"User-Agent": "pyconsul"}
+        if settings.token:
+            headers["X-Consul-Token"] = settings.token
+        if settings.auth:
+            headers["Authorization"] = settings.authorization
+        hooks = aiohttp.TraceConfig()
+        hooks.on_request_redirect.append(_before_redirect)
+        session = aiohttp.ClientSession(
+            connector=connector, headers=headers, cookie_jar=self._cookies, trace_configs=[hooks],
+            max_field_size=HEAD_SIZE_MAX,
+        )  # fmt: skip
+        # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
+        session._retry_connection = False
+        self._open.add(session)
+        return session
+
+    def take(self, path: str) -> aiohttp.ClientSession:
+        return self._pool.take(path) or self._new_session(KEEPALIVE_SECONDS)
+
+    def put(self, session: aiohttp.ClientSession, answer: Answer | None) -> None:
+        self._pool.put(session, answer, now())
+        if self._pool.has_surplus and not self._is_closed and (self._trimming is None or self._trimming.done()):
+            self._trimming = asyncio.create_task(self._trim())
+
+    async def _trim(self) -> None:
+        while self._pool.has_surplus:
+            await asyncio.sleep(TRIM_INTERVAL_SECONDS)
+            await self._close_each(self._pool.take_expired(now()))
+
+    async def _close_each(self, sessions: Iterable[aiohttp.ClientSession]) -> None:
+        for session in sessions:
+            await session.close()
+            self._open.discard(session)
+
+    async def close(self) -> None:
+        """Closes all connections. Requests in flight fail."""
+        self._is_closed = True
+        if self._trimming is not None:
+            self._trimming.cancel()
+        await self._close_each(list(self._open))
 
 
 class LoopTransport:
-    """Must be used on one event loop in each process."""
+    """The transport of ``AsyncClient``. It must be used on one event loop in each process."""
 
     now = staticmethod(now)
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self.agent_address = settings.agent_address
-        self._sessions: PerProcess[list[aiohttp.ClientSession]] = PerProcess(list)
+        self._made: PerProcess[list[_Connections]] = PerProcess(list)
         """At most one."""
         self._others: dict[str, LoopTransport] = {}
         """For other agents, by address."""
 
-    def _open(self) -> aiohttp.ClientSession:
-        if not (sessions := self._sessions.get()):
-            settings = self._settings
-            connector = (
-                aiohttp.UnixConnector(settings.socket_path, limit=0)
-                if settings.socket_path
-                else aiohttp.TCPConnector(limit=0, ssl=context(settings) if settings.scheme == "https" else True)
-            )
-            headers = {"User-Agent": "pyconsul"}
-            if settings.token:
-                headers["X-Consul-Token"] = settings.token
-            if settings.auth:
-                headers["Authorization"] = settings.authorization
-            hooks = aiohttp.TraceConfig()
-            hooks.on_request_redirect.append(_before_redirect)
-            session = aiohttp.ClientSession(
-                connector=connector, headers=headers, trace_configs=[hooks], max_field_size=HEAD_SIZE_MAX
-            )
-            # aiohttp would retry a PUT whose response was lost: a check-and-set would then fail by its own success.
-            session._retry_connection = False
-            sessions.append(session)
-        return sessions[0]
+    def _connections(self) -> _Connections:
+        if not (made := self._made.get()):
+            made.append(_Connections(self._settings))
+        return made[0]
 
     def _url(self, call: Call) -> str:
         settings = self._settings
@@ -68,8 +122,10 @@ class LoopTransport:
         query = f"?{encode_query(call.query)}" if call.query else ""
         return f"{settings.scheme}://{authority}{settings.prefix}{escape_path(call.path)}{query}"
 
-    async def _send(self, call: Call, url: str, total_s: float | None, headers: Query = ()) -> aiohttp.ClientResponse:
-        return await self._open().request(
+    async def _send(
+        self, session: aiohttp.ClientSession, call: Call, url: str, total_s: float | None, headers: Query = ()
+    ) -> aiohttp.ClientResponse:
+        return await session.request(
             call.method, URL(url, encoded=True), data=call.body, headers=headers,
             timeout=aiohttp.ClientTimeout(total=total_s, sock_connect=min(CONNECT_S, call.timeout_s / 2)),
             server_hostname=self._settings.tls_server_name or None,
@@ -85,8 +141,14 @@ class LoopTransport:
             return await self._at(call.address).request(call._replace(address=""))
         url = self._url(call)
         with _client_errors(call.method, url, call.timeout_s, self._settings):
-            async with await self._send(call, url, call.timeout_s) as response:
-                return _answer(response, await response.read())
+            connections = self._connections()
+            session, answer = connections.take(call.path), None
+            try:
+                async with await self._send(session, call, url, call.timeout_s) as response:
+                    answer = _answer(response, await response.read())
+            finally:
+                connections.put(session, answer)
+            return answer
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> LoopStream:
         if address:
@@ -94,7 +156,8 @@ class LoopTransport:
         url = self._url(call)
         with _client_errors(call.method, url, call.timeout_s, self._settings):
             async with asyncio.timeout(call.timeout_s):
-                response = await self._send(call, url, None, [*headers, ("Accept-Encoding", "identity")])
+                session = self._connections().for_streams
+                response = await self._send(session, call, url, None, [*headers, ("Accept-Encoding", "identity")])
                 head = _answer(response, b"" if response.status == 200 else await response.read())
         return LoopStream(url, head, response, silence_s, self._settings)
 
@@ -107,8 +170,8 @@ class LoopTransport:
     async def close(self) -> None:
         for other in list(self._others.values()):
             await other.close()
-        if sessions := self._sessions.get():
-            await sessions.pop().close()
+        if made := self._made.get():
+            await made.pop().close()
 
 
 class LoopStream:

@@ -264,11 +264,8 @@ class Election:
             await self._waits.pause(0)
             work(Leadership(leadership))
 
-        try:
-            with suppress(Stopped):
-                run(self._twin.run_terms(lead, self._waits))
-        finally:
-            run(self._waits.close())
+        with suppress(Stopped):
+            run(self._twin.run_terms(lead, self._waits))
 
     def cancel(self) -> None:
         """Ends the current term and the campaign permanently. Call it from the work or from another thread."""

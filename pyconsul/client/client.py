@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 from base64 import b64decode
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from functools import cache
 from typing import Any
 
 from pyconsul.client.acl import AsyncAcl
 from pyconsul.client.arguments import list_of_parameters
 from pyconsul.client.cancellation import shielded
 from pyconsul.client.http.client import Answer, Client
-from pyconsul.client.http.environment import resolve
+from pyconsul.client.http.environment import is_token_overridden, resolve
 from pyconsul.client.http.settings import Settings
 from pyconsul.client.kv import AsyncKv, Entry, Value, encoded
 from pyconsul.client.locks import AsyncLock, AsyncSemaphore, command_key
@@ -36,7 +37,19 @@ def settings_of(
     """What is not given comes from ``CONSUL_HTTP_ADDR``, ``CONSUL_HTTP_TOKEN`` and so on. Raises SettingsError."""
     files = {"ca-file": ca_file, "client-cert": client_cert, "client-key": client_key or client_cert}
     flags = {"http-addr": address, "token": token, **{flag: str(name) for flag, name in files.items()}}
-    return resolve(os.environ, flags)
+    settings = resolve(os.environ, flags)
+    if is_token_overridden(os.environ, flags, settings.token):
+        _warn_of_token_file(os.environ.get("CONSUL_HTTP_TOKEN_FILE", ""))
+    return settings
+
+
+@cache  # a program may make a client for each request
+def _warn_of_token_file(path: str) -> None:
+    LOGGER.warning(
+        "CONSUL_HTTP_TOKEN is not used: CONSUL_HTTP_TOKEN_FILE (%s) wins over it. "
+        "Unset that variable, or pass token= to the client",
+        path,
+    )
 
 
 def _several(names: str | Sequence[str]) -> list[str]:
@@ -61,7 +74,8 @@ class AsyncClient:
       The default is ``CONSUL_HTTP_ADDR``, or else ``127.0.0.1:8500``. With a list of addresses in one datacenter,
       requests fail over to the next. Registrations, ``events`` and everything under ``/v1/agent/`` always use the
       first. A session is created at the first agent that can do it, and stays with that agent.
-    - ``token``: the secret ID of an ACL token; by default from ``CONSUL_HTTP_TOKEN_FILE`` or ``CONSUL_HTTP_TOKEN``.
+    - ``token``: the secret ID of an ACL token; by default from ``CONSUL_HTTP_TOKEN_FILE``, or else from
+      ``CONSUL_HTTP_TOKEN``. If the file overrides a different token in that variable, the logger ``pyconsul`` warns.
     - ``datacenter``: the datacenter that requests go to; by default the agent's own.
     - ``timeout_s``: the timeout of one request in seconds, which must be positive. Blocking queries get their wait time
       on top. Lower values detect a hung agent sooner, but fail slow requests.

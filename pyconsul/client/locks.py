@@ -20,9 +20,19 @@ from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.http.urls import clean_path
 from pyconsul.client.kv import Value, encoded, entry_of
 from pyconsul.client.requests import LOGGER, WAIT_S, Requests, is_outage, objects
-from pyconsul.client.sessions import RETRY, TTL_S, AsyncSession, adopt_session, end_session, hidden_behind
+from pyconsul.client.sessions import (
+    RETRY,
+    TTL_S,
+    AsyncSession,
+    adopt_session,
+    begin_session,
+    end_session,
+    hidden_behind,
+    requests_after,
+)
 from pyconsul.client.threads import Stopped, ThreadTransport, run
 from pyconsul.client.transport import Helper, Query, Transport
+from pyconsul.client.waiters import Waiter
 from pyconsul.system.forks import Owner
 
 LOCK_FLAGS = 0x2DDCCBC058A50C18
@@ -63,6 +73,9 @@ class AsyncLock:
 
     Waiting for the lock continues through outages, unless the client has ``retry_s=0``. If an outage outlasts both
     ``timeout_s`` and ``retry_s``, its error is raised.
+
+    Each held lock takes one connection to the agent. The tasks or threads of one client that wait for the same key
+    share another one, and get the lock in the order of their arrival.
     """
 
     KIND = "lock"
@@ -126,19 +139,22 @@ class AsyncLock:
         self._adopt()
         self._forget_inherited()
         with hidden_behind(kind):
-            await self.release()
+            await self._release(requests_after(kind, self._releases, self._ttl_s))
 
     async def prepare(self) -> None:
         """Creates the lock's session in advance, which ``acquire`` otherwise does itself.
 
         Call it if you may interrupt the wait for the lock, but do not want to interrupt the session's creation.
         """
+        await self._new_session(self._requests)
+
+    async def _new_session(self, requests: Requests) -> None:
         self._forget_inherited()
         self._session = AsyncSession(
             self._requests, self._session_name, self._ttl_s, delete=self.DELETES, on_lost=self._lose,
             lock_delay_s=self._lock_delay_s,
         )  # fmt: skip
-        await self._session.begin()
+        await begin_session(self._session, requests)
 
     async def acquire(self, timeout_s: float | None = None) -> bool:
         """Waits until the lock is free, and acquires it.
@@ -168,29 +184,49 @@ class AsyncLock:
             if self._watcher is not None:  # of a lock that was lost
                 await self._watcher.stop()
                 self._lose()
-            self._holds = await self._acquire_until(deadline, waits, wait_s)
+            with self._requests.lines.join((self.KIND, self.key, self._limit), waits.transport) as waiter:
+                self._holds = await self._acquire_until(deadline, waiter, waits, wait_s)
             if self._holds:
                 self._watcher = transport.beside(self._watch)
             else:
                 await self._session.end()
-        except BaseException:
+        except BaseException as error:
             self._forget_inherited()
             self._mark_released()
             with suppress(ClientError):  # its TTL will expire then
-                # An interrupted write may have acquired the key, and the session's end alone would start a lock-delay.
-                await self._give_up(releases_key=self._is_writing)
+                if isinstance(error, ClientError):  # the time for retries is used up already
+                    await self._drop_session()
+                else:
+                    # An interrupted write may have acquired the key: the session's end alone would start a lock-delay.
+                    await self._give_up(self._is_writing, requests_after(type(error), self._releases, self._ttl_s))
             raise
         return self._holds
 
-    async def _acquire_until(self, deadline: float, waits: Requests, wait_max_s: float) -> bool:
-        now = waits.transport.now
+    async def _acquire_until(self, deadline: float, waiter: Waiter, waits: Requests, wait_max_s: float) -> bool:
+        """Contends for the lock until ``deadline``. Only this loop retries: the requests of an attempt do not."""
+        now, line = waits.transport.now, waiter.line
         index, wait_s = 0, wait_max_s
 
         async def attempt() -> bool:
+            # A session that exists already may hold the key, so that the waiters ahead wait for it: it looks first.
+            must_queue = (index or not self._session.id) and (left_s := deadline - now()) > 0
+            # At its deadline, a waiter relies on the answers that those ahead have got. In an outage it tries itself,
+            # so that it raises the outage's error.
+            if must_queue and not await waiter.wait_for_turn(left_s if left_s < math.inf else None) and line.has_answer:
+                return False
+            try:
+                is_acquired = await contend()
+            except ClientError:
+                line.has_answer = False
+                raise
+            line.has_answer = True
+            return is_acquired
+
+        async def contend() -> bool:
             nonlocal index, wait_s
             known, index = index, 0  # after an error, a read without waiting shows what became of the write
             if not self._session.id:
-                await self.prepare()
+                await self._new_session(self._requests.without_retries())
             response = await waits.changed(*self._watched, known, min(wait_s, deadline - now()), retry_s=0)
             free = len(self._holders(response)[1] - {self._session.id}) < self._limit
             if free and await self._acquire_free(response, waits.transport):
@@ -208,7 +244,7 @@ class AsyncLock:
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
         if not self._session.alive:  # it expired during the wait, perhaps for lack of a leader
             await self._drop_session()
-            await self.prepare()
+            await self._new_session(self._requests.without_retries())
             await waits.pause(0)  # a thread may have been stopped meanwhile
         self._is_writing = True
         try:
@@ -230,17 +266,21 @@ class AsyncLock:
 
     async def release(self) -> None:
         """Releases the lock and destroys its session. If the lock was lost, its next holder is not affected."""
+        await self._release(self._releases)
+
+    async def _release(self, requests: Requests) -> None:
         self._adopt()
         if not self._session.alive:  # which warns in a forked child
             self._forget_inherited()
         self._releasing = True  # the next ``acquire`` must not reuse this session
         try:
             self._mark_released()
-            await self._give_up(releases_key=True)
+            await self._give_up(True, requests)
         finally:
             self._releasing = False
 
-    async def _give_up(self, releases_key: bool) -> None:
+    async def _give_up(self, releases_key: bool, requests: Requests) -> None:
+        """Stops watching the key, releases it if ``releases_key``, and ends the session."""
         self._is_writing = False
         releases_key = releases_key and self._session.alive
 
@@ -248,7 +288,7 @@ class AsyncLock:
             if self._watcher is not None:
                 await self._watcher.stop()
             if releases_key:
-                await self._release_key(self._releases)
+                await self._release_key(requests)
 
         is_brief = True  # after an interruption
         try:
@@ -258,7 +298,7 @@ class AsyncLock:
             is_brief = False
             raise
         finally:
-            await (self._drop_session() if is_brief else end_session(self._session, self._releases))
+            await (self._drop_session() if is_brief else end_session(self._session, requests))
 
     async def remove(self) -> None:
         """Deletes the lock's key from the KV store, if it exists. Raises InUseError if somebody holds the lock."""
@@ -284,6 +324,7 @@ class AsyncLock:
                 refused = isinstance(error, StatusError) and not is_outage(error)
                 if refused or errors > self._errors_max:
                     break
+                index = 0  # a read that does not wait leaves its new connection to renewals, as the pool's spare
                 await transport.pause(RETRY.delay())
                 continue
             if not self._is_holder(response):
@@ -325,7 +366,8 @@ class AsyncLock:
         return any(each["Key"] == self.key and each.get("Session") == self._session.id for each in objects(response))
 
     async def _try_acquire(self, response: Answer) -> bool:
-        return await _put(self._requests, self.key, self._value, ("acquire", self._session.id), LOCK_FLAGS)
+        requests = self._requests.without_retries()
+        return await _put(requests, self.key, self._value, ("acquire", self._session.id), LOCK_FLAGS)
 
     async def _release_key(self, requests: Requests) -> None:
         await _put(requests, self.key, self._value, ("release", self._session.id), LOCK_FLAGS)
@@ -389,22 +431,22 @@ class AsyncSemaphore(AsyncLock):
             return False
 
     async def _try_acquire(self, response: Answer) -> bool:
-        session = self._session.id
-        await _put(self._requests, f"{self.key}/{session}", b"", ("acquire", session), SEMAPHORE_FLAGS)
-        return await self._change(response, {*self._holders(response)[1], session})
+        session, requests = self._session.id, self._requests.without_retries()
+        await _put(requests, f"{self.key}/{session}", b"", ("acquire", session), SEMAPHORE_FLAGS)
+        return await self._change(requests, response, {*self._holders(response)[1], session})
 
     async def _release_key(self, requests: Requests) -> None:
         while True:
             response = await requests.read(*self._watched)
             holders = self._holders(response)[1]
-            if self._session.id not in holders or await self._change(response, holders - {self._session.id}):
+            if self._session.id not in holders or await self._change(requests, response, holders - {self._session.id}):
                 break
         await requests.send("DELETE", f"/v1/kv/{self.key}/{self._session.id}")
 
-    async def _change(self, response: Answer, holders: set[str]) -> bool:
+    async def _change(self, requests: Requests, response: Answer, holders: set[str]) -> bool:
         content = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)})
         condition = "cas", str(self._holders(response)[0])
-        return await _put(self._requests, self._lock_key, content.encode(), condition, SEMAPHORE_FLAGS)
+        return await _put(requests, self._lock_key, content.encode(), condition, SEMAPHORE_FLAGS)
 
 
 async def _put(requests: Requests, key: str, value: bytes, condition: tuple[str, str], flags: int) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import RequestError, StatusError
 from pyconsul.client.http.settings import Settings
@@ -12,6 +14,16 @@ STATUS_REMEDIES = {
     error_texts.NO_PATH: "Check the name of the datacenter: pyconsul catalog datacenters lists the known ones",
     error_texts.NOTHING_TO_UNDO: "A folder, or all keys that begin alike, need recurse=True",
 }
+
+WRONG_TYPE = re.compile(r"cannot unmarshal (\w+|number \S+) into Go (?:struct field \S*?(\w+)|value) of type (\S+)")
+WRONG_TTL = re.compile(r"Invalid Session TTL '(-?\d{1,20})', must be between \[(\S+)=(\S+)\]")
+JSON_TYPES = {"string": "a str", "number": "a number", "bool": "a bool", "array": "a list", "object": "a dict"}
+"""The Python value behind each kind of JSON value, by Go's name for that kind."""
+PYTHON_TYPES = {
+    "string": "a str", "int": "an int", "uint": "an int that is not negative", "float": "a number", "bool": "a bool",
+    "[]uint8": "a str in Base64", "[]": "a list",
+}  # fmt: skip
+"""What to pass for a Go type, by the beginning of its name. Maps and structs take a dict."""
 
 
 def with_remedy(error: RequestError, settings: Settings) -> RequestError:
@@ -40,7 +52,24 @@ def with_status_remedy(error: StatusError) -> StatusError:
     for text, remedy in STATUS_REMEDIES.items():
         if text.matches(error.body):
             error.add_note(remedy)
+    if hint := _in_python_terms(error.body.decode("utf-8", "replace")):
+        error.add_note(hint)
     return error
+
+
+def _in_python_terms(text: str) -> str:
+    """Restates an agent's error that names Go's types or nanoseconds. Returns an empty string for any other error."""
+    if found := WRONG_TYPE.search(text):
+        given, field, wanted = found.groups()
+        needed = next((name for start, name in PYTHON_TYPES.items() if wanted.startswith(start)), "a dict")
+        return f"Wrong type: {field or 'the body'} has {JSON_TYPES.get(given, given)} where the agent needs {needed}"
+    if found := WRONG_TTL.search(text):
+        nanoseconds, lowest, highest = found.groups()
+        return (
+            f"ttl_s is {int(nanoseconds) / 1e9:g}, but a session's TTL must be from {lowest} to {highest}. "
+            "The servers' setting session_ttl_min is the lower limit"
+        )
+    return ""
 
 
 def with_notes(error: Exception) -> str:

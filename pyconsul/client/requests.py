@@ -15,6 +15,7 @@ from pyconsul.client.http.errors import ClientError, RequestError, StatusError
 from pyconsul.client.http.redirects import require_clean
 from pyconsul.client.remedies import with_notes, with_status_remedy
 from pyconsul.client.transport import Call, Query, Transport
+from pyconsul.client.waiters import Lines
 from pyconsul.system.retry import RetryPolicy
 
 T = TypeVar("T")
@@ -87,6 +88,7 @@ class Requests:
     ) -> None:  # fmt: skip
         self.transport = transport
         self.failover = Failover(others)
+        self.lines = Lines()
         self.datacenter = datacenter
         self._timeout_s = timeout_s
         self.retry_s = retry_s
@@ -94,6 +96,8 @@ class Requests:
         self._agent = ""
         """The address for ``AGENT_PATHS``."""
         self._is_local = self._is_cleanup = False
+        self._deadline = math.inf
+        """After this time, no request is retried, and a first attempt waits only for ``HURRIED_S``."""
 
     def on(self, transport: Transport) -> Requests:
         """The same settings and agents, with another transport."""
@@ -107,9 +111,13 @@ class Requests:
         requests._timeout_s, requests.retry_s = timeout_s, 0.0
         return requests
 
+    def without_retries(self) -> Requests:
+        """Requests for an operation that is retried as a whole, so that the two times for retries do not add up."""
+        return self.beside(self.transport, self._timeout_s)
+
     def local(self) -> Requests:
         """Requests to the own agent in its own datacenter, without failover or retries."""
-        requests = self.beside(self.transport, self._timeout_s)
+        requests = self.without_retries()
         requests.datacenter, requests._is_local = "", True
         return requests
 
@@ -123,6 +131,16 @@ class Requests:
         """Requests that a TTL makes up for: brief, and without retries."""
         requests = self.beside(self.transport, min(self._timeout_s, CLEANUP_S))
         requests._is_cleanup = True
+        return requests
+
+    def for_interruption(self) -> Requests:
+        """Requests that clean up after Ctrl-C or a cancellation: together, with their retries, they get ``CLEANUP_S``.
+
+        A TTL must make up for them if they fail.
+        """
+        requests, now = copy(self), self.transport.now()
+        requests._is_cleanup = True
+        requests._deadline = now + (HURRIED_S if now < self.failover.hurried_until else CLEANUP_S)
         return requests
 
     def warn(self, warnings: Iterable[str]) -> None:
@@ -150,17 +168,20 @@ class Requests:
         again = again or method == "GET"
         require_clean(path)
         call = self.call(method, path, query, body, wait_s)
-        attempt = partial(self._attempt, call, refused, again)
+        attempt = partial(self._attempt, call, refused, again, self.transport.now())
         return await self.retry(attempt, partial(is_retryable, again), retry_s)
 
-    async def _attempt(self, call: Call, refused: int, again: bool) -> Answer:
-        """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over."""
+    async def _attempt(self, call: Call, refused: int, again: bool, began: float) -> Answer:
+        """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over.
+
+        ``began``: the time of the request's first attempt.
+        """
         addresses = [self._agent] if self._is_local or call.path.startswith(AGENT_PATHS) else self.failover.in_order()
-        began = self.transport.now()
         while True:
             address = addresses.pop(0)
+            timeout_s = min(call.timeout_s, max(self._deadline - self.transport.now(), HURRIED_S))
             try:
-                answer = await self.transport.request(call._replace(address=address))
+                answer = await self.transport.request(call._replace(address=address, timeout_s=timeout_s))
                 if answer.status in (200, refused):
                     return answer
                 raise status_error(answer)
@@ -178,7 +199,7 @@ class Requests:
     ) -> T:  # fmt: skip
         """Repeats the operation with backoff until it succeeds. After ``retry_s``, its last error is raised."""
         began = self.transport.now()
-        deadline = began + (self.retry_s if retry_s is None else retry_s)
+        deadline = min(began + (self.retry_s if retry_s is None else retry_s), self._deadline)
         failures, warned = 0, False
         while True:
             try:
@@ -191,7 +212,7 @@ class Requests:
                 raise error
             if self._warn is not None and not warned and self.transport.now() + pause_s > began + TOLD_AFTER_S:
                 warned = True
-                limit = "until that changes" if deadline == math.inf else f"for {deadline - began:g} s"
+                limit = "until that changes" if deadline == math.inf else f"for {round(deadline - began, 1):g} s"
                 self._warn(f"{with_notes(error)}. Trying again {limit}")
             await self.transport.pause(pause_s)
 
@@ -203,12 +224,21 @@ class Requests:
         """Yields the current response, then that of each blocking query. After the first, it retries through outages of
         any length.
         """
-        index, retry_s = 0, None
+        index = waits_for = 0
+
+        async def read() -> Answer:
+            nonlocal waits_for
+            # After an error, the read does not wait. So its new connection is soon idle, and can become the spare.
+            known, waits_for = waits_for, 0
+            return await self.changed(path, query, known, retry_s=0)
+
+        retry_s = None
         while True:
-            answer = await self.changed(path, query, index, retry_s=retry_s)
+            answer = await self.retry(read, partial(is_retryable, True), retry_s)
             yield answer
             # An index that goes backwards means other data: reset it, to read again at once.
-            index, retry_s = max(answer.index, 1) if answer.index >= index else 0, math.inf
+            index = waits_for = max(answer.index, 1) if answer.index >= index else 0
+            retry_s = math.inf
 
     async def changed(
         self, path: str, query: Query, index: int, wait_s: float = WAIT_S, retry_s: float | None = None

@@ -27,6 +27,16 @@ def hidden_behind(raised: type[BaseException] | None) -> AbstractContextManager[
     return suppress(ClientError) if raised is not None else nullcontext()
 
 
+def requests_after(raised: type[BaseException] | None, requests: Requests, ttl_s: float) -> Requests:
+    """Returns the requests with which a block that has ended by ``raised`` gives up a session with this TTL.
+
+    After an interruption, such as Ctrl-C or a cancellation, somebody waits for the block to end, so they are brief. But
+    a session without a TTL would stay forever, so it gets all retries.
+    """
+    is_interrupted = raised is not None and not issubclass(raised, Exception | SystemExit | GeneratorExit)
+    return requests.for_interruption() if is_interrupted and ttl_s else requests
+
+
 class AsyncSession:
     """A session that is renewed in the background, and to which keys can be bound.
 
@@ -82,8 +92,7 @@ class AsyncSession:
 
         Raises StatusError if the servers refuse it, for example because its TTL is below ``session_ttl_min``.
         """
-        await self._requests.retry(self._create, _may_create_again)
-        self._helper = self._requests.transport.beside(self._keep_renewing)
+        await begin_session(self, self._requests)
 
     async def _create(self) -> None:
         """Only the first agent's error counts: the token may lack the permission for other nodes."""
@@ -155,7 +164,7 @@ class AsyncSession:
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         adopt_session(self)
         with hidden_behind(kind):
-            await end_session(self, self._requests)
+            await end_session(self, requests_after(kind, self._requests, self._ttl_s))
 
     async def _keep_renewing(self, transport: Transport) -> None:
         try:
@@ -193,6 +202,12 @@ def adopt_session(session: AsyncSession) -> bool:
     if is_adopted := bool(session._owner.is_inherited and session._inheritance and session._inheritance.claim()):
         session._owner = Owner()
     return is_adopted
+
+
+async def begin_session(session: AsyncSession, requests: Requests) -> None:
+    """Like ``session.begin``, with the retries of ``requests``."""
+    await requests.retry(session._create, _may_create_again)
+    session._helper = session._requests.transport.beside(session._keep_renewing)
 
 
 async def end_session(session: AsyncSession, requests: Requests) -> None:

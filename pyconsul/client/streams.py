@@ -207,7 +207,16 @@ class Streams:
     def follow(
         self, query: Query, index: int, decode: Decode[T], addresses: Sequence[str] = (), timeline: str = ""
     ) -> AsyncGenerator[T, None]:
-        """``addresses``: of further agents, beside the client's. ``timeline``: that of ``index``, if known."""
+        """Returns an iterator over the events after ``index``, for the prefixes and services that ``query`` names.
+
+        ``addresses``: of further agents, beside the client's. ``timeline``: that of ``index``, if known.
+        """
+        self._requests.warn(
+            f"The prefix {prefix!r} begins with a slash, but keys do not, so it probably matches none. "
+            f"Write {prefix.lstrip('/')!r}"
+            for topic, prefix in query
+            if topic == "kv" and prefix.startswith("/")
+        )
         closings = self._closings
         return self._events(query, _Position(index, timeline), decode, addresses, lambda: self._closings != closings)
 

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
 
 from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import RequestError
+from pyconsul.client.pool import TRIM_INTERVAL_SECONDS, Pool
 from pyconsul.client.remedies import with_remedy
 from pyconsul.client.transport import Call, Query, Transport, now
-from pyconsul.system.forks import ForkSafeEvent, Owner
+from pyconsul.system.forks import ForkSafeEvent, Owner, PerProcess
+
+if TYPE_CHECKING:
+    import asyncio
 
 T = TypeVar("T")
 
@@ -34,23 +41,100 @@ def run(operation: Awaitable[T]) -> T:
     raise RuntimeError("an operation of the blocking client waited for an event loop")
 
 
-class ThreadTransport:
-    """Thread-safe: each request has its own client, from a pool that ``connect`` fills.
+class Latch:
+    """An event that is set once, for threads or for tasks, as the transport needs it."""
 
-    There is no lock: one that another thread holds during a fork would stay locked in the child forever.
-    With an ``owner``, the transport is stopped in all other processes.
+    def __init__(self, transport: Transport) -> None:
+        self._event: ForkSafeEvent | asyncio.Event
+        if isinstance(transport, ThreadTransport):
+            self._event = ForkSafeEvent()
+        else:
+            from asyncio import Event  # takes long to import, and blocking programs never get here
+
+            self._event = Event()
+        self.set = self._event.set
+        self.is_set = self._event.is_set
+
+    async def wait(self, timeout_s: float | None = None) -> None:
+        if isinstance(self._event, ForkSafeEvent):
+            self._event.wait(timeout_s)
+            return
+        from asyncio import timeout
+
+        with suppress(TimeoutError):
+            async with timeout(timeout_s):
+                await self._event.wait()
+
+
+class _IdleClients:
+    """The pools that a transport shares with its helpers and siblings, and the thread that closes their surplus."""
+
+    def __init__(self) -> None:
+        self._pools: dict[str, Pool[Client]] = {}
+        """By the address of the agent."""
+        self._trimming = PerProcess(lambda: threading.Lock())
+        """Held while the thread runs. Nobody waits for it."""
+        self.close = partial(_close_all, self._pools)
+        weakref.finalize(self, self.close)  # for callers that never close the client
+
+    def at(self, address: str) -> Pool[Client]:
+        return self._pools.get(address) or self._pools.setdefault(address, Pool())
+
+    def trim_later(self, pool: Pool[Client]) -> None:
+        """Starts the thread that closes surplus connections, if ``pool`` has any: an idle program sends no request
+        that could do it.
+        """
+        if pool.has_surplus and (trimming := self._trimming.get()).acquire(blocking=False):
+            try:
+                threading.Thread(target=self._trim, args=(trimming,), name="pyconsul", daemon=True).start()
+            except RuntimeError:  # the interpreter is exiting, or has too many threads
+                trimming.release()
+                self._close_expired(math.inf)
+
+    def _trim(self, trimming: threading.Lock) -> None:
+        while any(pool.has_surplus for pool in list(self._pools.values())):
+            time.sleep(TRIM_INTERVAL_SECONDS)
+            self._close_expired(now())
+        trimming.release()
+        for pool in list(self._pools.values()):  # a request may have ended just before the release
+            self.trim_later(pool)
+
+    def _close_expired(self, at: float) -> None:
+        for pool in list(self._pools.values()):
+            for client in pool.take_expired(at):
+                client.close()
+
+
+def _close_all(pools: dict[str, Pool[Client]]) -> None:
+    for pool in list(pools.values()):
+        for client in pool.take_all():
+            client.close()
+
+
+class ThreadTransport:
+    """The transport of the blocking client. Threads may share it: each request has its own HTTP client, from a pool
+    that ``connect`` fills.
+
+    No request waits for a lock: one that another thread holds during a fork would stay locked in the child forever.
+    With an ``owner``, the transport is stopped in all other processes. With a ``parent``, it uses that transport's
+    idle connections, and leaves it to the parent to close them.
     """
 
     now = staticmethod(now)
 
-    def __init__(self, connect: Callable[[], Client], agent_address: str = "", owner: Owner | None = None) -> None:
+    def __init__(
+        self, connect: Callable[[], Client], agent_address: str = "", owner: Owner | None = None, *,
+        parent: ThreadTransport | None = None,
+    ) -> None:  # fmt: skip
         self.agent_address = agent_address
         self._connect = connect
         self._owner = owner
-        self._idle: dict[str, list[Client]] = {}
+        self._idle: _IdleClients = _IdleClients() if parent is None else parent._idle
+        self._owns_idle = parent is None
         self._busy: set[Client] = set()
+        """Whoever removes a client from this set decides its fate: ``stop`` aborts it, ``request`` reuses it."""
+        self._awaited: set[Latch] = set()
         self._stopped = ForkSafeEvent()
-        weakref.finalize(self, _close_all, self._idle)  # for callers that never close the client
 
     def _client_at(self, address: str) -> Client:
         own = self._connect()
@@ -61,26 +145,29 @@ class ThreadTransport:
             raise Stopped from None
 
     async def request(self, call: Call) -> Answer:
-        idle = self._idle.setdefault(call.address, [])
-        try:
-            client = idle.pop()
-        except IndexError:
-            client = self._client_at(call.address) if call.address else self._connect()
+        pool = self._idle.at(call.address)
+        client = pool.take(call.path) or (self._client_at(call.address) if call.address else self._connect())
         client.timeout_s = call.timeout_s
+        answer = None
         self._busy.add(client)  # before checking ``_stopped``, which ``stop`` sets before it reads this
         try:
             self._raise_if_stopped()
-            return client.request(call.method, call.path, call.query, call.body)
+            answer = client.request(call.method, call.path, call.query, call.body)
+            return answer
         except RequestError as error:
             self._raise_if_stopped()
             with_remedy(error, client.settings)
             raise
-        except BaseException:  # such as Ctrl-C, in the middle of a response
-            client.close()
-            raise
         finally:
-            self._busy.discard(client)
-            idle.append(client)
+            if answer is None:  # also after Ctrl-C, in the middle of a response
+                client.close()
+            try:
+                self._busy.remove(client)
+            except KeyError:  # ``stop`` aborts it, which must not hit the request of another transport
+                client.close()
+            else:
+                pool.put(client, answer, now())
+                self._idle.trim_later(pool)
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> ThreadStream:
         client = self._client_at(address)
@@ -109,29 +196,36 @@ class ThreadTransport:
         self._stopped.wait(seconds)
         self._raise_if_stopped()
 
+    async def wait(self, latch: Latch, timeout_s: float | None) -> None:
+        """Waits for a latch that nobody else waits for. Like a pause, the wait raises ``Stopped`` after ``stop``."""
+        self._awaited.add(latch)  # before checking ``_stopped``, as for a request
+        try:
+            self._raise_if_stopped()
+            await latch.wait(timeout_s)
+        finally:
+            self._awaited.discard(latch)
+        self._raise_if_stopped()
+
     def beside(self, work: Callable[[Transport], Awaitable[None]]) -> ThreadHelper:
-        """The work stops in a forked child, where it would go on as a greenlet of gevent."""
-        return ThreadHelper(ThreadTransport(self._connect, self.agent_address, Owner()), work)
+        """Starts the work in a thread. It stops in a forked child, where it would go on as a greenlet of gevent."""
+        return ThreadHelper(ThreadTransport(self._connect, self.agent_address, Owner(), parent=self), work)
 
     def sibling(self) -> ThreadTransport:
-        """A transport to the same agents, which is stopped separately."""
-        return ThreadTransport(self._connect, self.agent_address)
+        """A transport with the same agents and idle connections, which is stopped separately."""
+        return ThreadTransport(self._connect, self.agent_address, parent=self)
 
     async def close(self) -> None:
-        _close_all(self._idle)
+        if self._owns_idle:
+            self._idle.close()
 
     def stop(self) -> None:
-        """Makes requests, streams and pauses raise ``Stopped``. For another thread."""
+        """Makes requests, streams, pauses and waits raise ``Stopped``. For another thread."""
         self._stopped.set()
-        for client in list(self._busy):
-            client.abort()
-
-
-def _close_all(idle: dict[str, list[Client]]) -> None:
-    for clients in list(idle.values()):
-        with suppress(IndexError):
+        for latch in list(self._awaited):
+            latch.set()
+        with suppress(KeyError):
             while True:
-                clients.pop().close()
+                self._busy.pop().abort()
 
 
 class ThreadStream:

@@ -66,6 +66,12 @@ def token_of(environ: Mapping[str, str], flags: Mapping[str, str]) -> str:
     return (file and _read_token(file)) or _value(environ, flags, "token", "CONSUL_HTTP_TOKEN")
 
 
+def is_token_overridden(environ: Mapping[str, str], flags: Mapping[str, str], token: str) -> bool:
+    """Whether ``CONSUL_HTTP_TOKEN`` is ignored for the different ``token`` in ``CONSUL_HTTP_TOKEN_FILE``."""
+    is_given = flags.get("token") or flags.get("token-file")
+    return not is_given and environ.get("CONSUL_HTTP_TOKEN", "").strip(LEFT_OVERS) not in ("", token)
+
+
 def _value(environ: Mapping[str, str], flags: Mapping[str, str], flag: str, variable: str, unless: str = "") -> str:
     """``unless``: another flag for the same purpose, which also wins over the variable."""
     fallback = "" if flags.get(unless) else environ.get(variable, "")

@@ -4,36 +4,15 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Self
 
 from pyconsul.client.cancellation import shielded
 from pyconsul.client.http.errors import ClientError
 from pyconsul.client.requests import LOGGER, Requests
-from pyconsul.client.threads import ThreadTransport
+from pyconsul.client.threads import Latch
 from pyconsul.client.transport import Helper, Transport
-from pyconsul.system.forks import ForkSafeEvent, Owner
-
-
-class Latch:
-    """An event that is set once, for threads or for tasks, as the transport needs it."""
-
-    def __init__(self, transport: Transport) -> None:
-        import asyncio  # takes long to import, and most blocking programs never get here
-
-        self._event = ForkSafeEvent() if isinstance(transport, ThreadTransport) else asyncio.Event()
-        self.set = self._event.set
-        self.is_set = self._event.is_set
-
-    async def wait(self, timeout_s: float | None = None) -> None:
-        import asyncio
-
-        if isinstance(self._event, ForkSafeEvent):
-            self._event.wait(timeout_s)
-            return
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                await self._event.wait()
+from pyconsul.system.forks import Owner
 
 
 @contextmanager

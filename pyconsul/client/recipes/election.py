@@ -20,8 +20,9 @@ from pyconsul.client.http.errors import ClientError
 from pyconsul.client.inheritance import uwsgi_warnings
 from pyconsul.client.kv import entry_of
 from pyconsul.client.locks import RecipeLock
-from pyconsul.client.recipes.background import Latch, best_effort
+from pyconsul.client.recipes.background import best_effort
 from pyconsul.client.requests import LOGGER, Requests, is_outage, objects
+from pyconsul.client.threads import Latch
 from pyconsul.client.transport import Transport
 from pyconsul.client.txn import TransactionError
 from pyconsul.system.forks import Owner

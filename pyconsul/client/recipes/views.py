@@ -13,11 +13,11 @@ from typing import Any, Generic, Protocol, TypeVar
 from pyconsul.client.http.client import Answer
 from pyconsul.client.http.errors import ClientError, StatusError
 from pyconsul.client.kv import Entry, entry_of
-from pyconsul.client.recipes.background import AsyncRecipe, Latch
+from pyconsul.client.recipes.background import AsyncRecipe
 from pyconsul.client.requests import MISSING, Requests, is_outage, objects
 from pyconsul.client.services import Instance, instance_of
 from pyconsul.client.streams import StreamEvent, Streams, event_of
-from pyconsul.client.threads import ThreadTransport
+from pyconsul.client.threads import Latch, ThreadTransport
 from pyconsul.client.transport import Query, Transport
 from pyconsul.codec.timeline import NO_TIMELINE
 from pyconsul.system.forks import ForkSafeEvent, Owner, PerProcess

@@ -99,7 +99,7 @@ def test_a_watch_survives_a_server_that_lost_its_data() -> None:
         ("a", b"1"), ("b", b"1"), ("b", None), ("a", b"2"), ("a", b"3")
     ]  # fmt: skip
     indexes = [dict(call.query).get("index") for call in script.calls]
-    assert indexes == [None, "50", "50", None]
+    assert indexes == [None, "50", None, None], "neither the read after an error waits, nor that after a lower index"
 
 
 def test_events_are_told_in_their_order() -> None:

@@ -1,0 +1,85 @@
+"""Which connection a request gets, and which idle connections are closed, in both transports.
+
+An agent limits the connections of one address, and all programs of a host share that address. Consul's default limit is
+200. So a client must not hoard connections, and must not let its own requests use up those that keep its locks and
+registrations alive.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Generic, TypeVar
+
+from pyconsul.client.http.client import Answer
+
+C = TypeVar("C")
+
+IDLE_KEPT = 4
+"""How many idle connections to an agent stay open, however long they are unused."""
+IDLE_SECONDS = 2.0
+"""Further idle connections are closed once they have been unused for this long. A steady load reuses them sooner."""
+TRIM_INTERVAL_SECONDS = 0.5
+"""How often a transport looks for connections to close, while it has more idle ones than ``IDLE_KEPT``."""
+
+RENEWAL_PATHS = ("/v1/session/renew/", "/v1/agent/check/", "/v1/agent/service/register")
+"""The requests that keep a session or a service instance alive."""
+
+
+class Pool(Generic[C]):
+    """The idle connections of a client to one agent. It opens and closes none itself, and never makes a request wait.
+
+    Once the client has a session or a registration, the connection that was returned last is a *spare*, which only
+    renewals and heartbeats may take. The agent has accepted that connection already, so they get through even if it
+    refuses all new ones. If the spare is taken or breaks, the next connection that is returned replaces it.
+
+    Threads may share a pool. It has no lock: one that another thread holds during a fork would stay locked in the child
+    forever. Instead, each change is a single operation on a list.
+    """
+
+    def __init__(self) -> None:
+        self._idle: list[tuple[float, C]] = []
+        """Each connection with the time of its return, the latest last. Broken ones come first."""
+        self._keeps_spare = False
+
+    def take(self, path: str) -> C | None:
+        """Removes and returns a connection for a request of ``path``. None means that the caller must open one.
+
+        It prefers the one that was used last, so that those which the load does not need grow old.
+        """
+        is_renewal = path.startswith(RENEWAL_PATHS)
+        if is_renewal or path == "/v1/session/create":
+            self._keeps_spare = True
+        try:
+            return self._idle.pop(-2 if self._keeps_spare and not is_renewal else -1)[1]
+        except IndexError:
+            return None
+
+    def put(self, connection: C, answer: Answer | None, now: float) -> None:
+        """Takes a connection back after its request. ``answer`` is None if the request has failed.
+
+        A connection that is broken, or that the agent has refused, does not become the spare. It connects again when it
+        is used next.
+        """
+        if answer is None or answer.headers.get("connection", "").lower() == "close":
+            self._idle.insert(0, (-math.inf, connection))
+        else:
+            self._idle.append((now, connection))
+
+    @property
+    def has_surplus(self) -> bool:
+        """Whether more connections are idle than stay open for good."""
+        return len(self._idle) > IDLE_KEPT
+
+    def take_expired(self, now: float) -> Iterator[C]:
+        """Removes and yields the surplus connections that have been idle for too long, for the caller to close."""
+        with suppress(IndexError):  # other threads have taken all
+            while self.has_surplus and self._idle[0][0] <= now - IDLE_SECONDS:
+                yield self._idle.pop(0)[1]
+
+    def take_all(self) -> Iterator[C]:
+        """Removes and yields all connections, for the caller to close."""
+        with suppress(IndexError):
+            while True:
+                yield self._idle.pop()[1]

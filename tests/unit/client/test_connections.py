@@ -1,0 +1,185 @@
+"""How many connections the clients keep, and that renewals and heartbeats get one at an agent that refuses more."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import pyconsul
+from pyconsul.client import aio, pool, threads
+from pyconsul.client.pool import IDLE_KEPT, IDLE_SECONDS, Pool
+from pyconsul.client.transport import Call
+
+OK = pyconsul.Answer(200, {}, b"")
+REFUSAL = pyconsul.Answer(429, {"connection": "close"}, b"")
+READ, RENEWAL, HEARTBEAT = "/v1/kv/a", "/v1/session/renew/1", "/v1/agent/check/update/1"
+
+# The pool
+
+
+def pool_of(count, now=0.0):
+    made = Pool()
+    for connection in range(count):
+        made.put(connection, OK, now)
+    return made
+
+
+def test_a_light_load_after_a_burst_does_not_keep_the_bursts_connections_open():
+    idle = pool_of(100)
+    for step in range(1000):
+        idle.put(idle.take(READ), OK, step * IDLE_SECONDS / 1000)
+    assert len(list(idle.take_expired(IDLE_SECONDS))) == 100 - IDLE_KEPT
+
+
+def test_idle_connections_do_not_expire_before_their_time():
+    assert list(pool_of(100).take_expired(IDLE_SECONDS - 0.1)) == []
+
+
+def test_a_client_without_a_session_or_a_registration_needs_only_one_connection():
+    assert pool_of(1).take(READ) == 0
+
+
+@pytest.mark.parametrize("answer", [None, REFUSAL], ids=["failed", "refused"])
+@pytest.mark.parametrize("path", [RENEWAL, HEARTBEAT])
+def test_the_latest_working_connection_is_left_to_renewals_and_heartbeats(path, answer):
+    idle = Pool()
+    assert idle.take("/v1/session/create") is None
+    idle.put("working", OK, 0)
+    idle.put("broken", answer, 1)
+    assert [idle.take(READ), idle.take(READ), idle.take(path)] == ["broken", None, "working"]
+
+
+# Both clients at an agent
+
+
+class Agent:
+    """Answers all requests with 200, but refuses connections beyond ``limit`` as Consul does.
+
+    Blocking queries get no response, and reads of the key ``slow`` only when ``together`` of them have arrived.
+    """
+
+    def __init__(self):
+        self.limit, self.together = 200, asyncio.Barrier(1)
+        self.open, self.accepted, self.refused, self.blocked = set(), 0, 0, 0
+        self.changed = asyncio.Event()
+
+    async def serve(self, reader, writer):
+        try:
+            if len(self.open) >= self.limit:
+                await reader.readuntil(b"\r\n\r\n")
+                self.refused += 1
+                writer.write(b"HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                return
+            self.open.add(writer)
+            self.accepted += 1
+            while True:
+                head = await reader.readuntil(b"\r\n\r\n")
+                if b"/kv/slow" in head:
+                    await self.together.wait()
+                if b"index=" in head:
+                    self.blocked += 1
+                    self.changed.set()
+                else:
+                    writer.write(b"HTTP/1.1 200 OK\r\nX-Consul-Index: 5\r\nContent-Length: 2\r\n\r\n[]")
+        except (asyncio.IncompleteReadError, ConnectionError):
+            return  # the client has closed the connection
+        finally:
+            self.open.discard(writer)
+            self.changed.set()
+            writer.close()
+
+    def close_all(self):
+        while self.open:
+            self.open.pop().close()
+
+    async def until(self, condition):
+        async with asyncio.timeout(60):
+            while not condition():
+                self.changed.clear()
+                await self.changed.wait()
+
+
+@pytest.fixture
+async def agent():
+    made = Agent()
+    async with await asyncio.start_server(made.serve, "127.0.0.1") as server:
+        made.address = "{}:{}".format(*server.sockets[0].getsockname())
+        yield made
+        server.close()
+        made.close_all()
+
+
+@pytest.fixture(params=[pyconsul.Client, pyconsul.AsyncClient])
+async def client(request, agent):
+    made = request.param(agent.address)
+    yield made
+    await call(made.close)
+
+
+async def call(method, *arguments):
+    """Runs a method of either client."""
+    if inspect.iscoroutinefunction(method):
+        return await method(*arguments)
+    thread = ThreadPoolExecutor(1)
+    try:
+        return await asyncio.wrap_future(thread.submit(method, *arguments))
+    finally:
+        thread.shutdown(wait=False)
+
+
+async def burst(agent, client, size):
+    agent.together = asyncio.Barrier(size)
+    await asyncio.gather(*(call(client.request, "GET", "/v1/kv/slow") for _ in range(size)))
+
+
+async def test_an_idle_client_closes_all_but_a_few_connections_after_each_burst(agent, client, monkeypatch):
+    monkeypatch.setattr(pool, "IDLE_SECONDS", 0.0)
+    for module in (aio, threads):
+        monkeypatch.setattr(module, "TRIM_INTERVAL_SECONDS", 0.01)
+    for _ in range(2):
+        await burst(agent, client, 40)
+        await agent.until(lambda: len(agent.open) == IDLE_KEPT)
+    await call(client.close)
+    await agent.until(lambda: not agent.open)
+
+
+async def test_bursts_in_quick_succession_reuse_their_connections(agent, client, monkeypatch):
+    monkeypatch.setattr(pool, "IDLE_SECONDS", 60.0)
+    for _ in range(5):
+        await burst(agent, client, 40)
+    assert agent.accepted == 40
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["at first", "after a restart of the agent"])
+@pytest.mark.parametrize("path", [RENEWAL, HEARTBEAT])
+async def test_a_renewal_or_heartbeat_gets_through_while_watches_use_up_the_agents_limit(agent, client, path, restarts):
+    async def watch(number):
+        changes = client.kv.watch(str(number))
+        return await (anext(changes) if inspect.isasyncgen(changes) else call(next, changes))
+
+    await call(client.request, "GET", path)
+    agent.limit = 200 if restarts else 10
+    watches = [asyncio.create_task(watch(number)) for number in range(15)]
+    try:
+        if restarts:
+            await agent.until(lambda: agent.blocked == 15)
+            agent.limit = 0  # while it is down
+            agent.close_all()
+            await agent.until(lambda: agent.refused >= 30)
+            agent.limit, agent.refused = 10, 0
+        await agent.until(lambda: agent.refused > 15 and len(agent.open) == 10)
+        transport = client._transport
+        renewal = Call("PUT", path, (), None, 10)  # without retries
+        if isinstance(client, pyconsul.Client):
+            assert (await call(threads.run, transport.request(renewal))).status == 200
+        else:
+            assert (await transport.request(renewal)).status == 200
+    finally:
+        if isinstance(client, pyconsul.Client):
+            client._transport.stop()  # a cancellation does not end a thread
+        for each in watches:
+            each.cancel()
+        await asyncio.wait(watches)

@@ -1,0 +1,154 @@
+"""Waiters of one client for the same lock: they take turns, and share one blocking query."""
+
+from __future__ import annotations
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import pyconsul
+from pyconsul.testing.local_thread import running_local_server
+from pyconsul.testing.processes import wait_for
+from tests.kit.memory import MemoryAgent
+from tests.kit.virtual_time import elapsed, until
+from tests.unit.client.memory_transport import MemoryTransport
+from tests.unit.client.scripted_responses import REFUSED
+
+on_virtual_time = pytest.mark.virtual_time
+each_kind = pytest.mark.parametrize(
+    "make", [lambda client: client.lock("a"), lambda client: client.semaphore("a", 1)], ids=["lock", "semaphore"]
+)
+
+
+@pytest.fixture
+async def link():
+    return MemoryTransport(MemoryAgent())
+
+
+@pytest.fixture
+def other(link):
+    return MemoryTransport(link.agent).client
+
+
+@pytest.fixture
+def address():
+    with running_local_server() as address:
+        yield address
+
+
+async def sessions(client):
+    return (await client.request("GET", "/v1/session/list")).json()
+
+
+@on_virtual_time
+@each_kind
+async def test_many_waiters_cause_the_requests_of_one_and_get_the_lock_in_order(link, other, make):
+    order = []
+
+    async def take(number):
+        async with make(link.client):
+            order.append(number)
+
+    async with make(other):
+        waiters = [asyncio.create_task(take(number)) for number in range(250)]
+        await asyncio.sleep(30)
+        assert len(await sessions(other)) == 2 and len(link.sent) < 12
+    await asyncio.gather(*waiters)
+    assert order == list(range(250))
+    assert len(link.sent) < 250 * 15, "a release does not wake all waiters"
+    assert await sessions(other) == []
+
+
+@on_virtual_time
+@each_kind
+async def test_waiters_behind_another_time_out_at_their_own_deadline_without_a_request(link, other, make):
+    async with make(other):
+        first = asyncio.create_task(make(link.client).acquire())
+        await asyncio.sleep(1)
+        link.sent.clear()
+        assert not any(await asyncio.gather(*(make(link.client).acquire(2) for _ in range(100))))
+        assert elapsed() == pytest.approx(3) and link.sent == []
+    assert await first
+
+
+@on_virtual_time
+@pytest.mark.parametrize("ending", ["timeout", "cancellation"])
+async def test_the_next_waiter_takes_over_when_the_first_gives_up(link, other, ending):
+    async with other.lock("a"):
+        first = asyncio.create_task(link.client.lock("a").acquire(5 if ending == "timeout" else None))
+        second = asyncio.create_task(link.client.lock("a").acquire())
+        await asyncio.sleep(10)
+        first.cancel()
+        await asyncio.wait([first])
+    assert await asyncio.wait_for(second, 1)
+
+
+@on_virtual_time
+async def test_a_timeout_of_zero_tries_once_although_another_waiter_is_ahead(link):
+    await link.client.semaphore("a", 5).acquire()
+    link.delay_seconds = 1
+    slow = [asyncio.create_task(link.client.semaphore("a", 5).acquire()) for _ in range(2)]
+    await slow[0]
+    await asyncio.sleep(0.5)  # the second one waits for its session
+    link.delay_seconds = 0
+    assert await link.client.semaphore("a", 5).acquire(0) and not slow[1].done()
+    assert await slow[1]
+
+
+@on_virtual_time
+async def test_a_waiter_behind_another_raises_the_error_of_an_outage_after_retry_s(link, other):
+    async with other.lock("a"):
+        first = asyncio.create_task(link.client.lock("a").acquire())
+        await asyncio.sleep(1)
+        link.fault = REFUSED
+        await other.kv.put("a", flags=(await other.kv.entry("a")).flags, value="ends the blocking query")
+        with pytest.raises(pyconsul.RequestError):
+            await link.client.lock("a").acquire(5)
+        assert 15 <= elapsed() <= 16
+        link.fault = None
+    assert await first
+
+
+@on_virtual_time
+async def test_a_session_that_still_has_the_key_does_not_wait_behind_those_that_wait_for_it(link):
+    lock = pyconsul.AsyncLock(link.client._requests, "a", errors_max=0)
+    await lock.acquire()
+    waiter = asyncio.create_task(link.client.lock("a").acquire())
+    link.loses = "index"
+    await until(lambda: not lock.held, seconds=10)
+    assert await asyncio.wait_for(lock.acquire(), 1)
+    await lock.release()
+    assert await waiter
+
+
+def test_threads_that_wait_for_one_lock_hold_it_one_at_a_time(client):
+    def count(_):
+        with client.lock("a"):
+            client.kv["count"] = str(int(client.kv.get("count") or 0) + 1)
+
+    with ThreadPoolExecutor(20) as pool:
+        with client.lock("a"):
+            done = pool.map(count, range(20))
+            wait_for("all wait", lambda: waiting(client) == 20)
+            assert len(client.request("GET", "/v1/session/list").json()) <= 2
+        list(done)
+    assert client.kv["count"] == b"20" and waiting(client) == 0
+
+
+def test_a_campaign_that_waits_behind_another_ends_when_it_is_cancelled(client):
+    first, second = client.election("a"), client.election("a")
+    with client.lock("a"), ThreadPoolExecutor(2) as pool:
+        try:
+            pool.submit(first.campaign, pytest.fail)
+            wait_for("the first waits", lambda: waiting(client) == 1)
+            campaign = pool.submit(second.campaign, pytest.fail)
+            wait_for("the second waits", lambda: waiting(client) == 2)
+            second.cancel()
+            assert campaign.result(60) is None and waiting(client) == 1
+        finally:
+            first.cancel()
+
+
+def waiting(client):
+    return sum(len(line.waiters) for line in list(client._twin._requests.lines._lines.get().values()))
