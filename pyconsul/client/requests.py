@@ -22,6 +22,8 @@ T = TypeVar("T")
 LOGGER = logging.getLogger("pyconsul")
 
 RETRY = RetryPolicy(0.1, 1.0)
+PAUSE_MIN_S = 0.001
+"""With less time left for retries, the deadline counts as reached: timers are not exact."""
 TOLD_AFTER_S = 0.5
 """Shorter outages, such as an election, are not logged."""
 WAIT_S = 60.0
@@ -207,8 +209,8 @@ class Requests:
             except ClientError as failure:
                 error = failure
             failures += 1
-            pause_s = RETRY.delay(failures)
-            if not may_retry(error) or self.transport.now() + pause_s > deadline:
+            pause_s = min(RETRY.delay(failures), deadline - self.transport.now())  # the last attempt is at the deadline
+            if not may_retry(error) or pause_s < PAUSE_MIN_S:
                 raise error
             if self._warn is not None and not warned and self.transport.now() + pause_s > began + TOLD_AFTER_S:
                 warned = True

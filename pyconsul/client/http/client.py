@@ -229,7 +229,7 @@ class Client:
                 return self._round_trip(reused, head, body)
             except Failure:
                 # The agent may have closed the idle connection just then: retry if the method is safe.
-                if method not in SAFE_METHODS or not reused.hung_up:
+                if method not in SAFE_METHODS or not reused.hung_up or self._aborted:
                     raise
         self.close()
         self._connection = Connection(self.settings, self.timeout_s)

@@ -63,7 +63,7 @@ async def test_acquire_raises_an_outage_after_the_longer_of_timeout_s_and_retry_
     link.fault = REFUSED
     with pytest.raises(pyconsul.RequestError):
         await lock.acquire(timeout_s)
-    assert max(timeout_s, RETRY_S) - 1 <= elapsed() <= max(timeout_s, RETRY_S)
+    assert elapsed() == pytest.approx(max(timeout_s, RETRY_S), abs=0.01)
 
 
 @each_lock
@@ -77,7 +77,7 @@ async def test_acquire_raises_after_retry_s_if_only_its_writes_are_refused(link,
     link.request = refuse_writes
     with pytest.raises(pyconsul.StatusError, match="rate limit"):
         await BLOCKS[kind](link.client).acquire(20)
-    assert 19 <= elapsed() <= 20
+    assert elapsed() == pytest.approx(20, abs=0.01)
 
 
 async def test_prepare_outlasts_an_outage_that_is_shorter_than_retry_s(link):
@@ -95,7 +95,7 @@ async def test_an_interrupted_block_ends_within_about_five_seconds_in_an_outage(
         async with BLOCKS[kind](link.client):
             fails(link)
             raise interruption
-    assert elapsed() <= CLEANUP_S + HURRIED_S
+    assert elapsed() < CLEANUP_S + HURRIED_S + 0.01
 
 
 async def test_nested_blocks_that_are_interrupted_in_an_outage_share_the_five_seconds(link):
@@ -105,7 +105,7 @@ async def test_nested_blocks_that_are_interrupted_in_an_outage_share_the_five_se
                 await stack.enter_async_context(link.client.lock(key))
             link.fault = REFUSED
             raise Interruption
-    assert elapsed() <= CLEANUP_S + 2 * HURRIED_S
+    assert elapsed() < CLEANUP_S + 2 * HURRIED_S + 0.01
 
 
 @each_lock
@@ -116,7 +116,7 @@ async def test_a_cancelled_wait_for_a_lock_ends_within_five_seconds_in_an_outage
         link.fault = REFUSED
         waiter.cancel()
         await asyncio.wait([waiter])
-        assert elapsed() <= 1 + CLEANUP_S
+        assert elapsed() < 1 + CLEANUP_S + 0.01
 
 
 @each_block

@@ -50,7 +50,7 @@ def test_retries_end_at_the_deadline() -> None:
     script = Script(NO_LEADER)
     with pytest.raises(StatusError, match="No cluster leader"):
         write(script)
-    assert 13 < script.time <= 15
+    assert script.time == pytest.approx(15)
 
 
 def test_a_wait_for_the_agent_is_reported_once_and_early() -> None:

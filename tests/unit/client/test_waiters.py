@@ -105,7 +105,7 @@ async def test_a_waiter_behind_another_raises_the_error_of_an_outage_after_retry
         await other.kv.put("a", flags=(await other.kv.entry("a")).flags, value="ends the blocking query")
         with pytest.raises(pyconsul.RequestError):
             await link.client.lock("a").acquire(5)
-        assert 15 <= elapsed() <= 16
+        assert elapsed() == pytest.approx(1 + 15, abs=0.01)
         link.fault = None
     assert await first
 
