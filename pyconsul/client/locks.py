@@ -401,14 +401,16 @@ class AsyncSemaphore(AsyncLock):
         """``more``: as for a lock."""
         super().__init__(requests, key.rstrip("/"), **more)
         self._limit = limit
+        self._folder = "" if self.key == "." else f"{self.key}/"
+        """What all its keys begin with. As in Consul, the prefix ``.`` stands for the root."""
 
     @property
     def _lock_key(self) -> str:
-        return f"{self.key}/.lock"
+        return f"{self._folder}.lock"
 
     @property
     def _watched(self) -> tuple[str, Query]:
-        return f"/v1/kv/{self.key}/", (("recurse", ""), ("consistent", ""))
+        return f"/v1/kv/{self._folder}", (("recurse", ""), ("consistent", ""))
 
     def _holders(self, response: Answer) -> tuple[int, set[str]]:
         pairs = objects(response)
@@ -432,7 +434,7 @@ class AsyncSemaphore(AsyncLock):
 
     async def _try_acquire(self, response: Answer) -> bool:
         session, requests = self._session.id, self._requests.without_retries()
-        await _put(requests, f"{self.key}/{session}", b"", ("acquire", session), SEMAPHORE_FLAGS)
+        await _put(requests, f"{self._folder}{session}", b"", ("acquire", session), SEMAPHORE_FLAGS)
         return await self._change(requests, response, {*self._holders(response)[1], session})
 
     async def _release_key(self, requests: Requests) -> None:
@@ -441,7 +443,7 @@ class AsyncSemaphore(AsyncLock):
             holders = self._holders(response)[1]
             if self._session.id not in holders or await self._change(requests, response, holders - {self._session.id}):
                 break
-        await requests.send("DELETE", f"/v1/kv/{self.key}/{self._session.id}")
+        await requests.send("DELETE", f"/v1/kv/{self._folder}{self._session.id}")
 
     async def _change(self, requests: Requests, response: Answer, holders: set[str]) -> bool:
         content = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)})

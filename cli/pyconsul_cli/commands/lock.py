@@ -87,8 +87,9 @@ def run(context: Context) -> int:
 def _set_up(context: Context, limit: int, events: Events) -> Lock:
     prefix, *words = context.args
     prefix = prefix.removeprefix("/")
+    kind = "lock" if limit == 1 else "semaphore"
     more: dict[str, Any] = {
-        "session_name": context.flags.string("name") or f"Consul lock for '{' '.join(words)}' at '{prefix}'",
+        "session_name": context.flags.string("name") or f"Consul {kind} for '{' '.join(words)}' at '{prefix}'",
         "errors_max": context.flags.integer("monitor-retry"),
         "on_lost": lambda: events.put(("lost", signal.SIGTERM)),
     }

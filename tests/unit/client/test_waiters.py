@@ -15,7 +15,6 @@ from tests.kit.virtual_time import elapsed, until
 from tests.unit.client.memory_transport import MemoryTransport
 from tests.unit.client.scripted_responses import REFUSED
 
-on_virtual_time = pytest.mark.virtual_time
 each_kind = pytest.mark.parametrize(
     "make", [lambda client: client.lock("a"), lambda client: client.semaphore("a", 1)], ids=["lock", "semaphore"]
 )
@@ -41,7 +40,7 @@ async def sessions(client):
     return (await client.request("GET", "/v1/session/list")).json()
 
 
-@on_virtual_time
+@pytest.mark.virtual_time
 @each_kind
 async def test_many_waiters_cause_the_requests_of_one_and_get_the_lock_in_order(link, other, make):
     order = []
@@ -60,7 +59,7 @@ async def test_many_waiters_cause_the_requests_of_one_and_get_the_lock_in_order(
     assert await sessions(other) == []
 
 
-@on_virtual_time
+@pytest.mark.virtual_time
 @each_kind
 async def test_waiters_behind_another_time_out_at_their_own_deadline_without_a_request(link, other, make):
     async with make(other):
@@ -72,7 +71,7 @@ async def test_waiters_behind_another_time_out_at_their_own_deadline_without_a_r
     assert await first
 
 
-@on_virtual_time
+@pytest.mark.virtual_time
 @pytest.mark.parametrize("ending", ["timeout", "cancellation"])
 async def test_the_next_waiter_takes_over_when_the_first_gives_up(link, other, ending):
     async with other.lock("a"):
@@ -84,7 +83,7 @@ async def test_the_next_waiter_takes_over_when_the_first_gives_up(link, other, e
     assert await asyncio.wait_for(second, 1)
 
 
-@on_virtual_time
+@pytest.mark.virtual_time
 async def test_a_timeout_of_zero_tries_once_although_another_waiter_is_ahead(link):
     await link.client.semaphore("a", 5).acquire()
     link.delay_seconds = 1
@@ -96,7 +95,7 @@ async def test_a_timeout_of_zero_tries_once_although_another_waiter_is_ahead(lin
     assert await slow[1]
 
 
-@on_virtual_time
+@pytest.mark.virtual_time
 async def test_a_waiter_behind_another_raises_the_error_of_an_outage_after_retry_s(link, other):
     async with other.lock("a"):
         first = asyncio.create_task(link.client.lock("a").acquire())
@@ -110,7 +109,7 @@ async def test_a_waiter_behind_another_raises_the_error_of_an_outage_after_retry
     assert await first
 
 
-@on_virtual_time
+@pytest.mark.virtual_time
 async def test_a_session_that_still_has_the_key_does_not_wait_behind_those_that_wait_for_it(link):
     lock = pyconsul.AsyncLock(link.client._requests, "a", errors_max=0)
     await lock.acquire()
