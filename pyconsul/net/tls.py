@@ -18,7 +18,9 @@ from pyconsul.system.fair_timers import FairTicker, fair_timeout
 from pyconsul.system.time_slices import TimeSlices
 
 RECORD_BYTES_MAX = 16_384
-"""The largest TLS record: one read takes it whole."""
+"""The largest TLS record: one read takes it whole. OpenSSL's memory buffers get no more than this at a time, because
+they never shrink: each idle connection would keep the size of its largest request and response.
+"""
 HANDSHAKE_RECORD = 0x16
 """The first byte of every client that speaks TLS."""
 INVALID_PURPOSE = 26
@@ -42,7 +44,7 @@ class TlsServer:
     """What the TLS connections of a port share. ``context`` may be replaced; new connections use the new one.
 
     ``plaintext_response`` is sent to clients that do not speak TLS. ``for_agents``: agents connect here, not clients.
-    ``handshakes``: limits concurrent handshakes per address.
+    ``handshakes``: limits concurrent handshakes per address; only the HTTPS port has such a limit.
     """
 
     def __init__(
@@ -89,6 +91,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._below: asyncio.Transport
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._waiting = b""
+        """What was received for the next step of the handshake. While it exceeds one record, reading is paused."""
         self._timer: FairTicker | None = None
         self._begun = self._step_queued = self._ended = False
         self._counted = ""
@@ -104,7 +108,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             return
         address = address_of(transport)
         if address and not self._server.handshakes.enter(address):
-            self._refuse("too many handshakes at once")
+            self._refuse("too many handshakes of one address at once (limits.http_max_conns_per_client)")
             return
         self._counted = address
         self._timer = fair_timeout(self._server.first_steps, self._server.handshake_seconds, self._on_timeout)
@@ -130,10 +134,13 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                 self._below.write(self._server.plaintext_response)
                 self._end()
                 return
-        self._incoming.write(data)
         if self._above is not None:
-            self._read()
-        elif not self._step_queued:
+            self._read(data)
+            return
+        self._waiting += data
+        if len(self._waiting) > RECORD_BYTES_MAX:
+            self._below.pause_reading()
+        if not self._step_queued:
             self._step_queued = True
             self._steps.later(self._handshake_step)
 
@@ -141,10 +148,16 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._step_queued, self._steps = False, self._server.later_steps
         if self._ended:
             return
+        self._incoming.write(self._waiting[:RECORD_BYTES_MAX])
+        rest, self._waiting = self._waiting[RECORD_BYTES_MAX:], b""
+        if rest:
+            self._below.resume_reading()
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
             self._flush()
+            if rest:
+                self.data_received(rest)
             return
         except ssl.SSLError as error:
             self._flush()  # sends the alert
@@ -154,7 +167,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._handshake_ended()
         self._above = self._protocol_factory()
         self._above.connection_made(self)
-        self._read()
+        self._read(rest)
 
     def _handshake_ended(self) -> None:
         if self._timer is not None:
@@ -163,20 +176,25 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self._server.handshakes.leave(self._counted)
             self._counted = ""
 
-    def _read(self) -> None:
-        data, ends = b"", False
-        try:
-            while not ends:
+    def _read(self, received: bytes) -> None:
+        """Decrypts what is buffered and ``received``, and passes it to the protocol above."""
+        data, ends, fed = b"", False, 0
+        while not ends:
+            if not self._incoming.pending:
+                fed += self._incoming.write(received[fed : fed + RECORD_BYTES_MAX])
+            try:
                 piece = self._tls.read(RECORD_BYTES_MAX)
-                data += piece
-                ends = not piece  # close_notify
-                if not self._incoming.pending:
-                    break  # another read would raise SSLWantReadError, which is slow
-        except ssl.SSLWantReadError:
-            pass
-        except ssl.SSLError:
-            self.abort()
-            return
+            except ssl.SSLWantReadError:
+                if fed == len(received):
+                    break
+                continue
+            except ssl.SSLError:
+                self.abort()
+                return
+            data += piece
+            ends = not piece  # close_notify
+            if fed == len(received) and not self._incoming.pending:
+                break  # another read would raise SSLWantReadError, which is slow
         self._flush()  # TLS's own messages
         if data and self._above is not None:
             self._above.data_received(data)
@@ -226,9 +244,17 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     # For the protocol above
 
     def write(self, data: Any) -> None:
-        if data and not self._ended:
+        if not data or self._ended:
+            return
+        if len(data) <= RECORD_BYTES_MAX:
             self._tls.write(data)
             self._flush()
+            return
+        view, records = memoryview(data), []
+        for at in range(0, len(view), RECORD_BYTES_MAX):
+            self._tls.write(view[at : at + RECORD_BYTES_MAX])
+            records.append(self._outgoing.read())
+        self._send(b"".join(records))
 
     def close(self) -> None:
         if self._ended:

@@ -29,7 +29,7 @@ from pyconsul.codec.percent import PERCENT, escape_beyond_ascii, is_malformed
 from pyconsul.net.http.body import BodyParser, ChunkedBody, SizedBody
 from pyconsul.net.http.encoder import ResponseEncoder
 from pyconsul.net.http.head import HeaderBlock, InvalidRequest, has_request_line, read_head
-from pyconsul.net.http.request import Request
+from pyconsul.net.http.request import READ_METHODS, Request
 from pyconsul.net.http.response import Response, StreamedResponse
 from pyconsul.net.http.style import PLAIN
 from pyconsul.system.time_slices import TimeSlices
@@ -40,7 +40,9 @@ PARSE_AGAIN = b""
 HEAD_CACHED_MAX = 2048
 """The largest head that a connection caches: ten thousand connections must not hold megabytes."""
 BODY_UNCOUNTED_MAX = 524_288
-"""A larger body counts against the buffer budget until its response is sent."""
+"""A larger body counts against the buffer budget until its response is sent. The body of a read always counts, because
+a blocking query keeps it for minutes.
+"""
 
 NO_TAIL = HeaderBlock(b" HTTP/1.0\r\n\r\n")
 NO_REQUEST = Request(b"", b"")
@@ -215,6 +217,8 @@ class ServerConnection:
         if length == 0:
             self._at = end
         elif length is not None and length <= len(data) - end and length <= self._rules.body_max:
+            if method in READ_METHODS:
+                self.large_bytes += length
             self._at = end + length
             request.body = data[end : self._at]
         else:
@@ -277,7 +281,7 @@ class ServerConnection:
         if not self._body.complete:
             return PARSE_AGAIN if self._body.paused else None
         request.body = b"".join(self._collected)
-        if self._size > BODY_UNCOUNTED_MAX:
+        if self._size > BODY_UNCOUNTED_MAX or request.method in READ_METHODS:
             self.large_bytes += self._size
         self._collected.clear()
         self._size = 0

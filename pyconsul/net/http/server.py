@@ -144,6 +144,7 @@ class HttpServer:
         if raw is not None:
             keep_alive(raw, KEEP_ALIVE_SECONDS)
         if not connection.counted:
+            self.refusals.log(transport, "too many connections of one address (limits.http_max_conns_per_client)")
             text = TOO_MANY_CONNECTIONS % self._clients.maximum
             connection.reject(
                 b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n"

@@ -9,6 +9,7 @@ import os
 import re
 import ssl
 from pathlib import Path
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -18,8 +19,10 @@ from pyconsul.config.addresses import ListenAddress
 from pyconsul.config.build import load
 from pyconsul.config.tls_context import incoming_context, outgoing_context
 from pyconsul.errors import ConfigError
+from pyconsul.net.tls import RECORD_BYTES_MAX, TlsConnection
 from pyconsul.testing.local_backend import local_server
 from pyconsul.testing.processes import AddressBlock
+from tests.kit.virtual_time import until
 from tests.support.https_port import GET, Files, Start, files, https_port
 
 __all__ = ["files", "https_port"]
@@ -144,6 +147,71 @@ async def test_concurrent_handshakes_are_limited_per_address(https_port: Start, 
         assert here.tls.refusals.count == 1
         for _, writer in begun:
             writer.close()
+
+
+async def test_input_that_waits_for_a_handshake_step_is_bounded_and_served_afterwards(
+    https_port: Start, files: Files, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    accepted: list[TlsConnection] = []
+    made = TlsConnection.connection_made
+
+    def note(connection: TlsConnection, transport: asyncio.BaseTransport) -> None:
+        accepted.append(connection)
+        made(connection, transport)
+
+    monkeypatch.setattr(TlsConnection, "connection_made", note)
+    async with https_port(files.part("server")) as here:
+        here.tls.later_steps.hold()
+        reader, writer = await here.connect()  # with TLS 1.3, the client is done before the server's last step
+        writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 500000\r\n\r\n" + b"x" * 500_000)
+        await until(lambda: not accepted[0]._below.is_reading(), "the server has stopped reading", seconds=10)
+        here.tls.later_steps.release()
+        assert (await reader.readuntil(b"true")).startswith(b"HTTP/1.1 200 OK")
+        writer.close()
+
+
+class MeasuredBuffer:
+    """Wraps one of OpenSSL's memory buffers, and notes the most that it has held."""
+
+    def __init__(self, buffer: ssl.MemoryBIO) -> None:
+        self._buffer = buffer
+        self.peak = 0
+
+    @property
+    def pending(self) -> int:
+        self.peak = max(self.peak, self._buffer.pending)
+        return self._buffer.pending
+
+    def read(self) -> bytes:
+        self.peak = max(self.peak, self._buffer.pending)
+        return self._buffer.read()
+
+    def write(self, data: bytes) -> int:
+        count = self._buffer.write(data)
+        self.peak = max(self.peak, self._buffer.pending)
+        return count
+
+
+async def test_large_request_and_response_do_not_grow_the_buffers_of_openssl(
+    https_port: Start, files: Files, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """These buffers never shrink, so each of thousands of idle connections would keep the size of its largest write."""
+    value, buffers, made = b"x" * 500_000, [], TlsConnection.connection_made
+
+    def measure(connection: Any, transport: asyncio.BaseTransport) -> None:
+        buffers.extend(map(MeasuredBuffer, (connection._incoming, connection._outgoing)))
+        connection._incoming, connection._outgoing = buffers
+        made(connection, transport)
+
+    monkeypatch.setattr(TlsConnection, "connection_made", measure)
+    async with https_port(files.part("server")) as here:
+        reader, writer = await here.connect()
+        writer.write(b"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%b%b" % (len(value), value, GET))
+        await reader.readuntil(b"true")
+        await reader.readuntil(b"\r\n\r\n")
+        assert await reader.readexactly(len(value)) == value
+        writer.close()
+    assert [0 < each.peak <= 2 * RECORD_BYTES_MAX for each in buffers] == [True, True]
 
 
 async def test_the_cipher_suite_is_the_one_that_is_allowed(https_port: Start, files: Files) -> None:

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from pyconsul.api.app import App
+from pyconsul.logs.log_lines import text_line
 from pyconsul.net.buffer_budget import BufferBudget
 from pyconsul.net.http.body import CHUNKS_MAX, ChunkedBody
 from pyconsul.net.http.protocol import HttpProtocol
@@ -72,6 +73,27 @@ async def test_a_connection_cut_in_the_middle_of_a_put_writes_nothing() -> None:
         await until(lambda: not here.server.connections, "the connection is gone")
         assert here.backend.consensus.store.kv.get(b"a") is None
         assert not here.server.reading
+
+
+@pytest.mark.parametrize("size", [10_000, 400_000], ids=["arrives with the head", "arrives in parts"])
+async def test_body_of_a_blocking_query_counts_against_the_budget_while_the_query_waits(size: int) -> None:
+    async with http_port() as here:
+        peer = await here.connect()
+        peer.writer.write(b"GET /v1/kv/a?index=99 HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size + b"x" * size)
+        await until(lambda: here.server.unfinished.bytes == size and not here.server.reading, "the body is counted")
+        await peer.close()
+        await until(lambda: here.server.unfinished.bytes == 0, "the body is released")
+
+
+async def test_refused_connections_of_one_address_are_logged_once_with_the_setting(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with http_port(agent_config(limits={"http_max_conns_per_client": 1})) as here:
+        await here.connect()
+        for _ in range(3):
+            assert (await (await here.connect()).answer())[0] == 429
+    [line] = [text_line(record) for record in caplog.records if record.message == "HTTP connection refused"]
+    assert "peer=127.0.0.1" in line and "limits.http_max_conns_per_client" in line
 
 
 async def test_a_further_connection_of_a_client_is_turned_away() -> None:
