@@ -101,6 +101,10 @@ These config entries and registrations are stored, but do not work. The server's
 - A transaction or the renaming of a node is refused if it would remove more than 2,000 services, checks and sessions.
 - HTTP that [allows request smuggling](decisions/0012-own-http-connection.md) gets 400: folded headers, bare line feeds,
   a space after a chunk's size, and a `Content-Length` that is empty, repeated or beside `Transfer-Encoding`.
+- The API has no HTTP/2, also over HTTPS, where Consul's Go clients send all their requests on one connection. Here
+  each concurrent request needs its own, so `limits.http_max_conns_per_client` is
+  [up to 6,000 by default](reference/errors.md#limits-of-connections), not 200. Remove or raise a value that was set for
+  Consul. `migrate -print-config` leaves out a value of 200.
 - The transaction `[null]` counts as empty. Consul closes the connection.
 - A client agent can create a session in another datacenter. Consul's refuses that.
 - `/v1/operator/raft/transfer-leader` accepts PUT as well as POST.

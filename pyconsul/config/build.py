@@ -26,7 +26,9 @@ from pyconsul.config.keys import CONFIG
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.schema import IGNORED, REFUSED, SERVED, Tree, leaves, look_up
 from pyconsul.config.sections import (
+    CONSUL_HTTP_CONNS_PER_CLIENT,
     DISABLED,
+    HTTP_CONNS_PER_CLIENT,
     REQUEST_LIMITS_MODES,
     SIZE_LIMITS,
     AclConfig,
@@ -57,6 +59,7 @@ from pyconsul.gossip.timings import LAN, WAN, Timings
 from pyconsul.model.catalog import CRITICAL, PASSING, WARNING
 from pyconsul.model.config_fields import without_unit
 from pyconsul.storage.skipped_entries import ENTRY_ID
+from pyconsul.system.descriptors import unreserved
 
 SESSION_TTL_MIN_SECONDS = 10.0
 """The shortest session TTL when ``session_ttl_min`` is not set."""
@@ -217,7 +220,8 @@ class _Builder:
         self._warnings += purpose_warnings(config.tls, is_server=config.server, has_https=bool(where.https))
         if checks.has_consuls_state(config) and checks.has_own_state(config):
             self._warnings.append(f"{config.data_dir} also holds the data of a Consul server, which is not used")
-        checks.check_descriptors(config.limits.http_max_conns_per_client)
+        if self._values.is_set("limits.http_max_conns_per_client"):
+            checks.check_descriptors(config.limits.http_max_conns_per_client)
         open_to_all = not config.acl.enabled and not config.http.allow_write_http_from
         if config.enable_script_checks and open_to_all:
             self._warnings.append(
@@ -277,12 +281,24 @@ class _Builder:
         explicit = tuple(name for name in SIZE_LIMITS if self._values.is_set(f"limits.{name}"))
         return self._values.build(
             Limits,
+            http_max_conns_per_client=self._http_max_conns_per_client(),
             rpc_rate=rate("rpc_rate"),
             request_mode=self._values.text("limits.request_limits.mode") or DISABLED,
             read_rate=rate("request_limits.read_rate"),
             write_rate=rate("request_limits.write_rate"),
             explicit_sizes=explicit,
         )
+
+    def _http_max_conns_per_client(self) -> int:
+        """The value that is set, or else the default as far as the file descriptors allow.
+
+        An address may have this many connections, and as many again in their TLS handshake. So a third of the clients'
+        descriptors as the limit leaves another third for all other addresses.
+        """
+        key = "limits.http_max_conns_per_client"
+        if self._values.is_set(key):
+            return self._values.integer(key)
+        return max(CONSUL_HTTP_CONNS_PER_CLIENT, min(HTTP_CONNS_PER_CLIENT, unreserved(from_agent=False) // 3))
 
     def _raft_verification(self) -> RaftVerification:
         settings = self._values.build(RaftVerification)

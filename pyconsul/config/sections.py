@@ -282,15 +282,24 @@ class AutopilotDefaults(msgspec.Struct, frozen=True, kw_only=True):
 
 DISABLED, PERMISSIVE, ENFORCING = REQUEST_LIMITS_MODES = ("disabled", "permissive", "enforcing")
 
+HTTP_CONNS_PER_CLIENT = 6000
+"""The default of ``limits.http_max_conns_per_client``: 5,000 blocking queries, and the host's other requests. Consul
+needs fewer connections, because its clients share one for many requests with HTTP/2.
+"""
+CONSUL_HTTP_CONNS_PER_CLIENT = 200
+"""Consul's default of that key. An agent with few file descriptors lowers its own default, but not below this."""
+
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """Rate, size and connection limits. Rates are in requests per second; infinity for no limit."""
 
     http_max_conns_per_client: int = setting(
         "limits.http_max_conns_per_client",
-        200,
-        "Maximum number of open HTTP connections from one IP address; further ones get status 429. Raise it for hosts "
-        "with many blocking queries, or for clients behind a proxy. 0 means no limit.",
+        HTTP_CONNS_PER_CLIENT,
+        "Maximum number of open HTTP and HTTPS connections from one IP address; further ones get status 429. Each "
+        "blocking query holds one. If the key is not set and the agent may open fewer than about 18,500 files, the "
+        "limit is lower: a third of the file descriptors that clients may use, but at least 200. Lower values bound "
+        "the memory that one address can take. 0 means no limit.",
         live=True,
     )
     rpc_rate: float = setting(

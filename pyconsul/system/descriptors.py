@@ -50,11 +50,20 @@ def is_reserved(descriptor: int, *, from_agent: bool) -> bool:
     """Whether so few descriptors are left that a connection from an agent, or from a client, has to be refused. A new
     descriptor has the lowest free number, so all below it are in use.
     """
+    return descriptor >= unreserved(from_agent=from_agent)
+
+
+def unreserved(*, from_agent: bool) -> int:
+    """How many descriptors may be open before connections from agents, or from clients, are refused. Without a limit,
+    it is ``sys.maxsize``.
+    """
     if sys.platform == "win32":  # no such limit
-        return False
+        return sys.maxsize
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if limit == resource.RLIM_INFINITY:
+        return sys.maxsize
     reserve = min(RESERVE_MAX, limit // RESERVE_SHARE)
-    return limit != resource.RLIM_INFINITY and descriptor >= limit - (reserve if from_agent else 2 * reserve)
+    return limit - (reserve if from_agent else 2 * reserve)
 
 
 def from_reserve(open_file: Callable[[], T]) -> T:

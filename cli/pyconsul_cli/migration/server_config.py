@@ -14,7 +14,15 @@ from pyconsul.client.http.settings import Settings
 from pyconsul_cli.command import CommandError, Context
 from pyconsul_cli.migration.cluster import ClusterView, GossipKeys, gossip_keys, inspect_cluster
 from pyconsul_cli.migration.preflight import SERVERS_MIN
-from pyconsul_cli.migration.settings import AUTO_CONFIG, DEFAULTS, ONLY_IN_PYCONSUL, RPC_TLS, is_hidden, is_in_force
+from pyconsul_cli.migration.settings import (
+    AUTO_CONFIG,
+    DEFAULTS,
+    ONLY_IN_PYCONSUL,
+    RPC_TLS,
+    is_default,
+    is_hidden,
+    is_in_force,
+)
 from pyconsul_cli.terminal import one_line
 
 SECRET = "SECRET, hidden by the old server"
@@ -104,7 +112,7 @@ def _lines(old: ClusterView, keys: GossipKeys | None) -> dict[str, Line]:
         lines["encrypt"] = Line(first, f"SECRET{others}")
     for key, default in DEFAULTS.items():
         value: Any = values.get(key, default)
-        if (value != default or (key in _ALWAYS_PRINTED and key in values)) and is_in_force(key, values):
+        if (not is_default(key, value) or (key in _ALWAYS_PRINTED and key in values)) and is_in_force(key, values):
             lines[key] = Line(None, SECRET) if is_hidden(value) else Line(value)
             if key.endswith(".cert_file"):
                 lines[key] = Line(value, "copy it, and the other files, to the new server")

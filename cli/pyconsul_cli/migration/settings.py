@@ -16,7 +16,7 @@ from pyconsul.codec.redact import HIDDEN
 from pyconsul.config.deprecated import TLS_VERSIONS
 from pyconsul.config.keys import CONFIG, keys_with_effect
 from pyconsul.config.schema import BOOL, DURATION, DURATIONS, MAP, STRING, STRINGS, Key
-from pyconsul.config.sections import REQUEST_LIMITS_MODES
+from pyconsul.config.sections import CONSUL_HTTP_CONNS_PER_CLIENT, REQUEST_LIMITS_MODES
 
 Values = dict[str, Any]
 """By configuration key. A setting that a server does not show is missing."""
@@ -25,6 +25,7 @@ RPC_TLS = "tls.internal_rpc."
 AUTO_CONFIG = "auto_config.authorization."
 KEY_HISTORY = "key_history."
 REQUEST_LIMITS = "limits.request_limits."
+HTTP_CONNS = "limits.http_max_conns_per_client"
 
 ONLY_IN_PYCONSUL = (
     KEY_HISTORY, "raft_verification.", "limits.quota_bytes", "format_upgrade_delay", "http_config.allow_pages_from",
@@ -113,6 +114,11 @@ def _default(key: Key) -> Any:
 _KEYS = [key for key in keys_with_effect() if not _NOT_TAKEN_OVER.fullmatch(key.name)]
 DEFAULTS: Values = {key.name: _default(key) for key in _KEYS}
 """All settings that are taken over, with their defaults as ``read_settings`` gives them."""
+
+
+def is_default(key: str, value: Any) -> bool:
+    """Whether a server that shows this value may have left the key unset, be it of pyconsul or of Consul."""
+    return bool(value == DEFAULTS[key] or (key == HTTP_CONNS and value == CONSUL_HTTP_CONNS_PER_CLIENT))
 
 
 def paths_of(key: str) -> list[str]:

@@ -8,15 +8,17 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from pyconsul.codec.duration import parse_duration
-from pyconsul.config.sections import ENFORCING
+from pyconsul.config.sections import CONSUL_HTTP_CONNS_PER_CLIENT, ENFORCING
 from pyconsul_cli.migration.cluster import ClusterView
 from pyconsul_cli.migration.settings import (
     AUTO_CONFIG,
     DEFAULTS,
+    HTTP_CONNS,
     KEY_HISTORY,
     REQUEST_LIMITS,
     RPC_TLS,
     Values,
+    is_default,
     is_hidden,
     is_in_force,
 )
@@ -31,6 +33,11 @@ OLD_SERVERS = "the old servers"
 def _at_least(old: int, new: int) -> bool:
     """0 means no limit."""
     return new == 0 or 0 < old <= new
+
+
+def _enough_connections(old: int, new: int) -> bool:
+    """Like ``_at_least``, but a default, which ``-print-config`` leaves out, may be replaced by any other default."""
+    return _at_least(CONSUL_HTTP_CONNS_PER_CLIENT if is_default(HTTP_CONNS, old) else old, new)
 
 
 def _as_long(old: str, new: str) -> bool:
@@ -77,7 +84,7 @@ _COMPARED: Rules = {
     "limits.kv_max_value_size": _at_least,
     "limits.txn_max_req_len": _at_least,
     "limits.rpc_max_conns_per_client": _at_least,
-    "limits.http_max_conns_per_client": _at_least,
+    HTTP_CONNS: _enough_connections,
     "limits.rpc_handshake_timeout": _as_long,
     "http_config.block_endpoints": _same,
     "http_config.allow_write_http_from": _same,

@@ -14,6 +14,7 @@ import pytest
 from pyconsul.agent.info.debug_config import debug_config
 from pyconsul.codec.duration import SECOND, format_duration, parse_duration
 from pyconsul.codec.hcl import parse_hcl
+from pyconsul.config import checks
 from pyconsul.config.build import read
 from pyconsul.config.keys import keys_with_effect
 from pyconsul.config.runtime_config import RuntimeConfig
@@ -22,6 +23,7 @@ from pyconsul.testing.config import agent_config
 from pyconsul.version import BUILD_TAG
 from pyconsul_cli.migration import by_snapshot
 from pyconsul_cli.migration.settings import DEFAULTS, ONLY_IN_PYCONSUL, read_settings
+from pyconsul_cli.migration.settings_check import compare_settings
 from pyconsul_cli.migration.verdict import Verdict
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
@@ -73,6 +75,27 @@ def test_every_setting_is_classified() -> None:
 def test_defaults_are_not_printed(run: Run) -> None:
     out, err = printed(run)
     assert set(parse_hcl(out)) == {"server", "bootstrap_expect", "data_dir", "datacenter", "connect"} and not err
+
+
+@pytest.mark.parametrize(("limit", "is_printed"), [(200, False), (6000, False), (100, True), (400, True), (0, True)])
+def test_connection_limit_is_printed_unless_it_is_the_default_of_consul_or_pyconsul(
+    run: Run, monkeypatch: pytest.MonkeyPatch, limit: int, is_printed: bool
+) -> None:
+    monkeypatch.setattr(checks, "check_descriptors", lambda _: None)  # the old server's host may allow more files
+    out, _ = printed(run, limits={"http_max_conns_per_client": limit})
+    assert ("http_max_conns_per_client" in out) == is_printed
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_loss"),
+    [(200, 6000, False), (200, 248, False), (6000, 248, False), (6000, 200, False), (400, 0, False),
+     (200, 100, True), (6000, 100, True), (400, 248, True), (0, 6000, True)],
+)  # fmt: skip
+def test_lower_connection_limit_is_a_loss_unless_both_servers_may_have_their_default(
+    old: int, new: int, is_loss: bool
+) -> None:
+    key = "limits.http_max_conns_per_client"
+    assert bool(compare_settings(DEFAULTS | {key: old}, DEFAULTS | {key: new}, "new1").losses) == is_loss
 
 
 def test_what_a_server_does_not_show_is_named(run: Run) -> None:

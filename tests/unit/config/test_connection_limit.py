@@ -1,0 +1,48 @@
+"""The default of ``limits.http_max_conns_per_client`` follows the agent's file descriptors; a set value does not."""
+
+from __future__ import annotations
+
+import resource
+
+import pytest
+
+from pyconsul.agent.info.debug_config import debug_config
+from pyconsul.config.reload import changes
+from pyconsul.errors import ConfigError
+from pyconsul.system.descriptors import FILE_RESERVE
+from pyconsul.testing.config import agent_config
+
+
+def allow_files(monkeypatch: pytest.MonkeyPatch, hard: int) -> None:
+    """Imitates the limits of an agent that has started with this hard limit of open files."""
+    soft = hard if hard == resource.RLIM_INFINITY else hard - FILE_RESERVE
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (soft, hard))
+
+
+@pytest.mark.parametrize(
+    ("files", "limit"),
+    [(resource.RLIM_INFINITY, 6000), (65_536, 6000), (16_384, 5280), (4096, 1184), (1024, 248), (220, 200), (128, 200)],
+)
+def test_default_limit_follows_the_open_files_and_is_shown_by_agent_self(
+    monkeypatch: pytest.MonkeyPatch, files: int, limit: int
+) -> None:
+    allow_files(monkeypatch, files)
+    assert debug_config(agent_config(), "")["HTTPMaxConnsPerClient"] == limit
+
+
+@pytest.mark.parametrize("value", [-1, 0, 1, 200, 1000])
+def test_set_limit_is_taken_as_it_is_and_a_reload_adds_and_removes_it(
+    monkeypatch: pytest.MonkeyPatch, value: int
+) -> None:
+    allow_files(monkeypatch, 1024)
+    with_value = changes(agent_config(), agent_config(limits={"http_max_conns_per_client": value})).config
+    assert with_value.limits.http_max_conns_per_client == value
+    assert changes(with_value, agent_config()).config.limits.http_max_conns_per_client == 248
+
+
+def test_set_limit_above_the_open_files_is_refused_even_if_it_equals_the_default(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    allow_files(monkeypatch, 1024)
+    with pytest.raises(ConfigError, match="6000 needs at least 6020"):
+        agent_config(limits={"http_max_conns_per_client": 6000})
