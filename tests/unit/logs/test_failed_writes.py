@@ -14,11 +14,13 @@ from typing import Any
 
 import pytest
 
+from pyconsul.config.sections import LogConfig
+from pyconsul.config.setting import default
 from pyconsul.logs.agent_log import AgentLog
 from pyconsul.logs.log_file import LogFile
 from pyconsul.testing.clocks import SetClock
-from tests.unit.logs.test_logging import ROOT, log_config
 
+ROOT = "agent-under-test"
 PLENTY = 1 << 20
 
 
@@ -54,9 +56,9 @@ def write_batch(
 ) -> Iterator[Callable[..., None]]:
     """Writes lines as the thread of a JSON log does. One of the log's outputs is on ``disk``."""
     if request.param == "stdout":
-        log = AgentLog(log_config(json=True), io.BufferedWriter(disk), root=ROOT)
+        log = AgentLog(default(LogConfig, json=True), io.BufferedWriter(disk), root=ROOT)
     else:
-        log = AgentLog(log_config(json=True, file=f"{tmp_path}/x.log"), io.BytesIO(), root=ROOT)
+        log = AgentLog(default(LogConfig, json=True, file=f"{tmp_path}/x.log"), io.BytesIO(), root=ROOT)
         (path,), write = tmp_path.iterdir(), os.write
 
         def write_to_disk(handle: int, data: bytes) -> int:
@@ -113,7 +115,7 @@ def test_full_nonblocking_pipe_loses_lines_only_until_it_is_read() -> None:
     os.set_blocking(reading, False)
     os.set_blocking(writing, False)
     with os.fdopen(reading, "rb") as reader, os.fdopen(writing, "wb") as stdout:
-        log = AgentLog(log_config(), stdout, root=ROOT)
+        log = AgentLog(default(LogConfig), stdout, root=ROOT)
         log._write([(logging.INFO, "x" * 2 * PLENTY)])
         assert set(reader.read()) == set(b"x")
         logging.getLogger(ROOT).info("next")
