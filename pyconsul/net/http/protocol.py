@@ -474,9 +474,12 @@ class HttpProtocol(asyncio.Protocol):
         elif self._stream is not None and self._stream.hurry is not None:
             self._stream.hurry()
 
-    def reject(self, response: bytes) -> None:
-        """Sends ``response`` and closes the connection, without reading a request."""
-        self._http.must_linger = True
+    def reject(self, response: bytes, *, lingers: bool = True) -> None:
+        """Sends ``response`` and closes the connection, without reading a request.
+
+        Unless it ``lingers``, its descriptor is free at once, but the client may see a reset instead of the response.
+        """
+        self._http.must_linger = lingers
         self._out.append(response)
         self._close()
 

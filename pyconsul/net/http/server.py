@@ -17,6 +17,7 @@ from pyconsul.net.http.protocol import Application as Application  # released un
 from pyconsul.net.http.protocol import HttpProtocol
 from pyconsul.net.keepalive import keep_alive
 from pyconsul.net.tls import TlsServer
+from pyconsul.system.descriptors import unreserved
 from pyconsul.system.fair_timers import FairTicker
 
 BACKLOG = 1024
@@ -146,9 +147,12 @@ class HttpServer:
         if not connection.counted:
             self.refusals.log(transport, "too many connections of one address (limits.http_max_conns_per_client)")
             text = TOO_MANY_CONNECTIONS % self._clients.maximum
+            # No limit counts a lingering connection, so those get only the first half of the clients' descriptors.
+            lingers = raw is None or raw.fileno() < unreserved(from_agent=False) // 2
             connection.reject(
                 b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n"
-                b"Connection: close\r\n\r\n%b" % (len(text), text)
+                b"Connection: close\r\n\r\n%b" % (len(text), text),
+                lingers=lingers,
             )
 
     def closed(self, connection: HttpProtocol, peer: str) -> None:

@@ -79,7 +79,8 @@ async def test_a_connection_cut_in_the_middle_of_a_put_writes_nothing() -> None:
 async def test_body_of_a_blocking_query_counts_against_the_budget_while_the_query_waits(size: int) -> None:
     async with http_port() as here:
         peer = await here.connect()
-        peer.writer.write(b"GET /v1/kv/a?index=99 HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size + b"x" * size)
+        head = b"GET /v1/kv/a?index=99 HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % size
+        peer.writer.write(head + b"x" * size)
         await until(lambda: here.server.unfinished.bytes == size and not here.server.reading, "the body is counted")
         await peer.close()
         await until(lambda: here.server.unfinished.bytes == 0, "the body is released")
@@ -94,6 +95,19 @@ async def test_refused_connections_of_one_address_are_logged_once_with_the_setti
             assert (await (await here.connect()).answer())[0] == 429
     [line] = [text_line(record) for record in caplog.records if record.message == "HTTP connection refused"]
     assert "peer=127.0.0.1" in line and "limits.http_max_conns_per_client" in line
+
+
+@pytest.mark.parametrize(("descriptors", "lingers"), [(1_000_000, True), (2, False)])
+async def test_refused_connection_lingers_only_while_descriptors_are_plentiful(
+    monkeypatch: pytest.MonkeyPatch, descriptors: int, lingers: bool
+) -> None:
+    """No limit counts lingering connections, so a burst of them could take the descriptors of other addresses."""
+    monkeypatch.setattr("pyconsul.net.http.server.unreserved", lambda from_agent: descriptors)
+    async with http_port(agent_config(limits={"http_max_conns_per_client": 1})) as here:
+        monkeypatch.setattr(here.server, "close_later", close_later := Mock())
+        await here.connect()
+        assert (await (await here.connect()).answer())[0] == 429
+        assert close_later.called == lingers
 
 
 async def test_a_further_connection_of_a_client_is_turned_away() -> None:
