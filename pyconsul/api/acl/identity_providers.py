@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 SECONDS_MAX = 10.0
 """The timeout of a request, including the wait for the host's semaphore."""
 TIMED_OUT = f"no answer within {SECONDS_MAX:.0f} seconds"
+REDISCOVERY_SECONDS_MAX = 4.0
+"""The timeout of a discovery once the address of the keys is known, so that a login has time left to fetch them."""
 CONCURRENCY_MAX = 32
 """Concurrent requests to one host."""
 RESPONSE_BYTES_MAX = 1_048_576
@@ -181,8 +183,12 @@ class JwksCache:
         """Reads the address of the keys from the discovery document. On a failure, returns False and keeps the last."""
         url = f"{self._url.rstrip('/')}/.well-known/openid-configuration"
         try:
-            if not (jwks_url := (await fetch_json(url, self._ca_pem)).get("jwks_uri")):
-                raise _failed(url, "it names no jwks_uri")
+            async with asyncio.timeout(REDISCOVERY_SECONDS_MAX if self._jwks_url else None):
+                if not (jwks_url := (await fetch_json(url, self._ca_pem)).get("jwks_uri")):
+                    raise _failed(url, "it names no jwks_uri")
+        except TimeoutError:
+            self._record_failure(_failed(url, f"no answer within {REDISCOVERY_SECONDS_MAX:.0f} seconds"), begun)
+            return False
         except CallerError as error:
             self._record_failure(error, begun)
             return False

@@ -31,7 +31,7 @@ class KeyEndpoint:
         self.keys = [OLD.jwk]
         self.keys_url = "https://ci.example/keys" if field == "OIDCDiscoveryURL" else "https://ci.example"
         self.discovery: dict[str, str] | None = {"jwks_uri": self.keys_url}
-        self.is_down = False
+        self.is_down = self.discovery_hangs = False
         self.responds = asyncio.Event()
         self.responds.set()
         self.requested = asyncio.Event()
@@ -40,6 +40,8 @@ class KeyEndpoint:
 
     async def fetch_json(self, url: str, ca_pem: str) -> dict[str, Any]:
         if "openid" in url:
+            if self.discovery_hangs:
+                await asyncio.Event().wait()
             if self.discovery is None:
                 raise CallerError(f"cannot ask {url}: status 503", 500)
             return self.discovery
@@ -102,6 +104,14 @@ async def test_keys_are_replaced_from_their_last_address_while_discovery_is_down
     assert await endpoint.login(NEW, "2") == 200
     assert await endpoint.login(OLD) == 500
     assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+
+@with_discovery
+@pytest.mark.virtual_time
+async def test_a_login_with_a_new_key_succeeds_while_discovery_hangs(endpoint: KeyEndpoint) -> None:
+    assert await endpoint.login(OLD) == 200
+    endpoint.discovery_hangs, endpoint.keys = True, [NEW.jwk | {"kid": "2"}]
+    assert await endpoint.login(NEW, "2") == 200
 
 
 @with_discovery
