@@ -105,6 +105,8 @@ These config entries and registrations are stored, but do not work. The server's
   each concurrent request needs its own, so `limits.http_max_conns_per_client` is
   [up to 6,000 by default](reference/errors.md#limits-of-connections), not 200. Remove or raise a value that was set for
   Consul. `migrate -print-config` leaves out a value of 200.
+- `acl policy update -rules ''` keeps the policy's rules, and warns. Consul removes them.
+- A key may contain characters that are newer than Consul's Unicode tables. Consul answers 400.
 - The transaction `[null]` counts as empty. Consul closes the connection.
 - A client agent can create a session in another datacenter. Consul's refuses that.
 - `/v1/operator/raft/transfer-leader` accepts PUT as well as POST.

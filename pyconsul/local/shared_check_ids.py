@@ -28,7 +28,8 @@ def shared_id_warnings(
     warnings = []
     for given in by_id.values():
         check_id, owners = given[0].check_id, [check.service_id for check in given]
-        owners[:0] = [old.service_id for old in existing(check_id) if old is not None and old.service_id not in owners]
+        same = {owner.lower() for owner in owners}  # the catalog ignores the case of service IDs, too
+        owners[:0] = [old.service_id for old in existing(check_id) if old and old.service_id.lower() not in same]
         if len(owners) > 1:
             warnings.append(_warning(check_id, owners))
     return warnings
