@@ -103,7 +103,9 @@ class App:
         self.api.request_limits.configure(limits)
         self.caller.settings = RequestSettings.of(settings)
         self.settings = ServerSettings(
-            max_header_bytes=http.max_header_bytes, http_max_conns_per_client=limits.http_max_conns_per_client
+            max_header_bytes=http.max_header_bytes,
+            http_max_conns_per_client=limits.http_max_conns_per_client,
+            http_roomy_conns_per_client=limits.http_roomy_conns_per_client,
         )
         self._cross_site = CrossSiteRules(allowed_hosts(settings))
         self._blocked = blocked_paths(http.block_endpoints)

@@ -279,9 +279,11 @@ class _Builder:
             return given if given >= 0 else math.inf
 
         explicit = tuple(name for name in SIZE_LIMITS if self._values.is_set(f"limits.{name}"))
+        has_conns_limit = self._values.is_set("limits.http_max_conns_per_client")
         return self._values.build(
             Limits,
             http_max_conns_per_client=self._http_max_conns_per_client(),
+            http_roomy_conns_per_client=0 if has_conns_limit else CONSUL_HTTP_CONNS_PER_CLIENT,
             rpc_rate=rate("rpc_rate"),
             request_mode=self._values.text("limits.request_limits.mode") or DISABLED,
             read_rate=rate("request_limits.read_rate"),

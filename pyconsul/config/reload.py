@@ -22,7 +22,7 @@ class Reload(msgspec.Struct, frozen=True):
 
 _METADATA = ("warnings", "without_effect", "unprotected", "files")
 """Metadata about the configuration, not settings."""
-_LIVE = frozenset(("checks", "services", "tls", "tokens", "watches"))
+_LIVE = frozenset(("checks", "http_roomy_conns_per_client", "services", "tls", "tokens", "watches"))
 """The reloadable fields that have no key of their own."""
 
 

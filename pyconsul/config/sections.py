@@ -396,6 +396,10 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     )
     explicit_sizes: tuple[str, ...] = ()
     """Those of ``SIZE_LIMITS`` that the configuration sets."""
+    http_roomy_conns_per_client: int = 0
+    """How many connections of one address may have large buffers that no budget counts; 0 for all. It bounds the memory
+    that the high default of ``http_max_conns_per_client`` admits. Whoever sets that key chooses the bound instead.
+    """
 
 
 SIZE_LIMITS = ("kv_max_value_size", "txn_max_req_len")

@@ -71,6 +71,10 @@ class ClientLimit:
         self._open[address] = count + 1
         return True
 
+    def count(self, address: str) -> int:
+        """How many connections of this address are open."""
+        return self._open.get(address, 0)
+
     def leave(self, address: str) -> None:
         count = self._open.get(address, 0) - 1
         if count > 0:

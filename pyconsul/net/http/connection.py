@@ -94,6 +94,7 @@ class ServerConnection:
         "_tail_bytes",
         "_time_slices",
         "all_read",
+        "body_uncounted_max",
         "large_bytes",
         "must_close",
         "must_linger",
@@ -110,6 +111,7 @@ class ServerConnection:
         self.state = HEAD
         self.must_close = self.must_linger = False
         self.all_read = True
+        self.body_uncounted_max = BODY_UNCOUNTED_MAX
         self.large_bytes = 0
         """The size of the current request's head and body, if they are large: they are released as early as
         possible.
@@ -217,7 +219,7 @@ class ServerConnection:
         if length == 0:
             self._at = end
         elif length is not None and length <= len(data) - end and length <= self._rules.body_max:
-            if method in READ_METHODS:
+            if length > self.body_uncounted_max or method in READ_METHODS:
                 self.large_bytes += length
             self._at = end + length
             request.body = data[end : self._at]
@@ -281,7 +283,7 @@ class ServerConnection:
         if not self._body.complete:
             return PARSE_AGAIN if self._body.paused else None
         request.body = b"".join(self._collected)
-        if self._size > BODY_UNCOUNTED_MAX or request.method in READ_METHODS:
+        if self._size > self.body_uncounted_max or request.method in READ_METHODS:
             self.large_bytes += self._size
         self._collected.clear()
         self._size = 0

@@ -206,6 +206,10 @@ class HttpProtocol(asyncio.Protocol):
             self._drained.set_result(None)
         self._serve()
 
+    def count_bodies_above(self, size: int) -> None:
+        """Counts request bodies of more than ``size`` bytes against the server's budget until they are answered."""
+        self._http.body_uncounted_max = size
+
     @property
     def unsent_bytes(self) -> int:
         return self._transport.get_write_buffer_size() if self._transport is not None else 0

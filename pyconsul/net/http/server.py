@@ -24,6 +24,9 @@ BACKLOG = 1024
 SWEEP_SECONDS = 1.0
 KEEP_ALIVE_SECONDS = 30
 WRITE_BUFFER_HIGH_BYTES = 262_144
+"""With more unsent bytes, a connection stops serving, and they count against the budget of unread responses."""
+SMALL_BUFFER_BYTES = 16_384
+"""The same for the connections of an address beyond ``http_roomy_conns_per_client``, and for their request bodies."""
 
 TOO_MANY_CONNECTIONS = (
     b"Your IP is issuing too many concurrent connections, please rate limit your calls\n"
@@ -154,6 +157,9 @@ class HttpServer:
                 b"Connection: close\r\n\r\n%b" % (len(text), text),
                 lingers=lingers,
             )
+        elif 0 < self.app.settings.http_roomy_conns_per_client < self._clients.count(peer):
+            transport.set_write_buffer_limits(high=SMALL_BUFFER_BYTES)
+            connection.count_bodies_above(SMALL_BUFFER_BYTES)
 
     def closed(self, connection: HttpProtocol, peer: str) -> None:
         self.connections.discard(connection)

@@ -35,8 +35,9 @@ def test_set_limit_is_taken_as_it_is_and_a_reload_adds_and_removes_it(
     monkeypatch: pytest.MonkeyPatch, value: int
 ) -> None:
     allow_files(monkeypatch, 1024)
-    with_value = changes(agent_config(), agent_config(limits={"http_max_conns_per_client": value})).config
-    assert with_value.limits.http_max_conns_per_client == value
+    reload = changes(agent_config(), agent_config(limits={"http_max_conns_per_client": value}))
+    with_value = reload.config
+    assert with_value.limits.http_max_conns_per_client == value and not reload.restart
     assert changes(with_value, agent_config()).config.limits.http_max_conns_per_client == 248
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from unittest.mock import Mock
 
 import pytest
@@ -84,6 +85,34 @@ async def test_body_of_a_blocking_query_counts_against_the_budget_while_the_quer
         await until(lambda: here.server.unfinished.bytes == size and not here.server.reading, "the body is counted")
         await peer.close()
         await until(lambda: here.server.unfinished.bytes == 0, "the body is released")
+
+
+@pytest.mark.parametrize(
+    ("limits", "is_counted"), [({}, True), ({"http_max_conns_per_client": 300}, False)], ids=["default", "set limit"]
+)
+async def test_small_buffers_count_against_the_budgets_beyond_200_connections_of_an_address(
+    limits: dict[str, int], is_counted: bool
+) -> None:
+    async with http_port(agent_config(limits=limits)) as here:
+        here.backend.consensus.apply(KVSet(b"a", b"x" * 180_000))
+        for _ in range(200):
+            here.server._clients.enter("127.0.0.1")
+        peer = await here.connect()
+        await until(lambda: here.server.connections, "the connection is accepted")
+        [connection] = here.server.connections
+        # Otherwise, the kernel would take the whole response.
+        connection._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+        peer.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        peer.writer.transport.pause_reading()
+        peer.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n")
+        await until(lambda: connection.unsent_bytes, "the response waits for its reader")
+        assert bool(here.server.unread.bytes) == is_counted
+
+        here.backend.consensus.submit = submit = Mock()  # a write that is not answered, as without a leader
+        writer = await here.connect()
+        writer.writer.write(b"PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 20000\r\n\r\n" + b"x" * 20_000)
+        await until(lambda: submit.called, "the write has begun")
+        assert bool(here.server.unfinished.bytes) == is_counted
 
 
 async def test_refused_connections_of_one_address_are_logged_once_with_the_setting(
