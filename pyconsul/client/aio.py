@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 
@@ -29,6 +30,25 @@ KEEPALIVE_SECONDS = 15.0
 """Any connection is closed after this long without a request, before a firewall or load balancer drops it silently."""
 
 
+class _Quiet:
+    """Keeps a connector from warning that it was never closed. One warning for the whole client is enough."""
+
+    def __del__(self) -> None:
+        """Does nothing: the connector's sockets close when they are collected."""
+
+
+class _TcpConnector(_Quiet, aiohttp.TCPConnector): ...  # type: ignore[misc]
+
+
+class _UnixConnector(_Quiet, aiohttp.UnixConnector): ...  # type: ignore[misc]
+
+
+def _silence(sessions: set[aiohttp.ClientSession], but: aiohttp.ClientSession) -> None:
+    """Keeps all sessions but one from warning that they were never closed."""
+    for session in sessions - {but}:
+        session.detach()
+
+
 class _Connections:
     """The connections of one process to one agent, from the first request until ``close``.
 
@@ -48,13 +68,14 @@ class _Connections:
         self._is_closed = False
         # A stream closes its connection. Only one that was refused leaves it idle, and that is not worth keeping.
         self.for_streams = self._new_session(TRIM_INTERVAL_SECONDS)
+        weakref.finalize(self, _silence, self._open, self.for_streams)  # for callers that never close the client
 
     def _new_session(self, keepalive_seconds: float) -> aiohttp.ClientSession:
         settings = self._settings
         connector = (
-            aiohttp.UnixConnector(settings.socket_path, limit=0, keepalive_timeout=keepalive_seconds)
+            _UnixConnector(settings.socket_path, limit=0, keepalive_timeout=keepalive_seconds)
             if settings.socket_path
-            else aiohttp.TCPConnector(limit=0, keepalive_timeout=keepalive_seconds, ssl=self._tls or True)
+            else _TcpConnector(limit=0, keepalive_timeout=keepalive_seconds, ssl=self._tls or True)
         )
         headers = {"User-Agent": "pyconsul"}
         if settings.token:
@@ -72,8 +93,8 @@ class _Connections:
         self._open.add(session)
         return session
 
-    def take(self, path: str) -> aiohttp.ClientSession:
-        return self._pool.take(path) or self._new_session(KEEPALIVE_SECONDS)
+    def take(self, call: Call) -> aiohttp.ClientSession:
+        return self._pool.take(call) or self._new_session(KEEPALIVE_SECONDS)
 
     def put(self, session: aiohttp.ClientSession, answer: Answer | None) -> None:
         self._pool.put(session, answer, now())
@@ -142,7 +163,7 @@ class LoopTransport:
         url = self._url(call)
         with _client_errors(call.method, url, call.timeout_s, self._settings):
             connections = self._connections()
-            session, answer = connections.take(call.path), None
+            session, answer = connections.take(call), None
             try:
                 async with await self._send(session, call, url, call.timeout_s) as response:
                     answer = _answer(response, await response.read())

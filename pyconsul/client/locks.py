@@ -19,7 +19,7 @@ from pyconsul.client.http.client import Answer, Client
 from pyconsul.client.http.errors import AnswerError, ClientError, StatusError
 from pyconsul.client.http.urls import clean_path
 from pyconsul.client.kv import Value, encoded, entry_of
-from pyconsul.client.requests import LOGGER, WAIT_S, Requests, is_outage, objects
+from pyconsul.client.requests import LOGGER, Requests, is_outage, objects
 from pyconsul.client.sessions import (
     RETRY,
     TTL_S,
@@ -32,7 +32,7 @@ from pyconsul.client.sessions import (
 )
 from pyconsul.client.threads import Stopped, ThreadTransport, run
 from pyconsul.client.transport import Helper, Query, Transport
-from pyconsul.client.waiters import Waiter
+from pyconsul.client.waiters import QUERY_SECONDS, Waiter
 from pyconsul.system.forks import Owner
 
 LOCK_FLAGS = 0x2DDCCBC058A50C18
@@ -175,7 +175,7 @@ class AsyncLock:
         finally:
             self._acquiring = False
 
-    async def _acquire(self, timeout_s: float | None, waits: Requests, wait_s: float = WAIT_S) -> bool:
+    async def _acquire(self, timeout_s: float | None, waits: Requests, wait_s: float = QUERY_SECONDS) -> bool:
         """``waits``: for blocking queries and pauses. If its transport is stopped, the session can still be ended."""
         self._forget_inherited()
         transport = self._requests.transport
@@ -208,25 +208,25 @@ class AsyncLock:
         index, wait_s = 0, wait_max_s
 
         async def attempt() -> bool:
-            # A session that exists already may hold the key, so that the waiters ahead wait for it: it looks first.
-            must_queue = (index or not self._session.id) and (left_s := deadline - now()) > 0
-            # At its deadline, a waiter relies on the answers that those ahead have got. In an outage it tries itself,
-            # so that it raises the outage's error.
-            if must_queue and not await waiter.wait_for_turn(left_s if left_s < math.inf else None) and line.has_answer:
-                return False
+            # A session that exists already may hold the key, so that the waiters ahead wait for it. It looks first.
+            needs_turn = index or not self._session.id
             try:
+                # The second waiter creates its session early, to contend without delay when its turn comes.
+                if not self._session.id and await waiter.wait_for_place(2, deadline):
+                    await self._new_session(self._requests.without_retries())
+                # At its deadline, a waiter relies on the answers that others have got. Without any, it looks itself.
+                if needs_turn and not await waiter.wait_for_place(1, deadline) and waiter.has_answer:
+                    return False
                 is_acquired = await contend()
             except ClientError:
-                line.has_answer = False
+                line.answered_at = -math.inf
                 raise
-            line.has_answer = True
+            line.answered_at = now()
             return is_acquired
 
         async def contend() -> bool:
             nonlocal index, wait_s
             known, index = index, 0  # after an error, a read without waiting shows what became of the write
-            if not self._session.id:
-                await self._new_session(self._requests.without_retries())
             response = await waits.changed(*self._watched, known, min(wait_s, deadline - now()), retry_s=0)
             free = len(self._holders(response)[1] - {self._session.id}) < self._limit
             if free and await self._acquire_free(response, waits.transport):
@@ -242,7 +242,7 @@ class AsyncLock:
         return True
 
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
-        if not self._session.alive:  # it expired during the wait, perhaps for lack of a leader
+        if not self._session.alive:  # it has none yet, or it expired during the wait, perhaps for lack of a leader
             await self._drop_session()
             await self._new_session(self._requests.without_retries())
             await waits.pause(0)  # a thread may have been stopped meanwhile
@@ -385,7 +385,7 @@ class RecipeLock(AsyncLock):
         """Like ``acquire``. Stopping the transport ends the wait."""
         waits = self._requests.on(transport)
         waits.retry_s = self._ttl_s
-        return await self._acquire(timeout_s, waits, self._ttl_s / 3)
+        return await self._acquire(timeout_s, waits, min(self._ttl_s / 3, QUERY_SECONDS))
 
 
 class AsyncSemaphore(AsyncLock):

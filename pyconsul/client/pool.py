@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Generic, TypeVar
 
 from pyconsul.client.http.client import Answer
+from pyconsul.client.transport import Call
 
 C = TypeVar("C")
 
@@ -23,15 +24,20 @@ IDLE_SECONDS = 2.0
 TRIM_INTERVAL_SECONDS = 0.5
 """How often a transport looks for connections to close, while it has more idle ones than ``IDLE_KEPT``."""
 
-RENEWAL_PATHS = ("/v1/session/renew/", "/v1/agent/check/", "/v1/agent/service/register")
-"""The requests that keep a session or a service instance alive."""
+VITAL_PATHS = ("/v1/session/renew/", "/v1/session/destroy/", "/v1/agent/check/", "/v1/agent/service/")
+"""Writes to these keep a session or a service instance alive, or end it."""
+
+
+def _is_vital(call: Call) -> bool:
+    """Whether a request is a renewal or a heartbeat, or gives up a lock, a session or a service instance."""
+    return call.method == "PUT" and (call.path.startswith(VITAL_PATHS) or "release" in dict(call.query))
 
 
 class Pool(Generic[C]):
     """The idle connections of a client to one agent. It opens and closes none itself, and never makes a request wait.
 
     Once the client has a session or a registration, the connection that was returned last is a *spare*, which only
-    renewals and heartbeats may take. The agent has accepted that connection already, so they get through even if it
+    vital requests may take. The agent has accepted that connection already, so they get through even if it
     refuses all new ones. If the spare is taken or breaks, the next connection that is returned replaces it.
 
     Threads may share a pool. It has no lock: one that another thread holds during a fork would stay locked in the child
@@ -43,16 +49,18 @@ class Pool(Generic[C]):
         """Each connection with the time of its return, the latest last. Broken ones come first."""
         self._keeps_spare = False
 
-    def take(self, path: str) -> C | None:
-        """Removes and returns a connection for a request of ``path``. None means that the caller must open one.
+    def take(self, call: Call, leave: int = 0) -> C | None:
+        """Removes and returns a connection for a request. None means that the caller must open one.
 
-        It prefers the one that was used last, so that those which the load does not need grow old.
+        It prefers those that were used last, so that those which the load does not need grow old. ``leave``: how many
+        connections besides the spare the request must leave to others, unless it is vital.
         """
-        is_renewal = path.startswith(RENEWAL_PATHS)
-        if is_renewal or path == "/v1/session/create":
+        is_vital = _is_vital(call)
+        if not self._keeps_spare and (is_vital or call.path == "/v1/session/create"):
             self._keeps_spare = True
+            return None  # the spare is a further connection: the other requests may get no new one later
         try:
-            return self._idle.pop(-2 if self._keeps_spare and not is_renewal else -1)[1]
+            return self._idle.pop(-1 if is_vital else -1 - self._keeps_spare - leave)[1]
         except IndexError:
             return None
 

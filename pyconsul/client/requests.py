@@ -140,9 +140,8 @@ class Requests:
 
         A TTL must make up for them if they fail.
         """
-        requests, now = copy(self), self.transport.now()
-        requests._is_cleanup = True
-        requests._deadline = now + (HURRIED_S if now < self.failover.hurried_until else CLEANUP_S)
+        requests = copy(self)
+        requests._deadline = self.transport.now() + CLEANUP_S
         return requests
 
     def warn(self, warnings: Iterable[str]) -> None:
@@ -170,15 +169,13 @@ class Requests:
         again = again or method == "GET"
         require_clean(path)
         call = self.call(method, path, query, body, wait_s)
-        attempt = partial(self._attempt, call, refused, again, self.transport.now())
+        attempt = partial(self._attempt, call, refused, again)
         return await self.retry(attempt, partial(is_retryable, again), retry_s)
 
-    async def _attempt(self, call: Call, refused: int, again: bool, began: float) -> Answer:
-        """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over.
-
-        ``began``: the time of the request's first attempt.
-        """
+    async def _attempt(self, call: Call, refused: int, again: bool) -> Answer:
+        """Tries each agent at most once. After a write with an unknown outcome, only later requests fail over."""
         addresses = [self._agent] if self._is_local or call.path.startswith(AGENT_PATHS) else self.failover.in_order()
+        began = self.transport.now()
         while True:
             address = addresses.pop(0)
             timeout_s = min(call.timeout_s, max(self._deadline - self.transport.now(), HURRIED_S))

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import math
 import threading
-import time
 import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
 from pyconsul.client.http.client import Answer, Client
@@ -74,26 +72,38 @@ class _IdleClients:
         """By the address of the agent."""
         self._trimming = PerProcess(lambda: threading.Lock())
         """Held while the thread runs. Nobody waits for it."""
-        self.close = partial(_close_all, self._pools)
-        weakref.finalize(self, self.close)  # for callers that never close the client
+        self._trimmer: tuple[Owner, threading.Thread, threading.Event] | None = None
+        """The latest such thread, and the event that ends it early."""
+        weakref.finalize(self, _close_all, self._pools)  # for callers that never close the client
 
     def at(self, address: str) -> Pool[Client]:
         return self._pools.get(address) or self._pools.setdefault(address, Pool())
+
+    def close(self) -> None:
+        """Closes all idle connections, and ends the thread."""
+        _close_all(self._pools)
+        if self._trimmer is not None:
+            owner, thread, closed = self._trimmer
+            if not owner.is_inherited:
+                closed.set()
+                thread.join(HELPER_END_S)
 
     def trim_later(self, pool: Pool[Client]) -> None:
         """Starts the thread that closes surplus connections, if ``pool`` has any: an idle program sends no request
         that could do it.
         """
         if pool.has_surplus and (trimming := self._trimming.get()).acquire(blocking=False):
+            closed = threading.Event()
+            thread = threading.Thread(target=self._trim, args=(trimming, closed), name="pyconsul", daemon=True)
             try:
-                threading.Thread(target=self._trim, args=(trimming,), name="pyconsul", daemon=True).start()
+                thread.start()
+                self._trimmer = Owner(), thread, closed
             except RuntimeError:  # the interpreter is exiting, or has too many threads
                 trimming.release()
                 self._close_expired(math.inf)
 
-    def _trim(self, trimming: threading.Lock) -> None:
-        while any(pool.has_surplus for pool in list(self._pools.values())):
-            time.sleep(TRIM_INTERVAL_SECONDS)
+    def _trim(self, trimming: threading.Lock, closed: threading.Event) -> None:
+        while any(pool.has_surplus for pool in list(self._pools.values())) and not closed.wait(TRIM_INTERVAL_SECONDS):
             self._close_expired(now())
         trimming.release()
         for pool in list(self._pools.values()):  # a request may have ended just before the release
@@ -146,7 +156,9 @@ class ThreadTransport:
 
     async def request(self, call: Call) -> Answer:
         pool = self._idle.at(call.address)
-        client = pool.take(call.path) or (self._client_at(call.address) if call.address else self._connect())
+        # Background work leaves a connection to the program's own threads, for when the agent refuses new ones.
+        client = pool.take(call, leave=0 if self._owns_idle else 1)
+        client = client or (self._client_at(call.address) if call.address else self._connect())
         client.timeout_s = call.timeout_s
         answer = None
         self._busy.add(client)  # before checking ``_stopped``, which ``stop`` sets before it reads this

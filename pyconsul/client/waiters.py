@@ -1,28 +1,45 @@
 """Lines up the tasks or threads of one client that wait for the same lock, so that they share one blocking query.
 
-Only the first in a line contends for the lock at the servers. The others need no connection and no session meanwhile,
-and a release causes one attempt to acquire the lock, not one for each waiter.
+Only the first in a line contends for the lock at the servers. The others need no connection meanwhile, and a release
+causes one attempt to acquire the lock, not one for each waiter.
 """
 
 from __future__ import annotations
 
+import math
 import threading
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
+from itertools import islice
 
 from pyconsul.client.threads import Latch, ThreadTransport
 from pyconsul.client.transport import Transport
 from pyconsul.system.forks import PerProcess
 
+QUERY_SECONDS = 5.0
+"""The longest wait of the first waiter's blocking query. Its return shows the others that the agent still answers."""
+STUCK_SECONDS = QUERY_SECONDS + 1.5
+"""If an attempt of the first waiter takes longer, as at an agent that hangs, the next waiter gets the turn."""
+
 
 class Line:
-    """The waiters for one lock, in the order of their arrival. It exists only while it has any."""
+    """The waiters for one lock, in the order of their turns. It exists only while it has any."""
 
-    def __init__(self) -> None:
+    def __init__(self, changing: threading.RLock, now: float) -> None:
+        self.changing = changing
+        """Guards ``waiters`` and ``attempted_at``."""
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
-        self.has_answer = False
-        """Whether the latest attempt of a waiter got its responses. False before the first, and during an outage."""
+        self.attempted_at = now
+        """When the first waiter began its latest attempt, or got the turn from one that was stuck."""
+        self.answered_at = -math.inf
+        """When an attempt of any waiter last got its responses. It is reset when one fails or is stuck."""
+
+    def wake_front(self) -> None:
+        """Tells the first two waiters that they have moved up."""
+        for waiter in list(islice(self.waiters, 2)):
+            if waiter.moved is not None:
+                waiter.moved.set()
 
 
 class Waiter:
@@ -30,23 +47,35 @@ class Waiter:
 
     def __init__(self, line: Line, transport: Transport) -> None:
         self.line = line
+        self.moved: Latch | None = None
+        """What the waiter sleeps on. Each sleep has a new one."""
         self._transport = transport
-        self._is_first = Latch(transport) if line.waiters else None
-        """None for a waiter that has found the line empty."""
+        self._arrived_at = transport.now()
 
-    async def wait_for_turn(self, timeout_seconds: float | None) -> bool:
-        """Waits until this waiter is the first in its line. Returns False on timeout."""
-        if self._is_first is None:
-            return True
-        if isinstance(self._transport, ThreadTransport):
-            await self._transport.wait(self._is_first, timeout_seconds)
-        else:
-            await self._is_first.wait(timeout_seconds)
-        return self._is_first.is_set()
+    @property
+    def has_answer(self) -> bool:
+        """Whether the servers have answered some waiter of the line since this one arrived, and still do."""
+        return self.line.answered_at > self._arrived_at
 
-    def give_turn(self) -> None:
-        if self._is_first is not None:
-            self._is_first.set()
+    async def wait_for_place(self, place: int, deadline: float) -> bool:
+        """Waits until this waiter is at ``place``, 1 or 2, or further ahead. Returns False at the deadline."""
+        line, transport = self.line, self._transport
+        while True:
+            with line.changing:
+                now, first = transport.now(), next(iter(line.waiters))
+                if first is self:
+                    line.attempted_at = now
+                elif now >= line.attempted_at + STUCK_SECONDS:
+                    line.waiters.move_to_end(first)
+                    line.attempted_at, line.answered_at = now, -math.inf
+                    line.wake_front()
+                if self in islice(line.waiters, place):
+                    return True
+                if now >= deadline:
+                    return False
+                moved = self.moved = Latch(transport)
+                seconds = min(deadline, line.attempted_at + STUCK_SECONDS) - now
+            await (transport.wait(moved, seconds) if isinstance(transport, ThreadTransport) else moved.wait(seconds))
 
 
 class Lines:
@@ -54,24 +83,22 @@ class Lines:
 
     def __init__(self) -> None:
         self._lines: PerProcess[dict[Hashable, Line]] = PerProcess(dict)
-        # Reentrant, because the garbage collector may end an abandoned waiter while its thread holds the mutex.
+        # Reentrant, because a signal handler or the garbage collector may come here while its thread holds the mutex.
         self._changing = PerProcess(lambda: threading.RLock())
 
     @contextmanager
     def join(self, lock: Hashable, transport: Transport) -> Iterator[Waiter]:
-        """Keeps a place in the line for ``lock`` during a ``with`` block. At its end, the next waiter gets the turn."""
+        """Keeps a place in the line for ``lock`` during a ``with`` block. At its end, the other waiters move up."""
         lines, changing, waiter = self._lines.get(), self._changing.get(), None
         try:
             with changing:
-                waiter = Waiter(lines.setdefault(lock, Line()), transport)
+                waiter = Waiter(lines.setdefault(lock, Line(changing, transport.now())), transport)
                 waiter.line.waiters[waiter] = None
             yield waiter
         finally:
             if waiter is not None and lines is self._lines.get():  # a child must not take its parent's mutex
                 with changing:
-                    waiters = waiter.line.waiters
-                    waiters.pop(waiter, None)
-                    if waiters:
-                        next(iter(waiters)).give_turn()
-                    else:
+                    waiter.line.waiters.pop(waiter, None)
+                    waiter.line.wake_front()
+                    if not waiter.line.waiters:
                         del lines[lock]

@@ -42,7 +42,7 @@ def use_all_recipes(client):
         first = terms.get(timeout=60)
         assert next(b.observe()) == pyconsul.Leader("a", first.token)
         campaigns += [pool.submit(each.campaign, work) for each in (b, c)]
-        wait_for("a second candidate has a session", lambda: len(client.request("GET", "/v1/session/list").json()) == 2)
+        wait_for("all campaign", lambda: len(client.request("GET", "/v1/session/list").json()) == 3)
         c.cancel()
         campaigns.pop().result(60)
         a.cancel()

@@ -456,6 +456,7 @@ def test_the_blocking_client_has_every_operation(blocking: type[Any], twin: type
 def test_the_blocking_recipes_work_and_leave_no_thread_or_warning(client, caplog) -> None:
     before = set(threading.enumerate())
     use_all_recipes(client)
+    client.close()  # which ends no recipe, but the thread that closes idle connections
     assert [each for each in set(threading.enumerate()) - before if each.name == "pyconsul"] == []
     assert [each for each in caplog.records if each.name == "pyconsul"] == []
 

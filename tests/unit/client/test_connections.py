@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import inspect
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -15,7 +17,12 @@ from pyconsul.client.transport import Call
 
 OK = pyconsul.Answer(200, {}, b"")
 REFUSAL = pyconsul.Answer(429, {"connection": "close"}, b"")
-READ, RENEWAL, HEARTBEAT = "/v1/kv/a", "/v1/session/renew/1", "/v1/agent/check/update/1"
+READ = Call("GET", "/v1/kv/a", (), None, 10)
+RENEWAL, HEARTBEAT, RELEASE = (
+    Call("PUT", "/v1/session/renew/1", (), None, 10),
+    Call("PUT", "/v1/agent/check/update/1", (), None, 10),
+    Call("PUT", "/v1/kv/a", (("release", "1"),), None, 10),
+)
 
 # The pool
 
@@ -43,13 +50,13 @@ def test_a_client_without_a_session_or_a_registration_needs_only_one_connection(
 
 
 @pytest.mark.parametrize("answer", [None, REFUSAL], ids=["failed", "refused"])
-@pytest.mark.parametrize("path", [RENEWAL, HEARTBEAT])
-def test_the_latest_working_connection_is_left_to_renewals_and_heartbeats(path, answer):
+@pytest.mark.parametrize("vital", [RENEWAL, HEARTBEAT, RELEASE], ids=["renewal", "heartbeat", "release"])
+def test_the_latest_working_connection_is_left_to_renewals_heartbeats_and_releases(vital, answer):
     idle = Pool()
-    assert idle.take("/v1/session/create") is None
+    assert idle.take(Call("PUT", "/v1/session/create", (), None, 10)) is None
     idle.put("working", OK, 0)
     idle.put("broken", answer, 1)
-    assert [idle.take(READ), idle.take(READ), idle.take(path)] == ["broken", None, "working"]
+    assert [idle.take(READ), idle.take(READ), idle.take(vital)] == ["broken", None, "working"]
 
 
 # Both clients at an agent
@@ -154,13 +161,12 @@ async def test_bursts_in_quick_succession_reuse_their_connections(agent, client,
 
 
 @pytest.mark.parametrize("restarts", [False, True], ids=["at first", "after a restart of the agent"])
-@pytest.mark.parametrize("path", [RENEWAL, HEARTBEAT])
-async def test_a_renewal_or_heartbeat_gets_through_while_watches_use_up_the_agents_limit(agent, client, path, restarts):
+async def test_a_renewal_gets_through_while_watches_use_up_the_agents_limit(agent, client, restarts):
     async def watch(number):
         changes = client.kv.watch(str(number))
         return await (anext(changes) if inspect.isasyncgen(changes) else call(next, changes))
 
-    await call(client.request, "GET", path)
+    await call(client.request, "PUT", RENEWAL.path)
     agent.limit = 200 if restarts else 10
     watches = [asyncio.create_task(watch(number)) for number in range(15)]
     try:
@@ -171,15 +177,39 @@ async def test_a_renewal_or_heartbeat_gets_through_while_watches_use_up_the_agen
             await agent.until(lambda: agent.refused >= 30)
             agent.limit, agent.refused = 10, 0
         await agent.until(lambda: agent.refused > 15 and len(agent.open) == 10)
-        transport = client._transport
-        renewal = Call("PUT", path, (), None, 10)  # without retries
+        transport = client._transport  # which does not retry
         if isinstance(client, pyconsul.Client):
-            assert (await call(threads.run, transport.request(renewal))).status == 200
+            assert (await call(threads.run, transport.request(RENEWAL))).status == 200
         else:
-            assert (await transport.request(renewal)).status == 200
+            assert (await transport.request(RENEWAL)).status == 200
     finally:
         if isinstance(client, pyconsul.Client):
             client._transport.stop()  # a cancellation does not end a thread
         for each in watches:
             each.cancel()
         await asyncio.wait(watches)
+
+
+async def test_background_work_leaves_the_blocking_client_a_connection_at_an_agent_that_refuses_more(agent):
+    async def watch(transport):
+        await transport.request(READ._replace(query=(("index", "5"),), timeout_s=60))
+
+    with pyconsul.Client(agent.address, retry_s=0) as client:
+        await call(client.request, "GET", READ.path)
+        await call(client.request, "PUT", HEARTBEAT.path)
+        helper = client._transport.beside(watch)
+        await agent.until(lambda: agent.blocked)
+        agent.limit = 0
+        await call(client.request, "GET", READ.path)
+        await helper.stop()
+
+
+async def test_an_async_client_that_is_never_closed_warns_only_once(agent, caplog):
+    client = pyconsul.AsyncClient(agent.address)
+    await burst(agent, client, IDLE_KEPT)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", ResourceWarning)
+        del client
+        gc.collect()
+        agent.close_all()
+    assert caplog.text.count("Unclosed") == 1

@@ -98,14 +98,12 @@ async def test_an_interrupted_block_ends_within_about_five_seconds_in_an_outage(
     assert elapsed() < CLEANUP_S + HURRIED_S + 0.01
 
 
-async def test_nested_blocks_that_are_interrupted_in_an_outage_share_the_five_seconds(link):
+async def test_an_interrupted_block_gets_its_five_seconds_although_another_has_just_given_up(link, other):
     with pytest.raises(Interruption):
-        async with AsyncExitStack() as stack:
-            for key in "abc":
-                await stack.enter_async_context(link.client.lock(key))
-            link.fault = REFUSED
+        async with link.client.lock("a"), link.client.lock("b"):
+            outage(link, 8)
             raise Interruption
-    assert elapsed() < CLEANUP_S + 2 * HURRIED_S + 0.01
+    assert await other.lock("a").acquire(0)
 
 
 @each_lock

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import pyconsul
+from pyconsul.client.waiters import STUCK_SECONDS
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.processes import wait_for
 from tests.kit.memory import MemoryAgent
@@ -52,7 +53,7 @@ async def test_many_waiters_cause_the_requests_of_one_and_get_the_lock_in_order(
     async with make(other):
         waiters = [asyncio.create_task(take(number)) for number in range(250)]
         await asyncio.sleep(30)
-        assert len(await sessions(other)) == 2 and len(link.sent) < 12
+        assert len(await sessions(other)) == 3 and len(link.sent) < 25
     await asyncio.gather(*waiters)
     assert order == list(range(250))
     assert len(link.sent) < 250 * 15, "a release does not wake all waiters"
@@ -63,12 +64,13 @@ async def test_many_waiters_cause_the_requests_of_one_and_get_the_lock_in_order(
 @each_kind
 async def test_waiters_behind_another_time_out_at_their_own_deadline_without_a_request(link, other, make):
     async with make(other):
-        first = asyncio.create_task(make(link.client).acquire())
+        ahead = [asyncio.create_task(make(link.client).acquire()) for _ in range(2)]
         await asyncio.sleep(1)
         link.sent.clear()
-        assert not any(await asyncio.gather(*(make(link.client).acquire(2) for _ in range(100))))
-        assert elapsed() == pytest.approx(3) and link.sent == []
-    assert await first
+        assert not any(await asyncio.gather(*(make(link.client).acquire(7) for _ in range(100))))
+        assert elapsed() == pytest.approx(8) and len(link.sent) < 5
+        ahead[1].cancel()
+    assert await ahead[0]
 
 
 @pytest.mark.virtual_time
@@ -110,6 +112,19 @@ async def test_a_waiter_behind_another_raises_the_error_of_an_outage_after_retry
 
 
 @pytest.mark.virtual_time
+@pytest.mark.parametrize("timeout_s", [1, None])
+async def test_a_waiter_gets_a_free_lock_although_the_request_of_the_one_ahead_hangs(link, other, timeout_s):
+    async with other.lock("a"):
+        stuck = asyncio.create_task(link.client.lock("a").acquire())
+        await asyncio.sleep(1)
+        link.delay_seconds = 1000
+    await asyncio.sleep(0.1)
+    link.delay_seconds = 0
+    assert await link.client.lock("a").acquire(timeout_s) and elapsed() <= STUCK_SECONDS + 0.01
+    stuck.cancel()
+
+
+@pytest.mark.virtual_time
 async def test_a_session_that_still_has_the_key_does_not_wait_behind_those_that_wait_for_it(link):
     lock = pyconsul.AsyncLock(link.client._requests, "a", errors_max=0)
     await lock.acquire()
@@ -130,7 +145,7 @@ def test_threads_that_wait_for_one_lock_hold_it_one_at_a_time(client):
         with client.lock("a"):
             done = pool.map(count, range(20))
             wait_for("all wait", lambda: waiting(client) == 20)
-            assert len(client.request("GET", "/v1/session/list").json()) <= 2
+            assert len(client.request("GET", "/v1/session/list").json()) <= 3
         list(done)
     assert client.kv["count"] == b"20" and waiting(client) == 0
 
