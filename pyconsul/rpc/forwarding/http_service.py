@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from functools import partial
 from typing import Protocol
 
 from pyconsul.errors import DecodeError, OverloadedError
@@ -184,12 +185,13 @@ class HttpService:
             reply(RpcFailure("other", "no such answer"), b"")
             return
         request.fetching = asyncio.get_running_loop().create_task(
-            request.time_slices.charged(self._fetch(running, number, request, request.chunks, reply))
+            request.time_slices.charged(self._fetch(connection, running, number, request, request.chunks, reply))
         )
 
     async def _fetch(
-        self, running: dict[int, _InFlight], number: int, request: _InFlight, chunks: Chunks, reply: Reply
-    ) -> None:
+        self, connection: FrameConnection, running: dict[int, _InFlight], number: int, request: _InFlight,
+        chunks: Chunks, reply: Reply,
+    ) -> None:  # fmt: skip
         try:
             await request.time_slices.next()
             chunk = b""
@@ -209,7 +211,12 @@ class HttpService:
         request.fetching = None
         if not chunk:
             _forget(running, number)
-        reply(None, chunk)
+        if connection.is_behind:
+            # One change wakes all streams at once. Together, their chunks could overflow the send buffer, which would
+            # disconnect the agent. The time slices of a connection are paused while it is behind.
+            request.time_slices.later(partial(reply, None, chunk))
+        else:
+            reply(None, chunk)
 
     def on_end(self, connection: FrameConnection, argument: tuple[int, bool], reply: Reply) -> None:
         number, hurry = argument

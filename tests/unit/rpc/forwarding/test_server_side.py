@@ -1,4 +1,4 @@
-"""What a server does for a client agent whose connection ends."""
+"""What a server does for the requests of a client agent, also when its connection is full or ends."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import msgspec
+import pytest
 
 from pyconsul.model.history import Author
 from pyconsul.net.connection import FrameConnection
@@ -77,3 +78,34 @@ async def test_an_answer_that_waits_for_its_turn_is_closed_with_its_connection()
         assert closed == [True]
     finally:
         gc.enable()
+
+
+@pytest.mark.virtual_time
+async def test_streams_that_one_change_wakes_send_nothing_while_the_agents_connection_is_behind() -> None:
+    changed, sent = asyncio.Event(), []
+
+    async def events() -> Chunks:
+        await changed.wait()
+        yield b"event"
+
+    def serve(call: HttpCall, time_slices: TimeSlices, body: AsyncIterator[bytes] | None, done: OnHttpAnswer) -> Any:
+        done(HttpAnswer(200, b"", False, b"", True), events())
+
+    def fill_the_connection(failure: RpcFailure | None, result: bytes) -> None:
+        sent.append(result)
+        connection.is_behind = True
+        connection.time_slices.hold()
+
+    service = HttpService(serve, TimeSlices(SystemClock()))
+    connection: Any = Connection()
+    for number in range(3):
+        service.on_call(connection, HttpCall(number, "n", b"GET", b"/", {}, b"", None, False), lambda *_: None)
+        await asyncio.sleep(1)
+        service.on_piece(connection, number, fill_the_connection)
+    await asyncio.sleep(1)
+    changed.set()
+    for count in (1, 2, 3):
+        await asyncio.sleep(1)
+        assert sent == [b"event"] * count
+        connection.is_behind = False
+        connection.time_slices.release()
