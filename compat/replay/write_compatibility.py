@@ -103,8 +103,8 @@ These config entries and registrations are stored, but do not work. The server's
   a space after a chunk's size, and a `Content-Length` that is empty, repeated or beside `Transfer-Encoding`.
 - The API has no HTTP/2, also over HTTPS, where Consul's Go clients send all their requests on one connection. Here
   each concurrent request needs its own, so `limits.http_max_conns_per_client` is
-  [up to 6,000 by default](reference/errors.md#limits-of-connections), not 200. Remove or raise a value that was set for
-  Consul. `migrate -print-config` leaves out a value of 200.
+  [up to 6,000 by default](reference/errors.md#limits-of-connections), not 200. Remove or raise a low value that was set
+  for Consul. `migrate -print-config` leaves out the two defaults, 200 and 6,000.
 - `acl policy update -rules ''` keeps the policy's rules, and warns. Consul removes them.
 - A key may contain characters that are newer than Consul's Unicode tables. Consul answers 400.
 - The transaction `[null]` counts as empty. Consul closes the connection.

@@ -298,8 +298,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
         HTTP_CONNS_PER_CLIENT,
         "Maximum number of open HTTP and HTTPS connections from one IP address; further ones get status 429. Each "
         "blocking query holds one. If the key is not set and the agent may open fewer than about 18,500 files, the "
-        "limit is lower: a third of the file descriptors that clients may use, but at least 200. Lower values bound "
-        "the memory that one address can take. 0 means no limit.",
+        "limit is lower: a third of the file descriptors that clients may use, but at least 200. Without the key, "
+        "the buffers of an address's connections beyond 200 also have a shared limit. Any value lifts that, so that "
+        "only the value bounds the memory that one address can take. 0 means no limit.",
         live=True,
     )
     rpc_rate: float = setting(

@@ -84,12 +84,13 @@ class HttpProtocol(asyncio.Protocol):
     __slots__ = (
         "_app", "_began_seconds", "_buffers", "_deferred", "_drained", "_ended", "_eof", "_from", "_full", "_http",
         "_is_plain", "_loop", "_now", "_out", "_outbox", "_own_slices", "_queued", "_reads", "_received_seconds",
-        "_server", "_serving", "_stream", "_task", "_time_slices", "_transport", "_upload",
+        "_server", "_serving", "_stream", "_task", "_time_slices", "_transport", "_unfinished", "_unread", "_upload",
         "_waits_since_seconds", "_writer", "counted", "stuck_bytes", "stuck_since_seconds",
     )  # fmt: skip
 
     def __init__(self, server: ConnectionOwner) -> None:
         self._server = server
+        self._unfinished, self._unread = server.unfinished, server.unread
         self._outbox = server.outbox
         self._app = server.app
         self._loop = server.loop
@@ -137,6 +138,8 @@ class HttpProtocol(asyncio.Protocol):
         self._time_slices.later(self._clean_up)  # thousands may close at the same moment
 
     def _clean_up(self) -> None:
+        self._unfinished.forget(self)
+        self._unread.forget(self)
         self._server.closed(self, self._http.peer)
         deferred, self._deferred = self._deferred, None
         if deferred is not None and (self._http.request.method in READ_METHODS or self._upload is not None):
@@ -196,19 +199,26 @@ class HttpProtocol(asyncio.Protocol):
         self._full = True
         self._server.stuck.add(self)
         self.stuck_since_seconds = self._loop.time()
-        self._server.unread.update(self, 0, self.unsent_bytes, self.stuck_since_seconds)
+        self._unread.update(self, 0, self.unsent_bytes, self.stuck_since_seconds)
 
     def resume_writing(self) -> None:
         self._full = False
         self._server.stuck.discard(self)
-        self._server.unread.forget(self)
+        self._unread.forget(self)
         if self._drained is not None and not self._drained.done():
             self._drained.set_result(None)
         self._serve()
 
-    def count_bodies_above(self, size: int) -> None:
-        """Counts request bodies of more than ``size`` bytes against the server's budget until they are answered."""
-        self._http.body_uncounted_max = size
+    def count_buffers(
+        self, above: int, unfinished: BufferBudget[HttpProtocol], unread: BufferBudget[HttpProtocol]
+    ) -> None:
+        """Makes a new connection count request bodies and unsent responses of more than ``above`` bytes, and against
+        these budgets instead of the server's usual ones.
+        """
+        self._unfinished, self._unread = unfinished, unread
+        self._http.body_uncounted_max = above
+        if self._transport is not None:
+            self._transport.set_write_buffer_limits(high=above)
 
     @property
     def unsent_bytes(self) -> int:
@@ -299,7 +309,7 @@ class HttpProtocol(asyncio.Protocol):
         if http.all_read and self._reads and not (self._eof or http.state is CLOSED or http.large_bytes):
             if self._buffers:
                 self._buffers = False
-                self._server.unfinished.forget(self)
+                self._unfinished.forget(self)
             return  # the common case
         state = http.state
         if state is CLOSED or (self._eof and not self._full and self._is_abandoned()):
@@ -310,7 +320,7 @@ class HttpProtocol(asyncio.Protocol):
         if (http.unread_bytes <= READ_AHEAD_BYTES) is not self._reads:
             self._set_reading(not self._reads)
         self._buffers = True
-        self._server.unfinished.update(self, 0, http.buffered_bytes, self._loop.time())
+        self._unfinished.update(self, 0, http.buffered_bytes, self._loop.time())
 
     def _set_reading(self, reads: bool) -> None:
         self._reads = reads

@@ -27,6 +27,7 @@ WRITE_BUFFER_HIGH_BYTES = 262_144
 """With more unsent bytes, a connection stops serving, and they count against the budget of unread responses."""
 SMALL_BUFFER_BYTES = 16_384
 """The same for the connections of an address beyond ``http_roomy_conns_per_client``, and for their request bodies."""
+ON_FURTHER_CONNECTIONS = "on the many connections of one address (to allow more, set limits.http_max_conns_per_client)"
 
 TOO_MANY_CONNECTIONS = (
     b"Your IP is issuing too many concurrent connections, please rate limit your calls\n"
@@ -51,6 +52,11 @@ class HttpServer:
         self._clients = ClientLimit(app.settings.http_max_conns_per_client)
         self.unfinished = BufferBudget("unfinished requests", HttpProtocol.refuse)
         self.unread = BufferBudget("responses that are not read", HttpProtocol.refuse)
+        self.further_unfinished = BufferBudget(f"requests {ON_FURTHER_CONNECTIONS}", HttpProtocol.refuse)
+        self.further_unread = BufferBudget(f"responses {ON_FURTHER_CONNECTIONS}", HttpProtocol.refuse)
+        """The connections of an address beyond ``http_roomy_conns_per_client`` have budgets of their own, so that they
+        never displace those of an ordinary client.
+        """
         self.refusals = RefusalLog(logging.getLogger("agent.http"), "HTTP connection refused")
         self._servers: list[asyncio.Server] = []
         self._sockets: list[str] = []
@@ -158,16 +164,13 @@ class HttpServer:
                 lingers=lingers,
             )
         elif 0 < self.app.settings.http_roomy_conns_per_client < self._clients.count(peer):
-            transport.set_write_buffer_limits(high=SMALL_BUFFER_BYTES)
-            connection.count_bodies_above(SMALL_BUFFER_BYTES)
+            connection.count_buffers(SMALL_BUFFER_BYTES, self.further_unfinished, self.further_unread)
 
     def closed(self, connection: HttpProtocol, peer: str) -> None:
         self.connections.discard(connection)
         self.reading.discard(connection)
         self.stuck.discard(connection)
         self.half_closed.discard(connection)
-        self.unfinished.forget(connection)
-        self.unread.forget(connection)
         if connection.counted:
             self._clients.leave(peer)
         if not self.connections:

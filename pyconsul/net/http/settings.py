@@ -18,7 +18,7 @@ class ServerSettings(msgspec.Struct, frozen=True, kw_only=True):
     http_max_conns_per_client: int
     """0: no limit."""
     http_roomy_conns_per_client: int = 0
-    """Further connections of an address count even small buffers against the server's budgets. 0: none does."""
+    """Further connections of an address count even small buffers against budgets of their own. 0: none does."""
     header_timeout_s: float = 10.0
     """From the first byte of a request to the end of its headers."""
     body_idle_timeout_s: float = 30.0

@@ -90,7 +90,7 @@ async def test_body_of_a_blocking_query_counts_against_the_budget_while_the_quer
 @pytest.mark.parametrize(
     ("limits", "is_counted"), [({}, True), ({"http_max_conns_per_client": 300}, False)], ids=["default", "set limit"]
 )
-async def test_small_buffers_count_against_the_budgets_beyond_200_connections_of_an_address(
+async def test_small_buffers_count_against_their_own_budgets_beyond_200_connections_of_an_address(
     limits: dict[str, int], is_counted: bool
 ) -> None:
     async with http_port(agent_config(limits=limits)) as here:
@@ -106,13 +106,14 @@ async def test_small_buffers_count_against_the_budgets_beyond_200_connections_of
         peer.writer.transport.pause_reading()
         peer.writer.write(b"GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n\r\n")
         await until(lambda: connection.unsent_bytes, "the response waits for its reader")
-        assert bool(here.server.unread.bytes) == is_counted
+        assert bool(here.server.further_unread.bytes) == is_counted
 
         here.backend.consensus.submit = submit = Mock()  # a write that is not answered, as without a leader
         writer = await here.connect()
         writer.writer.write(b"PUT /v1/kv/b HTTP/1.1\r\nHost: x\r\nContent-Length: 20000\r\n\r\n" + b"x" * 20_000)
         await until(lambda: submit.called, "the write has begun")
-        assert bool(here.server.unfinished.bytes) == is_counted
+        assert bool(here.server.further_unfinished.bytes) == is_counted
+        assert here.server.unread.bytes == here.server.unfinished.bytes == 0, "they could displace other clients"
 
 
 async def test_refused_connections_of_one_address_are_logged_once_with_the_setting(
