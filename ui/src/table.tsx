@@ -11,10 +11,10 @@ export interface Column<Row> {
   sort?: (a: Row, b: Row) => number;
   /** The first click on the heading sorts in descending order. */
   largestFirst?: boolean;
-  /** A track of a CSS grid; "minmax(0, 1fr)" when missing. */
+  /** A track of a CSS grid; "minmax(0, 1fr)" when missing. In a fitted table, a fixed width only keeps words whole. */
   width?: string;
-  /** The network addresses that the cell shows. A flexible column widens so that the longest fits on one line. */
-  addresses?: (row: Row) => (string | undefined)[];
+  /** The cells show network addresses. The table is then fitted: the browser sizes its columns by their content. */
+  address?: boolean;
   numeric?: boolean;
   /** Not shown on narrow screens. */
   wideOnly?: boolean;
@@ -24,12 +24,7 @@ export interface Column<Row> {
 
 const VIRTUAL_FROM = 150;
 const OVERSCAN = 12;
-/** The characters of a full IPv6 address with brackets and port. No column widens further for a longer host name. */
-const ADDRESS_LENGTH_MAX = 47;
-/** In rem: what addresses leave to the main column and to other flexible ones, and the gap between two columns. */
-const MAIN_REM_MIN = 8;
-const FLEXIBLE_REM_MIN = 5;
-const GAP_REM = 1.1;
+const IPV4_WITH_PORT_LENGTH = "255.255.255.255:65535".length;
 const NARROW = window.matchMedia("(max-width: 720px)");
 
 /** As people count: c2 before c10. */
@@ -74,10 +69,12 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
     const timer = setTimeout(() => props.onVisible?.(shown.slice(0, 200)), virtual ? 120 : 0);
     return () => clearTimeout(timer);
   }, [shownKey, sorted]);
-  const template = useMemo(() => gridTemplate(columns, rows), [columns, rows]);
+  // A long table is never fitted: its columns would jump as rows come and go with scrolling.
+  const fitted = !virtual && !narrow && columns.some(({ address }) => address);
+  const template = fitted ? "subgrid" : columns.map(({ width }) => width ?? "minmax(0, 1fr)").join(" ");
 
   return (
-    <div class={`table ${virtual ? "virtual" : ""} ${props.compact ? "compact" : "as-cards"}`} role="table" aria-label={label} aria-rowcount={sorted.length + 1} aria-colcount={columns.length}>
+    <div class={`table ${virtual ? "virtual" : fitted ? "fitted" : ""} ${props.compact ? "compact" : "as-cards"}`} style={{ "--columns": columns.length }} role="table" aria-label={label} aria-rowcount={sorted.length + 1} aria-colcount={columns.length}>
       <div role="rowgroup" class="table-head">
         <div role="row" class="table-row" style={{ gridTemplateColumns: template }} aria-rowindex={1}>
           {columns.map((column) => {
@@ -120,23 +117,9 @@ export function DataTable<Row>(props: TableProps<Row>): JSX.Element {
   );
 }
 
-/**
- * The widths of the columns. Each row is a grid of its own, so the browser cannot fit a column to all its cells.
- * A column of addresses is as wide as the longest with a copy button, as far as the other columns leave room.
- */
-function gridTemplate<Row>(columns: Column<Row>[], rows: Row[]): string {
-  const tracks = columns.map(({ width = "minmax(0, 1fr)", addresses, main }) => {
-    const [, least = width, flexible] = /minmax\((.+), (.+)\)/.exec(width) ?? [];
-    let length = 0;
-    if (addresses) for (const row of rows) for (const address of addresses(row)) length = Math.max(length, Math.min(address?.length ?? 0, ADDRESS_LENGTH_MAX));
-    const keptRem = length ? 0 : Math.max(parseFloat(least), !flexible ? 0 : main ? MAIN_REM_MIN : FLEXIBLE_REM_MIN);
-    return { width, leastRem: parseFloat(least), flexible, length, keptRem };
-  });
-  const takenRem = tracks.reduce((sum, { keptRem }) => sum + keptRem + GAP_REM, -GAP_REM);
-  const totalLength = tracks.reduce((sum, { length }) => sum + length, 0);
-  return tracks.map(({ width, leastRem, flexible, length }) => (
-    length ? `minmax(clamp(${leastRem}rem, ${length}ch + 1.5rem, (100% - ${takenRem}rem) * ${length / totalLength}), ${flexible})` : width
-  )).join(" ");
+/** An address in a cell. Only one that is longer than any of IPv4 may wrap, so that it cannot crowd out the names. */
+export function Address({ text }: { text: string }): JSX.Element {
+  return <span class={text.length > IPV4_WITH_PORT_LENGTH ? "long-address" : "short-address"}>{text}</span>;
 }
 
 /** A click beside the links and buttons of a row, and not in their own cells, is one on its main link. */
@@ -149,8 +132,8 @@ function openRow(event: MouseEvent & { currentTarget: HTMLElement }): void {
   else link.dispatchEvent(new MouseEvent("click", { bubbles: true, cancelable: true, ctrlKey, metaKey, shiftKey, altKey }));
 }
 
-function cellClass<Row>({ addresses, numeric, wideOnly, main, title }: Column<Row>): string {
-  return `cell ${addresses ? "address" : ""} ${numeric ? "numeric" : ""} ${wideOnly ? "wide-only" : ""} ${main ? "main" : ""} ${title ? "" : "bare"}`;
+function cellClass<Row>({ address, width, numeric, wideOnly, main, title }: Column<Row>): string {
+  return `cell ${address ? "address" : ""} ${width?.endsWith("em") ? "fixed" : ""} ${numeric ? "numeric" : ""} ${wideOnly ? "wide-only" : ""} ${main ? "main" : ""} ${title ? "" : "bare"}`;
 }
 
 function useNarrow(): boolean {

@@ -1,26 +1,26 @@
 // What Docker engines share by the plugin: hosts and who reaches whom, networks, endpoints.
 import type { JSX } from "preact";
 import type { Shared, SharedEndpoint, SharedHost, SharedNetwork } from "../shared-networks";
-import { type Column, DataTable, compareText } from "../table";
+import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Empty, Status } from "../ui";
 
 const HOSTS: Column<SharedHost>[] = [
   { id: "name", title: "Host", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name }) => name },
-  { id: "address", title: "Address", addresses: ({ address }) => [address], render: ({ address }) => address },
+  { id: "address", title: "Address", address: true, render: ({ address }) => <Address text={address} /> },
   { id: "alive", title: "Status", width: "8rem", render: ({ alive }) => <Status level={alive ? "ok" : "bad"}>{alive ? "alive" : "not there"}</Status> },
   { id: "reaches", title: "Reaches", width: "minmax(0, 2fr)", render: ({ reaches }) => reaches.join(", ") || <span class="hint">nobody</span> },
 ];
 
 const NETWORKS: Column<SharedNetwork>[] = [
   { id: "name", title: "Network", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name, internal }) => <span class="marks">{name}{internal && <Badge>internal</Badge>}</span> },
-  { id: "subnet", title: "Subnet", addresses: ({ subnet, subnet6 }) => [subnet, subnet6], render: ({ subnet, subnet6 }) => subnet6 ? <span>{subnet}<br />{subnet6}</span> : subnet },
-  { id: "gateway", title: "Gateway", addresses: ({ gateway }) => [gateway], render: ({ gateway }) => gateway },
+  { id: "subnet", title: "Subnet", address: true, render: ({ subnet, subnet6 }) => <span><Address text={subnet} />{subnet6 && <><br /><Address text={subnet6} /></>}</span> },
+  { id: "gateway", title: "Gateway", address: true, render: ({ gateway }) => gateway && <Address text={gateway} /> },
   { id: "vni", title: "VXLAN id", width: "7rem", numeric: true, render: ({ vni }) => String(vni) },
   { id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints - b.endpoints, render: ({ endpoints }) => String(endpoints) },
 ];
 
 const ENDPOINTS: Column<SharedEndpoint>[] = [
-  { id: "address", title: "Address", main: true, addresses: ({ address }) => [address], sort: (a, b) => compareText(a.address, b.address), render: ({ address }) => address },
+  { id: "address", title: "Address", main: true, address: true, sort: (a, b) => compareText(a.address, b.address), render: ({ address }) => <Address text={address} /> },
   { id: "names", title: "Names", width: "minmax(0, 2fr)", render: ({ names, container }) => names.join(", ") || container.slice(0, 12) },
   { id: "network", title: "Network", sort: (a, b) => compareText(a.network, b.network), render: ({ network }) => network },
   { id: "host", title: "Host", sort: (a, b) => compareText(a.host, b.host), render: ({ host }) => host },

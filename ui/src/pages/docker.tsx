@@ -14,7 +14,7 @@ import { type Member, statusWord, useMembers } from "../members";
 import { folderPath, keyPath, paths } from "../paths";
 import { type Session, timeLeft, useSessions } from "../sessions";
 import { useSharedNetworks } from "../shared-networks";
-import { type Column, DataTable, compareText } from "../table";
+import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, Command, CopyButton, Empty, Facts, Link, Notice, PageHead, Status, Waiting } from "../ui";
 import { location_ } from "../router";
 import { Damages } from "./docker-damages";
@@ -143,8 +143,8 @@ function Problems({ problems }: { problems: string[] }): JSX.Element | null {
 function engineColumns({ dc, docker, sessions, readAt, members }: Context): Column<Engine>[] {
   return [
     {
-      id: "address", title: "Engine", main: true, width: "minmax(0, 2fr)", addresses: ({ address }) => [address], sort: (a, b) => compareText(a.address, b.address),
-      render: ({ address }) => <Link class="row-link" data-row to={paths.engine(dc, address)}>{address}</Link>,
+      id: "address", title: "Engine", main: true, width: "minmax(0, 2fr)", address: true, sort: (a, b) => compareText(a.address, b.address),
+      render: ({ address }) => <Link class="row-link" data-row to={paths.engine(dc, address)}><Address text={address} /></Link>,
     },
     {
       id: "node", title: "Node",
@@ -186,8 +186,8 @@ function networkColumns({ dc, docker, damages }: Context): Column<Network>[] {
         </span>
       ),
     },
-    { id: "subnet", title: "Subnet", width: "minmax(0, 1.3fr)", addresses: ({ subnets }) => subnets.map(({ subnet }) => subnet), render: ({ subnets }) => <Lines lines={subnets.map(({ subnet }) => subnet)} none="none stored" /> },
-    { id: "gateway", title: "Gateway", width: "minmax(0, 1.3fr)", addresses: ({ subnets }) => subnets.map(({ gateway }) => gateway), wideOnly: true, render: ({ subnets }) => <Lines lines={subnets.map(({ gateway }) => gateway)} none="–" /> },
+    { id: "subnet", title: "Subnet", width: "minmax(0, 1.3fr)", address: true, render: ({ subnets }) => <Lines lines={subnets.map(({ subnet }) => subnet)} none="none stored" /> },
+    { id: "gateway", title: "Gateway", width: "minmax(0, 1.3fr)", address: true, wideOnly: true, render: ({ subnets }) => <Lines lines={subnets.map(({ gateway }) => gateway)} none="–" /> },
     { id: "vni", title: "VXLAN id", width: "5.5rem", numeric: true, render: ({ subnets }) => <Lines lines={subnets.map(({ vni }) => (vni ? String(vni) : "not yet"))} none="–" /> },
     {
       id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints.length - b.endpoints.length,
@@ -205,7 +205,7 @@ function used(docker: Docker, network: Network): string {
 
 function Lines({ lines, none }: { lines: string[]; none: string }): JSX.Element {
   if (lines.length === 0) return <span class="hint">{none}</span>;
-  return <span>{lines.map((line) => <span class="line" key={line}>{line}</span>)}</span>;
+  return <span>{lines.map((line) => <span class="line" key={line}><Address text={line} /></span>)}</span>;
 }
 
 function endpointColumns({ dc, docker, members }: Context, withNetwork: boolean): Column<Endpoint>[] {
@@ -221,18 +221,18 @@ function endpointColumns({ dc, docker, members }: Context, withNetwork: boolean)
         </span>
       ),
     },
-    { id: "address", title: "Address", width: "minmax(0, 1.3fr)", addresses: ({ address }) => [address], sort: (a, b) => compareText(a.address, b.address), render: ({ address }) => address || <span class="hint">none</span> },
-    { id: "mac", title: "MAC", width: "10rem", wideOnly: true, render: ({ mac }) => mac },
+    { id: "address", title: "Address", width: "minmax(0, 1.3fr)", address: true, sort: (a, b) => compareText(a.address, b.address), render: ({ address }) => address ? <Address text={address} /> : <span class="hint">none</span> },
+    { id: "mac", title: "MAC", width: "10rem", wideOnly: true, render: ({ mac }) => mac && <Address text={mac} /> },
   ];
   if (withNetwork) {
     columns.push({ id: "network", title: "Network", sort: (a, b) => compareText(a.network, b.network), render: (endpoint) => <Link to={paths.network(dc, endpoint.networkId)}>{endpoint.network}</Link> });
   }
   columns.push(
     {
-      id: "host", title: "On host", addresses: ({ host }) => [host], sort: (a, b) => compareText(a.host, b.host),
+      id: "host", title: "On host", address: true, sort: (a, b) => compareText(a.host, b.host),
       render: ({ host }) => {
         const member = memberOf(host, members);
-        return <span>{member ? `${member.Name} ` : ""}<span class={member ? "hint" : ""}>{host}</span></span>;
+        return <span>{member ? `${member.Name} ` : ""}<span class={member ? "hint" : ""}><Address text={host} /></span></span>;
       },
     },
     { id: "ports", title: "Ports", width: "6rem", wideOnly: true, render: ({ ports }) => ports.join(", ") },

@@ -9,7 +9,7 @@ import { paused } from "../live";
 import { folderPath, keyPath, paths } from "../paths";
 import { may } from "../permissions";
 import { datacenter as dc, location_, queryWith, setQuery } from "../router";
-import { type Column, DataTable } from "../table";
+import { Address, type Column, DataTable } from "../table";
 import { type Load, type LoadRow, type PrefixRow, type ServerLoad, type SizeRow, type TopReport, measured, useTop } from "../top";
 import { Badge, Empty, Link, Notice, PageHead, PathText, Segmented, Tabs, Waiting } from "../ui";
 import { Crumbs } from "./kv-crumbs";
@@ -64,7 +64,7 @@ const nameLink = (name: string, to: string) => <Link data-row class="name" title
 const CELLS: Record<(typeof FIELDS)[number], (row: LoadRow) => ComponentChildren> = {
   Client: ({ Client }) => Client && (
     <span>
-      {Client.Address || "local"} {hint(Client.Protocol + (Client.Datacenter && ` from ${Client.Datacenter}`))}
+      <Address text={Client.Address || "local"} /> {hint(Client.Protocol + (Client.Datacenter && ` from ${Client.Datacenter}`))}
       {Client.Node && nameLink(Client.Node, paths.node(Client.Datacenter || dc, Client.Node))}
     </span>
   ),
@@ -126,9 +126,7 @@ function Requests({ report }: { report: TopReport }): JSX.Element {
   const by = choice("by", GROUPINGS);
   const rows = report.By[by];
   const load = loadColumns(report.Seconds);
-  const subjects = FIELDS.filter((id) => rows.some((row) => row[id])).map((id, at) => (
-    { id, title: id, main: at === 0, addresses: id === "Client" ? ({ Client }: LoadRow) => [Client?.Address ?? ""] : undefined, render: CELLS[id] }
-  ));
+  const subjects = FIELDS.filter((id) => rows.some((row) => row[id])).map((id, at) => ({ id, title: id, main: at === 0, address: id === "Client", render: CELLS[id] }));
   const most = <Row,>(title: string, among: Row[], of: (row: Row) => number, show: (perSecond: number) => string, cell: (row: Row) => ComponentChildren) => {
     const [row] = among.filter((each) => of(each) > 0).sort((a, b) => of(b) - of(a));
     return <div class="figure"><dt>{title}</dt><dd><span class="figure-value">{row ? show(of(row) / report.Seconds) : "none"}</span> {row && cell(row)}</dd></div>;

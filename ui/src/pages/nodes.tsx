@@ -13,7 +13,7 @@ import { ALIVE, FAILED, type Member, isServer, statusWord, useMembers, useServer
 import { paths } from "../paths";
 import { isElsewhere, location_ } from "../router";
 import { type Session, useSessionList, useSessions } from "../sessions";
-import { type Column, DataTable, compareText } from "../table";
+import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, CopyButton, Empty, Facts, Link, Notice, PageHead, StatusOf, Tabs, Waiting } from "../ui";
 import { NodeActions } from "./actions";
 import { InstanceCounts, RowTags, Sources, StateOf } from "./catalog-parts";
@@ -147,7 +147,7 @@ export function NodesPage({ dc }: { dc: string }): JSX.Element {
     { id: "Status", title: "Node checks", width: "8.25rem", sort: (a, b) => compareStates(a.state, b.state) || compareServices(a, b), render: ({ state }) => <StateOf state={state} /> },
     { id: "services", title: "Services", width: "minmax(8rem, 2.5fr)", sort: (a, b) => compareServices(a, b) || b.instances.length - a.instances.length, render: ({ counts }) => <InstanceCounts counts={counts} /> },
     { id: "Member", title: "Member", width: "5.5rem", render: ({ member }) => (member ? <StatusOf word={statusWord(member)} /> : <span class="hint">external</span>) },
-    { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", addresses: ({ address }) => [address], render: ({ address }) => <span class="with-copy">{address} <CopyButton text={address} what={`the address ${address}`} /></span> },
+    { id: "address", title: "Address", width: "minmax(9rem, 1.4fr)", address: true, render: ({ address }) => <span class="with-copy"><Address text={address} /> <CopyButton text={address} what={`the address ${address}`} /></span> },
     { id: "version", title: "Version", width: "minmax(4rem, 0.8fr)", wideOnly: true, render: ({ member }) => (member ? versionOf(member) : "") },
   ];
   if (rows.some(({ sessions }) => sessions > 0)) {

@@ -14,7 +14,7 @@ import { useLive } from "../live";
 import { paths } from "../paths";
 import { location_, setQuery } from "../router";
 import { type CheckTimes, timesFinder, useCheckHistory } from "../status-history";
-import { type Column, DataTable, compareText } from "../table";
+import { Address, type Column, DataTable, compareText } from "../table";
 import { Badge, Button, CopyButton, Empty, Facts, Link, Notice, PageHead, Status, StatusOf, Tabs, Waiting } from "../ui";
 import { InstanceActions } from "./actions";
 import { AllTags, RowTags, Sources, StateOf } from "./catalog-parts";
@@ -190,15 +190,15 @@ function InstancesPage({ dc, name, tab }: { dc: string; name: string; tab: strin
       ),
     },
     {
-      id: "Status", title: "Status", width: "12.25rem", sort: (a, b) => compareStates(a.state, b.state),
+      id: "Status", title: "Status", width: "12.25em", sort: (a, b) => compareStates(a.state, b.state),
       render: ({ state, checks }) => <span class="marks"><StateOf state={state} />{state !== "passing" && state !== stateOfChecks(checks) && <span class="hint">by node</span>}</span>,
     },
     { id: "Node", title: "Node", width: "minmax(0, 1.6fr)", sort: (a, b) => compareText(a.node.Node, b.node.Node), render: ({ node }) => <Link to={paths.node(dc, node.Node)} title={node.Node}>{node.Node}</Link> },
     {
-      id: "address", title: "Address", width: "minmax(0, 1.7fr)", addresses: ({ node, service }) => [addressOf({ Node: node, Service: service })],
+      id: "address", title: "Address", width: "minmax(12.2em, 1.7fr)", address: true,
       render: ({ node, service }) => {
         const address = addressOf({ Node: node, Service: service });
-        return <span class="with-copy">{address} <CopyButton text={address} what={`the address of ${service.ID}`} /></span>;
+        return <span class="with-copy"><Address text={address} /> <CopyButton text={address} what={`the address of ${service.ID}`} /></span>;
       },
     },
   ];

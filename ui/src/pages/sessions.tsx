@@ -52,7 +52,7 @@ export function SessionTable({ dc, sessions, readAt, refresh, changed }: { dc: s
     },
     { id: "Node", title: "Node", sort: (a, b) => compareText(a.Node, b.Node), render: ({ Node }) => <Link data-row to={paths.node(dc, Node, "lock-sessions")}>{Node}</Link> },
     {
-      id: "held", title: "Holds", width: "minmax(0, 3.2fr)",
+      id: "held", title: "Holds", width: "minmax(0, 3.2fr)", address: true, // Docker's engines have theirs in the key
       render: ({ HeldKeys }) => HeldKeys === undefined ? <span class="hint">unknown</span> : HeldKeys.length === 0 ? <span class="hint">nothing</span> : (
         <ul class="plain-list">
           {HeldKeys.slice(0, 4).map((key) => <li key={key}><Link class="break" to={key.endsWith("/") ? folderPath(dc, key) : keyPath(dc, key)}><PathText path={key} /></Link></li>)}
