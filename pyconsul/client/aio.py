@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import weakref
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from contextlib import contextmanager
 
 import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.http import HttpProcessingError
 from yarl import URL
 
@@ -28,6 +30,8 @@ CONNECT_S = 10.0
 which leaves open whether the request was sent."""
 KEEPALIVE_SECONDS = 15.0
 """Any connection is closed after this long without a request, before a firewall or load balancer drops it silently."""
+LOOKUP_KEPT_SECONDS = 10.0
+"""For how long new connections use the addresses that a lookup of the agent's name has found."""
 
 
 class _Quiet:
@@ -49,6 +53,33 @@ def _silence(sessions: set[aiohttp.ClientSession], but: aiohttp.ClientSession) -
         session.detach()
 
 
+class _SharedResolver(AbstractResolver):
+    """Looks up the agent's name once for all connections of a client, since each has a connector of its own."""
+
+    def __init__(self) -> None:
+        self._resolver = aiohttp.DefaultResolver()
+        self._lookups: dict[Hashable, tuple[float, asyncio.Task[list[ResolveResult]]]] = {}
+        """The latest lookup of each name, with the time at which it began."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        key = host, port, family
+        began, lookup = self._lookups.get(key, (0.0, None))
+        if lookup is None or (lookup.done() and (_has_failed(lookup) or now() - began > LOOKUP_KEPT_SECONDS)):
+            lookup = asyncio.create_task(self._resolver.resolve(host, port, family))
+            lookup.add_done_callback(_has_failed)  # else asyncio logs an error that no cancelled request has retrieved
+            self._lookups[key] = now(), lookup
+        return await asyncio.shield(lookup)
+
+    async def close(self) -> None:
+        await self._resolver.close()
+
+
+def _has_failed(task: asyncio.Task[list[ResolveResult]]) -> bool:
+    return task.cancelled() or task.exception() is not None
+
+
 class _Connections:
     """The connections of one process to one agent, from the first request until ``close``.
 
@@ -59,6 +90,7 @@ class _Connections:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._tls = context(settings) if settings.scheme == "https" and not settings.socket_path else None
+        self._resolver = _SharedResolver()
         self._cookies = aiohttp.CookieJar()
         """Shared, so that a load balancer with sticky sessions sends all connections to the same agent."""
         self._pool: Pool[aiohttp.ClientSession] = Pool()
@@ -75,8 +107,11 @@ class _Connections:
         connector = (
             _UnixConnector(settings.socket_path, limit=0, keepalive_timeout=keepalive_seconds)
             if settings.socket_path
-            else _TcpConnector(limit=0, keepalive_timeout=keepalive_seconds, ssl=self._tls or True)
-        )
+            else _TcpConnector(
+                limit=0, keepalive_timeout=keepalive_seconds, ssl=self._tls or True, resolver=self._resolver,
+                use_dns_cache=False,
+            )
+        )  # fmt: skip
         headers = {"User-Agent": "pyconsul"}
         if settings.token:
             headers["X-Consul-Token"] = settings.token
@@ -96,8 +131,8 @@ class _Connections:
     def take(self, call: Call) -> aiohttp.ClientSession:
         return self._pool.take(call) or self._new_session(KEEPALIVE_SECONDS)
 
-    def put(self, session: aiohttp.ClientSession, answer: Answer | None) -> None:
-        self._pool.put(session, answer, now())
+    def put(self, session: aiohttp.ClientSession, call: Call, answer: Answer | None) -> None:
+        self._pool.put(session, call, answer, now())
         if self._pool.has_surplus and not self._is_closed and (self._trimming is None or self._trimming.done()):
             self._trimming = asyncio.create_task(self._trim())
 
@@ -117,6 +152,7 @@ class _Connections:
         if self._trimming is not None:
             self._trimming.cancel()
         await self._close_each(list(self._open))
+        await self._resolver.close()
 
 
 class LoopTransport:
@@ -168,7 +204,7 @@ class LoopTransport:
                 async with await self._send(session, call, url, call.timeout_s) as response:
                     answer = _answer(response, await response.read())
             finally:
-                connections.put(session, answer)
+                connections.put(session, call, answer)
             return answer
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> LoopStream:

@@ -195,7 +195,7 @@ class AsyncLock:
             self._mark_released()
             with suppress(ClientError):  # its TTL will expire then
                 if isinstance(error, ClientError):  # the time for retries is used up already
-                    await self._drop_session()
+                    await self._drop_session(self._requests)
                 else:
                     # An interrupted write may have acquired the key: the session's end alone would start a lock-delay.
                     await self._give_up(self._is_writing, requests_after(type(error), self._releases, self._ttl_s))
@@ -243,7 +243,7 @@ class AsyncLock:
 
     async def _acquire_free(self, response: Answer, waits: Transport) -> bool:
         if not self._session.alive:  # it has none yet, or it expired during the wait, perhaps for lack of a leader
-            await self._drop_session()
+            await self._drop_session(self._requests)
             await self._new_session(self._requests.without_retries())
             await waits.pause(0)  # a thread may have been stopped meanwhile
         self._is_writing = True
@@ -252,15 +252,15 @@ class AsyncLock:
         except ClientError as error:
             self._is_writing = False
             if isinstance(error, StatusError) and error_texts.INVALID_SESSION.matches(error):
-                await self._drop_session()  # it has ended since its last renewal
+                await self._drop_session(self._requests)  # it has ended since its last renewal
             raise
         self._is_writing = False
         return is_acquired and self._session.alive
 
-    async def _drop_session(self) -> None:
+    async def _drop_session(self, requests: Requests) -> None:
         """For a session that may as well end by its TTL. Its agent may be gone, so this is not retried."""
         try:
-            await end_session(self._session, self._requests.for_cleanup() if self._ttl_s else self._requests)
+            await end_session(self._session, requests.for_cleanup() if self._ttl_s else requests)
         except ClientError as error:
             LOGGER.info("A session for %s could not be destroyed: %s", self.key, error)
 
@@ -288,7 +288,7 @@ class AsyncLock:
             if self._watcher is not None:
                 await self._watcher.stop()
             if releases_key:
-                await self._release_key(requests)
+                await self._release_key(requests.for_release())
 
         is_brief = True  # after an interruption
         try:
@@ -298,7 +298,7 @@ class AsyncLock:
             is_brief = False
             raise
         finally:
-            await (self._drop_session() if is_brief else end_session(self._session, requests))
+            await (self._drop_session(requests) if is_brief else end_session(self._session, requests))
 
     async def remove(self) -> None:
         """Deletes the lock's key from the KV store, if it exists. Raises InUseError if somebody holds the lock."""

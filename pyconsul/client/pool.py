@@ -18,7 +18,7 @@ from pyconsul.client.transport import Call
 C = TypeVar("C")
 
 IDLE_KEPT = 4
-"""How many idle connections to an agent stay open, however long they are unused."""
+"""How many idle connections to an agent stay open when the load has passed."""
 IDLE_SECONDS = 2.0
 """Further idle connections are closed once they have been unused for this long. A steady load reuses them sooner."""
 TRIM_INTERVAL_SECONDS = 0.5
@@ -30,7 +30,7 @@ VITAL_PATHS = ("/v1/session/renew/", "/v1/session/destroy/", "/v1/agent/check/",
 
 def _is_vital(call: Call) -> bool:
     """Whether a request is a renewal or a heartbeat, or gives up a lock, a session or a service instance."""
-    return call.method == "PUT" and (call.path.startswith(VITAL_PATHS) or "release" in dict(call.query))
+    return call.releases or (call.method == "PUT" and call.path.startswith(VITAL_PATHS))
 
 
 class Pool(Generic[C]):
@@ -48,6 +48,10 @@ class Pool(Generic[C]):
         self._idle: list[tuple[float, C]] = []
         """Each connection with the time of its return, the latest last. Broken ones come first."""
         self._keeps_spare = False
+        self._doubts_idle = False
+        """Whether the latest vital request got no response. If a firewall has dropped its connection silently, it has
+        dropped the idle ones too, and a session has no time to try them all.
+        """
 
     def take(self, call: Call, leave: int = 0) -> C | None:
         """Removes and returns a connection for a request. None means that the caller must open one.
@@ -60,16 +64,20 @@ class Pool(Generic[C]):
             self._keeps_spare = True
             return None  # the spare is a further connection: the other requests may get no new one later
         try:
+            if is_vital and self._doubts_idle:  # a broken connection connects anew
+                return self._idle.pop(0)[1] if self._idle[0][0] == -math.inf else None
             return self._idle.pop(-1 if is_vital else -1 - self._keeps_spare - leave)[1]
         except IndexError:
             return None
 
-    def put(self, connection: C, answer: Answer | None, now: float) -> None:
+    def put(self, connection: C, call: Call, answer: Answer | None, now: float) -> None:
         """Takes a connection back after its request. ``answer`` is None if the request has failed.
 
         A connection that is broken, or that the agent has refused, does not become the spare. It connects again when it
         is used next.
         """
+        if _is_vital(call):
+            self._doubts_idle = answer is None
         if answer is None or answer.headers.get("connection", "").lower() == "close":
             self._idle.insert(0, (-math.inf, connection))
         else:

@@ -97,7 +97,7 @@ class Requests:
         self._warn = tell
         self._agent = ""
         """The address for ``AGENT_PATHS``."""
-        self._is_local = self._is_cleanup = False
+        self._is_local = self._is_cleanup = self._releases = False
         self._deadline = math.inf
         """After this time, no request is retried, and a first attempt waits only for ``HURRIED_S``."""
 
@@ -135,6 +135,12 @@ class Requests:
         requests._is_cleanup = True
         return requests
 
+    def for_release(self) -> Requests:
+        """Requests that give up a lock. Like its renewals, they get through while the agent refuses new connections."""
+        requests = copy(self)
+        requests._releases = True
+        return requests
+
     def for_interruption(self) -> Requests:
         """Requests that clean up after Ctrl-C or a cancellation: together, with their retries, they get ``CLEANUP_S``.
 
@@ -156,7 +162,7 @@ class Requests:
         if self._is_cleanup and self.transport.now() < self.failover.hurried_until:
             timeout_s = min(timeout_s, HURRIED_S)
         datacenter = [("dc", self.datacenter)] if self.datacenter else []
-        return Call(method, path, [*query, *datacenter], body, timeout_s)
+        return Call(method, path, [*query, *datacenter], body, timeout_s, releases=self._releases)
 
     async def send(
         self, method: str, path: str, query: Query = (), body: bytes | None = None, *,

@@ -178,7 +178,7 @@ class ThreadTransport:
             except KeyError:  # ``stop`` aborts it, which must not hit the request of another transport
                 client.close()
             else:
-                pool.put(client, answer, now())
+                pool.put(client, call, answer, now())
                 self._idle.trim_later(pool)
 
     async def open(self, call: Call, headers: Query, address: str, silence_s: float) -> ThreadStream:

@@ -34,7 +34,8 @@ def now() -> float:
 class Call(NamedTuple):
     """A request. ``path`` is not escaped. ``timeout_s``: the timeout for the whole response.
 
-    ``address``: of another agent than the transport's own, or empty.
+    ``address``: of another agent than the transport's own, or empty. ``releases``: the request is a step of giving up
+    a lock, so that it may use the connection that is kept for renewals.
     """
 
     method: str
@@ -43,6 +44,7 @@ class Call(NamedTuple):
     body: bytes | None
     timeout_s: float
     address: str = ""
+    releases: bool = False
 
 
 class Stream(Protocol):

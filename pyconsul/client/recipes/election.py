@@ -83,12 +83,13 @@ class _Candidacy(RecipeLock):
 
     async def is_current(self) -> bool:
         """Whether the key still passes a check of the fencing token."""
-        return self._holders(await self._requests.read(*self._watched))[0] == self.token
+        return self._holders(await self._requests.for_release().read(*self._watched))[0] == self.token
 
     async def hand_over(self) -> None:
         """Releases the key if the servers still have the session, which spares the next leader TTL and lock-delay."""
-        if self._is_holder(await self._requests.read(*self._watched)):
-            await self._release_key(self._requests)
+        requests = self._requests.for_release()
+        if self._is_holder(await requests.read(*self._watched)):
+            await self._release_key(requests)
 
     def protect(self, thread: asyncio.Future[Any], start: Future[None]) -> None:
         """Keeps the session until this blocking work has stopped."""

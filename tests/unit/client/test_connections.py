@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
+import socket
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,7 +22,7 @@ READ = Call("GET", "/v1/kv/a", (), None, 10)
 RENEWAL, HEARTBEAT, RELEASE = (
     Call("PUT", "/v1/session/renew/1", (), None, 10),
     Call("PUT", "/v1/agent/check/update/1", (), None, 10),
-    Call("PUT", "/v1/kv/a", (("release", "1"),), None, 10),
+    READ._replace(releases=True),
 )
 
 # The pool
@@ -30,14 +31,14 @@ RENEWAL, HEARTBEAT, RELEASE = (
 def pool_of(count, now=0.0):
     made = Pool()
     for connection in range(count):
-        made.put(connection, OK, now)
+        made.put(connection, READ, OK, now)
     return made
 
 
 def test_a_light_load_after_a_burst_does_not_keep_the_bursts_connections_open():
     idle = pool_of(100)
     for step in range(1000):
-        idle.put(idle.take(READ), OK, step * IDLE_SECONDS / 1000)
+        idle.put(idle.take(READ), READ, OK, step * IDLE_SECONDS / 1000)
     assert len(list(idle.take_expired(IDLE_SECONDS))) == 100 - IDLE_KEPT
 
 
@@ -54,9 +55,18 @@ def test_a_client_without_a_session_or_a_registration_needs_only_one_connection(
 def test_the_latest_working_connection_is_left_to_renewals_heartbeats_and_releases(vital, answer):
     idle = Pool()
     assert idle.take(Call("PUT", "/v1/session/create", (), None, 10)) is None
-    idle.put("working", OK, 0)
-    idle.put("broken", answer, 1)
+    idle.put("working", READ, OK, 0)
+    idle.put("broken", READ, answer, 1)
     assert [idle.take(READ), idle.take(READ), idle.take(vital)] == ["broken", None, "working"]
+
+
+def test_a_renewal_without_a_response_is_retried_on_a_new_connection_and_if_that_is_refused_on_the_spare():
+    idle = pool_of(3)
+    assert idle.take(RENEWAL) is None
+    idle.put("timed out", RENEWAL, None, 0)
+    assert idle.take(RENEWAL) == "timed out"
+    idle.put("timed out", RENEWAL, REFUSAL, 0)
+    assert idle.take(RENEWAL) == 2
 
 
 # Both clients at an agent
@@ -213,3 +223,16 @@ async def test_an_async_client_that_is_never_closed_warns_only_once(agent, caplo
         gc.collect()
         agent.close_all()
     assert caplog.text.count("Unclosed") == 1
+
+
+async def test_the_connections_of_an_async_client_share_one_lookup_of_the_agents_name(agent, monkeypatch):
+    names, look_up = [], socket.getaddrinfo
+
+    def getaddrinfo(host, *arguments, **more):
+        names.append(host)
+        return look_up("127.0.0.1", *arguments, **more)
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+    async with pyconsul.AsyncClient(agent.address.replace("127.0.0.1", "agent.example")) as client:
+        await burst(agent, client, 20)
+    assert names == ["agent.example"]

@@ -8,10 +8,11 @@ from contextlib import AsyncExitStack
 import pytest
 
 import pyconsul
+from pyconsul.client.pool import _is_vital
 from pyconsul.client.requests import CLEANUP_S, HURRIED_S
 from tests.kit.memory import MemoryAgent
 from tests.kit.virtual_time import elapsed
-from tests.unit.client.memory_transport import MemoryTransport
+from tests.unit.client.memory_transport import MemoryTransport, in_background
 from tests.unit.client.scripted_responses import REFUSED
 
 pytestmark = pytest.mark.virtual_time
@@ -139,3 +140,39 @@ async def test_the_end_of_a_block_outlasts_an_outage_and_leaves_nothing(
                 raise raised
     assert (await other.request("GET", "/v1/session/list")).json() == []
     assert kind == "session" or await BLOCKS[kind](other).acquire(0), "a lock-delay is running"
+
+
+async def test_an_interrupted_lock_whose_release_was_slow_does_not_wait_again_to_end_its_session(link):
+    request = link.request
+
+    async def release_slowly_and_hang(call):
+        await asyncio.sleep(4 if call.releases else call.timeout_s)
+        if not call.releases:
+            raise pyconsul.RequestError("no answer", sent=True)
+        return await request(call)
+
+    with pytest.raises(Interruption):
+        async with link.client.lock("a"):
+            link.request = release_slowly_and_hang
+            raise Interruption
+    assert elapsed() == pytest.approx(CLEANUP_S, abs=0.01)
+
+
+@pytest.mark.parametrize("kind", ["lock", "semaphore", "term"])
+async def test_a_holder_releases_its_key_while_only_the_spare_connection_works(link, other, kind):
+    request = link.request
+
+    async def only_on_the_spare(call):
+        return await request(call) if _is_vital(call) else pyconsul.Answer(429, {}, b"")
+
+    async def work(_):
+        link.request = only_on_the_spare
+
+    if kind == "term":
+        async with in_background(link.client.election("a").campaign(work)):
+            await asyncio.sleep(3)
+            assert link.request is only_on_the_spare and await other.election("a").leader() is None
+    else:
+        async with BLOCKS[kind](link.client):
+            await work(None)
+        assert await BLOCKS[kind](other).acquire(0)
