@@ -3,6 +3,7 @@
 OF_DAEMONS = (
     "ctypes",
     "difflib",
+    "gc",  # by weakref, at the exit
     "pyconsul.client.aio",
     "pyconsul.client.http.tls",
     "pyconsul.config.getifaddrs",

@@ -15,8 +15,10 @@ STATUS_REMEDIES = {
     error_texts.NOTHING_TO_UNDO: "A folder, or all keys that begin alike, need recurse=True",
 }
 
-WRONG_TYPE = re.compile(r"cannot unmarshal (\w+|number \S+) into Go (?:struct field \S*?(\w+)|value) of type (\S+)")
-WRONG_TTL = re.compile(r"Invalid Session TTL '(-?\d{1,20})', must be between \[(\S+)=(\S+)\]")
+WRONG_TYPE = re.compile(
+    r"cannot unmarshal (\w{1,9}|number \S{1,99}) into Go (?:struct field (\S{1,199})|value) of type (\S{1,99})"
+)
+WRONG_TTL = re.compile(r"Invalid Session TTL '(-?\d{1,20})', must be between \[([\w.]{1,30})=([\w.]{1,30})\]")
 JSON_TYPES = {"string": "a str", "number": "a number", "bool": "a bool", "array": "a list", "object": "a dict"}
 """The Python value behind each kind of JSON value, by Go's name for that kind."""
 PYTHON_TYPES = {
@@ -60,9 +62,10 @@ def with_status_remedy(error: StatusError) -> StatusError:
 def _in_python_terms(text: str) -> str:
     """Restates an agent's error that names Go's types or nanoseconds. Returns an empty string for any other error."""
     if found := WRONG_TYPE.search(text):
-        given, field, wanted = found.groups()
+        given, path, wanted = found.groups()
+        field = path.rpartition(".")[2] if path else "the body"
         needed = next((name for start, name in PYTHON_TYPES.items() if wanted.startswith(start)), "a dict")
-        return f"Wrong type: {field or 'the body'} has {JSON_TYPES.get(given, given)} where the agent needs {needed}"
+        return f"Wrong type: {field} has {JSON_TYPES.get(given, given)} where the agent needs {needed}"
     if found := WRONG_TTL.search(text):
         nanoseconds, lowest, highest = found.groups()
         return (

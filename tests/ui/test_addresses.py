@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -79,7 +81,18 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         }.items():
             put(server, key, json.dumps(value).encode())
         put(server, "docker-network/hosts/h1", json.dumps({"address": IPV6}).encode(), f"?acquire={session(server)}")
-        yield server
+        stop = threading.Event()
+
+        def keep_reading() -> None:
+            """The page of the load lists only clients that send a request while it measures."""
+            while not stop.wait(0.2):
+                call_api(server, "GET", "/v1/catalog/nodes")
+
+        with ThreadPoolExecutor(1) as pool:
+            reading = pool.submit(keep_reading)
+            yield server
+            stop.set()
+            reading.result()
 
 
 def with_ipv6_clients(route: Any) -> None:
