@@ -399,6 +399,8 @@ LASTING = ("debug", "leave", "monitor", "kv follow", "snapshot agent", "top", "l
 def test_commands_talk_to_an_agent(agent):
     for name, text in FILES.items():
         Path(name).write_bytes(text.encode())
+    # For a moment after a restore, as in the check before this one, autopilot has no state.
+    wait_for(lambda: "no state found" not in run("operator autopilot state", code=None))
     for line in SUCCEEDING.split(";"):
         run(line)
 
