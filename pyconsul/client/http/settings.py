@@ -16,7 +16,7 @@ DEFAULT_ADDRESS = "127.0.0.1:8500"
 class Settings:
     """One agent's address and the credentials for it.
 
-    ``authority``: the host and port of the URL, as typed, but with brackets around an IPv6 address that has a port.
+    ``authority``: the host and port of the URL, as typed.
     ``prefix``: the API's path prefix, for an agent behind a proxy.
     ``warnings``: about environment variables that were ignored; the caller prints them.
     """
@@ -87,7 +87,7 @@ class Settings:
         if separator:
             rest, _, path = rest.partition("/")
             self.prefix = f"/{path.strip('/')}" if path.strip("/") else ""
-        self.authority = rest = _with_brackets(rest)
+        self.authority = rest
         self.host: str
         self.port: int | None
         host, port = partition_address(rest)
@@ -116,17 +116,3 @@ class Settings:
 
         pair = self.auth if ":" in self.auth else self.auth + ":"
         return f"Basic {b64encode(pair.encode()).decode('ascii')}"
-
-
-def _with_brackets(authority: str) -> str:
-    """Turns ``::1:8500`` into ``[::1]:8500``. As in Consul's client, the last colon is the port's."""
-    host, _, port = authority.rpartition(":")
-    if ":" not in host or not port.isdigit():
-        return authority
-    from ipaddress import IPv6Address  # takes long to import, and most commands never get here
-
-    try:
-        IPv6Address(host)
-    except ValueError:
-        return authority
-    return f"[{host}]:{port}"

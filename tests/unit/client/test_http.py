@@ -330,20 +330,6 @@ def test_connection_settings_are_parsed_or_refused_with_a_reason() -> None:
         assert str(caught.value) == reason
 
 
-@pytest.mark.parametrize(
-    ("address", "parts"),
-    [
-        ("::1:8500", ("[::1]:8500", "::1", 8500)),
-        ("https://fd00:5::4:8501", ("[fd00:5::4]:8501", "fd00:5::4", 8501)),
-        ("[::1]:8500", ("[::1]:8500", "::1", 8500)),
-        ("::1", ("::1", "::1", None)),
-    ],
-)
-def test_an_ipv6_address_of_an_agent_needs_no_brackets_before_its_port(address: str, parts: tuple[object]) -> None:
-    settings = resolve({"CONSUL_HTTP_ADDR": address}, {})
-    assert (settings.authority, settings.host, settings.port) == parts
-
-
 def test_urls_are_escaped_as_go_does() -> None:
     assert escape_path("/v1/kv/a b/é?&#%2F!'()*") == "/v1/kv/a%20b/%C3%A9%3F&%23%252F%21%27%28%29%2A"
     assert encode_query([("b", "x y"), ("a", "1&2")]) == "a=1%262&b=x+y"
