@@ -18,6 +18,8 @@ EVERYTHING = ("everything",)
 """What anonymous requests may do when ACLs are disabled."""
 DNS_ACCESS = frozenset({"node:read", "service:read"})
 ENABLE_ACLS = 'follow "Enabling ACLs" in docs/reference/access-control.md'
+MOVE_PROGRAMS = "Before you change the address, point the host's programs to 127.0.0.1"
+OUTSIDE_PROGRAMS = "Containers and other hosts cannot reach 127.0.0.1, so choose ACLs if they need this agent"
 ENABLE_TLS = 'Follow "TLS between agents" in docs/reference/tls.md: a running cluster needs its stages.'
 SECURE = '"Secure an existing cluster" in docs/tutorial/secured.md'
 SOON_DAYS = 30
@@ -209,7 +211,9 @@ def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
         keys = dict.fromkeys(_address_key(agent, name) for agent in open_ones for name in agent.anonymous_access)
         yield Finding(
             f"Everybody who reaches {names} over the network may read and change everything: access control is off.",
-            f"Set {' and '.join(keys)} so that only the host itself can ask, or {ENABLE_ACLS}.",
+            f"Set {' and '.join(keys)} so that only the host itself can ask, or {ENABLE_ACLS}. "
+            f"{MOVE_PROGRAMS}: Docker's cluster-store, the -http-addr of the Docker plugin, and all others that use "
+            f"the host's address. {OUTSIDE_PROGRAMS}.",
             secured=True,
         )
     if names := _names(agent for agent in open_ones if agent.setting("EnableRemoteScriptChecks")):
@@ -246,7 +250,8 @@ def _dns_and_grpc(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
         for key, open_ones in found.items():
             yield Finding(
                 f"Everybody who reaches {_names(open_ones)} over the network may look up all services by {kind}.",
-                f"Set {key} so that only the host itself can ask, or {ENABLE_ACLS}.",
+                f"Set {key} so that only the host itself can ask, or {ENABLE_ACLS}. "
+                f"{MOVE_PROGRAMS}. {OUTSIDE_PROGRAMS}.",
                 secured=True,
             )
 

@@ -169,4 +169,6 @@ def remove_cgroups() -> None:
 
 
 def with_cluster_store(host: Host) -> dict[str, object]:
-    return {"cluster-store": f"consul://{host.address}:8500", "cluster-advertise": "ens33:2375"}
+    """The tutorial's options. The second host names its agent by the host's own address, which must work too."""
+    address = host.address if host.name == "docker2" else "127.0.0.1"
+    return {"cluster-store": f"consul://{address}:8500", "cluster-advertise": "ens33:2375"}

@@ -42,6 +42,16 @@ def test_a_healthy_cluster_has_no_findings() -> None:
     assert list(find([agent("a"), agent("b"), agent("c", self_info=None)], pools, [], NOW)) == []
 
 
+def test_the_advice_to_listen_on_loopback_names_the_programs_that_must_change_their_address_first() -> None:
+    (finding,) = find([agent(anonymous_access={"http": EVERYTHING})], [], [], NOW)
+    assert 'Set client_addr = "127.0.0.1"' in finding.remedy
+    assert (
+        "Before you change the address, point the host's programs to 127.0.0.1: Docker's cluster-store"
+        in finding.remedy
+    )
+    assert "Containers and other hosts cannot reach 127.0.0.1" in finding.remedy
+
+
 @pytest.mark.parametrize(
     ("changed", "expected"),
     [
