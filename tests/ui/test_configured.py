@@ -117,7 +117,8 @@ def test_docker_keys_behind_a_path_are_found(browser: Any, tmp_path: Path) -> No
         with BrowserTab(browser, agent.http_url, DESKTOP) as site:
             page = site.open("dc1/docker")
             expect(page.get_by_text("No Docker engine has registered here yet")).to_be_visible()
-            expect(page.get_by_text(f"--cluster-store=consul://{agent.address}:8500")).to_be_visible()
+            expect(page.get_by_text("--cluster-store=consul://127.0.0.1:8500")).to_be_visible()
+            expect(page.get_by_text(f"such as {agent.address}.")).to_be_visible()
             assert site.failed == []  # what is not there is not asked for
             held_by = session(agent)
             put(agent, "network/docker/nodes/10.1.2.3:2375", b"10.1.2.3:2375", f"?acquire={held_by}")

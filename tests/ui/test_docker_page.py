@@ -149,8 +149,13 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
     with Cluster(tmp_path, size=1, extra=["-ui"]) as cluster:
         cluster.start()
         agent = cluster.agents[0]
+        options = {"encrypted": "", "com.docker.network.driver.mtu": "1400"}
         networks = {
-            "networks": [{"vni": 7340032, "name": "shop", **SUBNET, "subnet6": "fd07::/64", "maker": "h1"}],
+            "networks": [
+                {"vni": 7340032, "name": "shop", **SUBNET, "subnet6": "fd07::/64", "maker": "h1"},
+                {"vni": 7340033, "name": "vault", **SUBNET, "maker": "h1", "options": options},
+                {"vni": 7340034, "name": "works", **SUBNET, "maker": "h1", "internal": True},
+            ],
         }
         web = {"host": "h1", "container": "ab" * 32, "names": ["web"]}
         put(agent, "docker-network/networks", json.dumps(networks).encode())
@@ -169,6 +174,8 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
             expect(
                 page.get_by_role("table", name="Networks by the plugin").get_by_text("1", exact=True)
             ).to_be_visible()
+            rows = page.get_by_role("table", name="Networks by the plugin").get_by_role("row")
+            expect(rows).to_contain_text(["EncryptedInternalMTU", "nonoauto", "yesno1400", "noyesauto"])
             expect(page.get_by_role("table", name="Endpoints by the plugin")).to_contain_text("web")
             expect(page.get_by_text("Packets do not get from h2 to h1 and back")).to_be_visible()
             expect(page.get_by_text("Large or encrypted packets do not get from h1 to h2")).to_be_visible()
@@ -176,5 +183,5 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
             expect(page.get_by_text("The plugin on h4 has no contact with the servers")).to_be_visible()
             assert violations(page) == []
             page.get_by_role("link", name="Overview").click()
-            expect(page.get_by_role("link", name="4 hosts share 1 network")).to_be_visible()
+            expect(page.get_by_role("link", name="4 hosts share 3 networks")).to_be_visible()
             assert site.failed == []

@@ -6,6 +6,7 @@ import { type RawEntry, keyUrl } from "./kv";
 import { useLive } from "./live";
 
 const POLL_MS = 3000;
+const MTU_OPTION = "com.docker.network.driver.mtu";
 
 export interface SharedNetwork {
   vni: number;
@@ -15,6 +16,9 @@ export interface SharedNetwork {
   subnet6?: string;
   gateway: string;
   internal: boolean;
+  encrypted: boolean;
+  /** The value of the MTU option; 0 leaves the MTU to each host's interface. */
+  mtu: number;
   endpoints: number;
 }
 
@@ -45,7 +49,7 @@ export interface Shared {
 }
 
 interface Stored {
-  networks?: (Omit<SharedNetwork, "endpoints" | "name" | "internal"> & { name?: string; internal?: boolean })[];
+  networks?: (Pick<SharedNetwork, "vni" | "subnet" | "subnet6" | "gateway"> & { name?: string; internal?: boolean; options?: Record<string, string> })[];
   by_address?: Record<string, { host: string; container?: string; names?: string[] }>;
   address?: string;
   reaches?: string[];
@@ -75,7 +79,8 @@ function decodeShared(entries: RawEntry[]): Shared {
     const name = network.name || `network ${network.vni}`;
     endpoints.push(...own.map(([address, { host, container = "", names = [] }]) => ({ address, network: name, host, container, names })));
     const containers = own.filter(([address]) => !address.includes(":")).length; // some have an IPv6 address, too
-    return { ...network, name, internal: network.internal ?? false, endpoints: containers };
+    const { encrypted = "false", [MTU_OPTION]: mtu = "0" } = network.options ?? {}; // `-o encrypted` has an empty value
+    return { ...network, name, internal: network.internal ?? false, encrypted: encrypted.toLowerCase() !== "false", mtu: Number(mtu), endpoints: containers };
   });
   const records = entries
     .filter(({ Key }) => Key.startsWith(`${SHARED}hosts/`))

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import type { Shared, SharedEndpoint, SharedHost, SharedNetwork } from "../shared-networks";
 import { Address, type Column, DataTable, compareText } from "../table";
-import { Badge, Empty, Status } from "../ui";
+import { Empty, Status } from "../ui";
 
 const HOSTS: Column<SharedHost>[] = [
   { id: "name", title: "Host", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name }) => name },
@@ -12,11 +12,14 @@ const HOSTS: Column<SharedHost>[] = [
 ];
 
 const NETWORKS: Column<SharedNetwork>[] = [
-  { id: "name", title: "Network", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name, internal }) => <span class="marks">{name}{internal && <Badge>internal</Badge>}</span> },
+  { id: "name", title: "Network", main: true, sort: (a, b) => compareText(a.name, b.name), render: ({ name }) => name },
   { id: "subnet", title: "Subnet", address: true, render: ({ subnet, subnet6 }) => <span><Address text={subnet} />{subnet6 && <><br /><Address text={subnet6} /></>}</span> },
   { id: "gateway", title: "Gateway", address: true, render: ({ gateway }) => gateway && <Address text={gateway} /> },
   { id: "vni", title: "VXLAN id", width: "7rem", numeric: true, render: ({ vni }) => String(vni) },
   { id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints - b.endpoints, render: ({ endpoints }) => String(endpoints) },
+  { id: "encrypted", title: "Encrypted", width: "6.5rem", render: ({ encrypted }) => (encrypted ? "yes" : "no") },
+  { id: "internal", title: "Internal", width: "6rem", render: ({ internal }) => (internal ? "yes" : "no") },
+  { id: "mtu", title: "MTU", width: "5rem", numeric: true, render: ({ mtu }) => String(mtu || "auto") },
 ];
 
 const ENDPOINTS: Column<SharedEndpoint>[] = [

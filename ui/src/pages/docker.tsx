@@ -360,13 +360,14 @@ function DockerCrumbs({ dc, children }: { dc: string; children: ComponentChildre
 
 function NoDocker({ members }: { members: Member[] }): JSX.Element {
   const [address] = [...members.map(({ Addr }) => Addr), window.location.hostname];
-  const options = `dockerd --cluster-store=consul://${address}:${window.location.port || "8500"} --cluster-advertise=eth0:2375`;
+  const options = `dockerd --cluster-store=consul://127.0.0.1:${window.location.port || "8500"} --cluster-advertise=eth0:2375`;
   return (
     <>
       <PageHead title="Docker" />
       <Empty title="No Docker engine has registered here yet">
         <p>This page fills by itself when an engine is started with these options (Docker 20.10 and older; the interface is the one that the hosts reach each other by):</p>
         <p><Command text={options} /></p>
+        <p>If no agent listens at 127.0.0.1 on the engine's host, use an agent's address instead, such as {address}.</p>
         <p>Engines of any age share networks by a plugin, which each host gets with <code>pyconsul docker-network install</code>.</p>
         <p class="hint">Engines that were started with a path behind the address are found too. {leader.value === "" && "The cluster has no leader at the moment, so engines cannot register."}</p>
       </Empty>
