@@ -43,7 +43,6 @@ from pyconsul.system.clock import SystemClock, system_random
 from pyconsul.system.descriptors import raise_limit
 from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
-from pyconsul.system.tasks import Tasks
 
 REGISTER_SECONDS = SESSION_TTL_SECONDS / 6
 CHECK_SECONDS = 5.0
@@ -85,13 +84,6 @@ class Options:
     read_token: Callable[[], str] = str
 
 
-class Background(Tasks):
-    """The controller's ``Scheduler``."""
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-
 class Daemon:
     def __init__(self, options: Options) -> None:
         """Must be called in the event loop."""
@@ -118,16 +110,13 @@ class Daemon:
         self._data_plane = DataPlane(segments, self._names, pinger)
         self._registration = HostRegistration(self._store, self._data_plane)
         chosen = {ENCRYPTED: "true"} if options.encrypts else {}
-        self._background = Background(lambda error: logger.error("A background task failed", exc_info=error))
         self._controller = Controller(
-            options.pool, self._store, self._engine, segments.attached, self._background, logger.warning, chosen
+            options.pool, self._store, self._engine, segments.attached, asyncio.sleep, logger.warning, chosen
         )
         self._findings.refusals = lambda: self._controller.refusals.values()
         self._saved_addresses = load_addresses(options.data_dir)
         self._controller.dynamic = dict.fromkeys(self._saved_addresses)
-        self._plugin.driver = Driver(
-            self._controller, self._engine, self._known, self._data_plane, self._directory, random
-        )
+        self._plugin.driver = Driver(self._controller, self._known, self._data_plane, self._directory, random)
 
     async def run(self) -> None:
         """Runs until SIGTERM or SIGINT. Traffic between containers does not depend on this process."""
@@ -149,7 +138,6 @@ class Daemon:
                 task.cancel()
             await asyncio.gather(work, ended, return_exceptions=True)
             await self._plugin.stop()
-            await self._background.stop()
             await self._names.stop()
             await self._engine.close()
             await self._store.close()
@@ -159,9 +147,9 @@ class Daemon:
 
     async def _work(self) -> None:
         await self._data_plane.resume()
-        self._background.start(self._learn_priorities())
         try:
             async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._learn_priorities())
                 tasks.create_task(self._ping())
                 tasks.create_task(self._stay_registered())
                 await self._registered.wait()

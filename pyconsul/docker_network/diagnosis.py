@@ -1,4 +1,6 @@
-"""Finds the containers of this host that the plugin has kept from starting, or that cannot resolve all names."""
+"""Finds what ``status`` says about this host's containers: which could not start, which cannot resolve all names, and
+which Compose networks the containers of other hosts keep from changing.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +14,7 @@ from typing import Any
 from pyconsul.docker_network.engine import DRIVER
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, is_from_compose
 from pyconsul.docker_network.overlay.names import in_lookup_order
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.report import Report
@@ -79,6 +82,8 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Re
     report.notes += [
         f"{LIMITS[limit]}. This concerns: {', '.join(names)}" for limit, names in affected.items() if names
     ]
+    if in_use := sorted(one.name for one in view.all.networks if is_from_compose(one) and remote.get(one.name)):
+        report.notes.append(f"Other hosts use {', '.join(in_use)}. {COMPOSE_RULE}")
     return report
 
 

@@ -7,16 +7,14 @@ naming the network. No call includes a network's name.
 from __future__ import annotations
 
 import asyncio
-import time
-from functools import partial
 from ipaddress import IPv4Interface, ip_network
 from typing import Any
 
 from pyconsul.docker_network.data_plane import DataPlane
-from pyconsul.docker_network.engine import JOIN, MAC_ADDRESS, DockerEngine
+from pyconsul.docker_network.engine import JOIN, MAC_ADDRESS
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.name_server import ADDRESS
-from pyconsul.docker_network.overlay.changes import Refused
+from pyconsul.docker_network.overlay.changes import Refused, subnet6
 from pyconsul.docker_network.overlay.controller import Controller
 from pyconsul.docker_network.overlay.names import Directory
 from pyconsul.docker_network.overlay.pools import RANDOM_BITS
@@ -47,13 +45,11 @@ class Driver:
     def __init__(
         self,
         controller: Controller,
-        engine: DockerEngine,
         known: KnownNetworks,
         data_plane: DataPlane,
         directory: Directory,
         random: Random,
     ) -> None:
-        self._engine = engine
         self._random = random
         self._controller = controller
         self._known = known
@@ -81,10 +77,10 @@ class Driver:
         if body.get("V6"):
             if part:
                 raise Refused("pyconsul networks have no --ip-range for IPv6 addresses")
-            subnet = self._controller.subnet6(wanted, random)
+            subnet = subnet6(wanted, random)
             return {"PoolID": subnet, "Pool": subnet, "Data": {}}
         network = await (
-            self._controller.join_network(int(join)) if join else self._controller.add_network(random, wanted, part)
+            self._controller.network(int(join)) if join else self._controller.add_network(random, wanted, part)
         )
         return {"PoolID": str(network.vni), "Pool": network.subnet, "Data": {}}
 
@@ -101,7 +97,7 @@ class Driver:
             vni = network.vni if network else await self._controller.find_network(pool)
             address = await self._controller.add_endpoint(vni, address, is_ipv6)
         elif not address:
-            address = network.gateway if network else self._controller.gateway6(pool)
+            address = network.gateway if network else str(ip_network(pool)[1])
         elif network:
             await self._controller.set_gateway(network.vni, address)
         return {"Address": f"{address}/{ip_network(network.subnet if network else pool).prefixlen}", "Data": {}}
@@ -135,8 +131,6 @@ class Driver:
         ipv6 = (pools6[0]["Pool"], pools6[0]["Gateway"].partition("/")[0]) if pools6 else ("", "")
         vni = await self._controller.find_network(pools[0]["Pool"])
         network = await self._controller.new_network(vni, chosen, bool(internal), ipv6)
-        if network.name:
-            self._engine.presumed.add(body["NetworkID"])
         await self._data_plane.make(network)
         try:
             await asyncio.to_thread(self._known.add, body["NetworkID"], network)
@@ -147,18 +141,14 @@ class Driver:
         return {}
 
     async def _delete_network(self, body: Body) -> Body:
-        self._engine.presumed.discard(body["NetworkID"])
         network = self._known.networks.get(body["NetworkID"])
         if network is not None:
             await asyncio.to_thread(self._known.remove, body["NetworkID"])
             await self._data_plane.remove(network.vni)
-            is_being_replaced = partial(self._engine.is_being_replaced, body["NetworkID"], network, time.time())
-            await self._controller.network_removed(network.vni, is_being_replaced)
+            await self._controller.network_removed(network.vni)
         return {}
 
     async def _create_endpoint(self, body: Body) -> Body:
-        if body["NetworkID"] in self._engine.presumed:
-            await self._engine.identify(body["NetworkID"])
         interface = body["Interface"]
         network = self._network(body)
         address = interface["Address"].partition("/")[0]

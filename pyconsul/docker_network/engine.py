@@ -26,13 +26,8 @@ JOIN = "vni"
 MAC_ADDRESS = "pyconsul.mac-address"
 """The option of an endpoint that carries its ``--mac-address`` over a reconnect, at which Engine 26 forgets it."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
-LOCKS_NAMES = "1.44"
-"""The API of Engine 25."""
-COMPOSE = "com.docker.compose"
-CONFIG_HASH = f"{COMPOSE}.config-hash"
+CONFIG_HASH = "com.docker.compose.config-hash"
 """The label by which Compose, since 2.31, notices that a network's declaration has changed."""
-DOWN_SECONDS = 15.0
-"""A removal is part of ``compose down`` if all containers that have left the network within this time are gone."""
 FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
 CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority")
@@ -45,8 +40,6 @@ class DockerEngine(EngineApi):
     def __init__(self, socket_path: str, known: KnownNetworks, may_activate: bool = True) -> None:
         super().__init__(socket_path, may_activate)
         self._known = known
-        self.presumed: set[str] = set()
-        """The new networks that were taken for shared ones, and whose names ``identify`` has yet to confirm."""
         self.priorities: dict[tuple[str, str], int] = {}
         """The ``gw-priority`` of the running containers, by network and short ID."""
         self._reconnected: set[str] = set()
@@ -84,42 +77,19 @@ class DockerEngine(EngineApi):
             known = stored if stored.subnet in subnets else None
         if known is None:
             return None
-        if known.name not in ("", inspected["Name"]):  # it was taken for a shared network that is declared again
+        if known.name not in ("", inspected["Name"]):  # it has the VNI of another network, and must not join that
             await asyncio.to_thread(self._known.remove, inspected["Id"])
             return None
-        self.presumed.discard(inspected["Id"])
         named = replace(known, name=inspected["Name"], internal=inspected["Internal"], labels=inspected["Labels"] or {})
         if named != self._known.networks.get(inspected["Id"]):
             await asyncio.to_thread(self._known.add, inspected["Id"], named)
         return named
 
-    async def identify(self, network_id: str) -> None:
-        """Learns the name of a new network, which is available only after its creation."""
-        if inspected := await self.request("GET", f"/networks/{network_id}", missing=True):
-            await self._identify(inspected, View(()))
-
     async def network(self, vni: int) -> Network | None:
         for network_id in self._known.ids(vni) if self._known.named(vni) is None else ():
-            await self.identify(network_id)
+            if inspected := await self.request("GET", f"/networks/{network_id}", missing=True):
+                await self._identify(inspected, View(()))
         return self._known.named(vni)
-
-    async def is_being_replaced(self, network_id: str, network: Network, now: float) -> bool:
-        """Whether Compose may have removed the network in order to create it with other settings, and the engine locks
-        names, by which that creation is recognized. Compose disconnects its containers first, and keeps them.
-        """
-        if CONFIG_HASH not in network.labels or not (await self.versions()).is_at_least(LOCKS_NAMES):
-            return False
-        services = [f"{COMPOSE}.project={network.labels.get(f'{COMPOSE}.project')}", f"{COMPOSE}.oneoff=False"]
-        project = await self._list_containers(label=services)
-        attached = [one for one in project if network.name in one["NetworkSettings"]["Networks"]]
-        if any(one["HostConfig"]["NetworkMode"] == network.name and one not in attached for one in project):
-            return True
-        if attached:  # a prune
-            return False
-        left = filters({"type": ["network"], "event": ["disconnect"], "network": [network_id]})
-        events = await self.request_text("GET", f"/events?since={now - DOWN_SECONDS:f}&until={now:f}&filters={left}")
-        ids = [json.loads(line)["Actor"]["Attributes"]["container"] for line in events.splitlines()]
-        return not ids or bool(await self._list_containers(id=ids))
 
     async def _inspect_container(self, container: str, network: str) -> dict[str, Container]:
         """For each address family, a container with the names that Docker's embedded DNS has for it in this network.
@@ -138,6 +108,7 @@ class DockerEngine(EngineApi):
         return {family: Container(container[:12], names, not fixed.get(family)) for family in FAMILIES}
 
     async def make(self, network: Network) -> None:
+        """Creates this host's copy of a shared network."""
         config = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.part}]
         if network.subnet6:
             config.append({"Subnet": network.subnet6, "Gateway": network.gateway6})
@@ -147,7 +118,7 @@ class DockerEngine(EngineApi):
             "Driver": DRIVER,
             "EnableIPv6": bool(network.subnet6),
             "Internal": network.internal,
-            "Labels": network.labels,
+            "Labels": labels_of_copy(network),
             "Options": network.options,
             "IPAM": {"Driver": DRIVER, "Config": config, "Options": {JOIN: str(network.vni)}},
         }
@@ -159,7 +130,7 @@ class DockerEngine(EngineApi):
 
     async def has_stopped_containers(self, vni: int) -> bool:
         network = self._known.named(vni)
-        return network is not None and bool(await self._list_containers(network=[network.name]))
+        return network is not None and bool(await self._list_containers(network.name))
 
     async def reconnect(self, vni: int) -> None:
         """A container remembers its network's ID. Connecting it again replaces that in one step."""
@@ -167,7 +138,7 @@ class DockerEngine(EngineApi):
         if network is None or self._reconnected.issuperset(ids):
             return
         is_done = True
-        for listed in await self._list_containers(network=[network.name]):
+        for listed in await self._list_containers(network.name):
             endpoint = listed["NetworkSettings"]["Networks"].get(network.name) or {}
             if endpoint.get("NetworkID", "") in ("", *ids):
                 continue
@@ -199,9 +170,9 @@ class DockerEngine(EngineApi):
         except EngineError as error:
             logger.warning("Cannot reconnect a stopped container", extra=pairs(**about, error=error))
 
-    async def _list_containers(self, **wanted: list[str]) -> list[dict[str, Any]]:
-        """The running and the stopped ones."""
-        return list(await self.request("GET", f"/containers/json?all=1&filters={filters(wanted)}"))
+    async def _list_containers(self, network: str) -> list[dict[str, Any]]:
+        """The running and the stopped containers of the network with this name."""
+        return list(await self.request("GET", f"/containers/json?all=1&filters={filters({'network': [network]})}"))
 
     def events(self) -> AsyncIterator[None]:
         """Yields once when subscribed, then for each event that may change what ``networks`` returns.
@@ -209,6 +180,15 @@ class DockerEngine(EngineApi):
         Ends, or raises EngineUnreachableError, when the engine stops.
         """
         return self.follow(f"/events?filters={filters(EVENTS)}")
+
+
+def labels_of_copy(network: Network) -> dict[str, str]:
+    """The labels with which the plugin creates a shared network in its engine: all but CONFIG_HASH.
+
+    With that label, Compose would react to a changed declaration by stopping the services and removing the network,
+    which would only come back with the same settings. Without it, Compose uses the network as it is.
+    """
+    return {name: value for name, value in network.labels.items() if name != CONFIG_HASH}
 
 
 async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwork]:

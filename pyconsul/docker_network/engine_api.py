@@ -46,10 +46,6 @@ class EngineApi:
 
     async def request(self, method: str, path: str, body: object = None, missing: bool = False) -> Any:
         """``missing``: return None for 404 instead of raising."""
-        text = await self.request_text(method, path, body, missing)
-        return json.loads(text) if text else None
-
-    async def request_text(self, method: str, path: str, body: object = None, missing: bool = False) -> str:
         try:
             async with (
                 asyncio.timeout(TIMEOUT_SECONDS),
@@ -57,10 +53,10 @@ class EngineApi:
             ):
                 text = await response.text()
                 if response.status == 404 and missing:
-                    return ""
+                    return None
                 if response.status >= 400:
                     raise EngineError(f"the engine refuses it: {_message(text)}")
-                return text
+                return json.loads(text) if text else None
         except TimeoutError as error:
             raise EngineError("the engine does not answer") from error
         except (aiohttp.ClientError, OSError) as error:

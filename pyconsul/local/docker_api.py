@@ -21,9 +21,6 @@ class Versions(msgspec.Struct):
     newest: str = msgspec.field(default="", name="ApiVersion")
     oldest: str = msgspec.field(default="", name="MinAPIVersion")
 
-    def is_at_least(self, api: str) -> bool:
-        return _numbers(self.newest or KNOWN_BY_ALL) >= _numbers(api)
-
     @property
     def prefix(self) -> str:
         """The version prefix for all paths except ``/version``."""

@@ -9,8 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, IPv6Network
 from itertools import count
 from typing import Any, TypeVar
 
@@ -18,7 +17,8 @@ import msgspec
 from msgspec.structs import replace
 
 from pyconsul.docker.damage import RepairWrite
-from pyconsul.docker_network.overlay import records
+from pyconsul.docker_network.engine import labels_of_copy
+from pyconsul.docker_network.overlay import changes, records
 from pyconsul.docker_network.overlay.changes import Container
 from pyconsul.docker_network.overlay.controller import Controller
 from pyconsul.docker_network.overlay.interfaces import EngineError, LocalNetwork
@@ -158,8 +158,6 @@ class Host:
         self.engine_answers = True
         self.locked: set[str] = set()
         """The names of the networks that the engine is creating."""
-        self.make_delay = 0
-        """The turns until the engine begins a creation that the plugin has asked for."""
         self.networks: list[EngineNetwork] = []
         self.life = 0
         """Grows whenever the engine dies: what it was doing then does not go on."""
@@ -170,7 +168,7 @@ class Host:
         """The driver's: addresses by VNI and container."""
         self.store = PluginStore(self.runtime, self)
         engine = _EngineApi(self, self.store)
-        self.controller = Controller(POOL, self.store, engine, self.attached, self.runtime, self.hear)
+        self.controller = Controller(POOL, self.store, engine, self.attached, self.runtime.sleep, self.hear)
         self.controller.host, self.controller.address = self.name, self.address
         self.register()
 
@@ -267,38 +265,28 @@ class Host:
             random = self.runtime.random.getrandbits(24)
             vni = (await self._alive(self.controller.add_network(random, subnet))).vni
             try:
-                subnet6 = subnet6 and self.controller.subnet6(subnet6, random)
-                ipv6 = (subnet6, subnet6 and self.controller.gateway6(subnet6))
+                subnet6 = subnet6 and changes.subnet6(subnet6, random)
+                ipv6 = (subnet6, subnet6 and str(IPv6Network(subnet6)[1]))
                 made = await self._alive(self.controller.new_network(vni, options or {}, internal, ipv6))
             except PyconsulError:
                 await self._alive(self.controller.release_network(vni))
                 raise
-            if made.name:
-                self.runtime.seen["declared again" if made.name == name else "mistaken"] += 1
-            shared = replace(made, name=name, labels=dict(labels or {}))
-            self.networks.append(EngineNetwork(shared, is_known=made.name in ("", name)))
+            self.networks.append(EngineNetwork(replace(made, name=name, labels=dict(labels or {}))))
         self.notice()
 
     async def make(self, network: Network) -> None:
         """The same, by the plugin."""
-        for _ in range(self.make_delay):
-            await self._alive(Turn())
         async with self._creating(network.name):
-            self.networks.append(EngineNetwork(await self._alive(self.controller.join_network(network.vni))))
+            stored = await self._alive(self.controller.network(network.vni))
+            self.networks.append(EngineNetwork(replace(stored, labels=labels_of_copy(stored))))
         self.notice()
 
-    async def remove(self, network: EngineNetwork, is_being_replaced: bool = False) -> None:
+    async def remove(self, network: EngineNetwork) -> None:
         """``docker network rm``; the engine does not care whether the plugin succeeds."""
-
-        async def ask_engine() -> bool:
-            await Turn()
-            return is_being_replaced
-
-        removed = partial(self.controller.network_removed, is_being_replaced=ask_engine)
         if network.users or network.deleting:
             raise EngineError("has active endpoints")
         network.deleting, life = True, self.life
-        for tell in (self.controller.release_network, removed)[: 1 + network.is_known]:
+        for tell in (self.controller.release_network, self.controller.network_removed)[: 1 + network.is_known]:
             try:
                 await self._alive(tell(network.shared.vni))
             except PyconsulError:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pyconsul.docker_network.engine import CONFIG_HASH
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
 from pyconsul.errors import PyconsulError
-from tests.sim.overlay_cluster import TURNS_PER_SECOND, NameConflictError
+from tests.sim.overlay_cluster import NameConflictError
 from tests.sim.overlay_machine import LocalContainer, Machine
 from tests.sim.overlay_maintenance import Maintenance
 
@@ -27,16 +27,14 @@ class Declaration(NamedTuple):
 
 
 File = dict[str, Declaration]
-CHANGES = [{"subnet": "10.8.0.0/24"}, {"options": ((ENCRYPTED, "true"),)}, {"options": ((MTU, "1400"),)}]
+OPTIONS = [{"options": ((ENCRYPTED, "true"),)}, {"options": ((MTU, "1400"),)}]
 
 
 class ComposeLife(Maintenance):
-    """The first host keeps its container in the ``shared`` networks. Each other host also has a network of its own."""
+    """The first host creates the ``shared`` networks. Each other host also has a network of its own."""
 
     def live(self, actions: int) -> None:
         self.version = self.random.choice(VERSIONS)
-        self.not_compared = set()
-        """The networks that have reappeared just after Compose had looked for them."""
         self.shared: File = {}
         for number, name in enumerate(
             self.random.sample(("back", "data", "front", "tools"), self.random.randint(1, 4))
@@ -48,7 +46,9 @@ class ComposeLife(Maintenance):
             self.shared[name] = Declaration(subnet, subnet6, internal=self.random.random() < 0.3)
         self.deploy_all()
         for _ in range(ROUNDS):
-            action = self.random.choice([self.redeploy, self.redeploy, self.change_a_setting, self.restore])
+            action = self.random.choice(
+                [self.redeploy, self.prune, self.declare_another_setting, self.change_a_setting, self.restore]
+            )
             self.log.append(f"{self.version}: {action.__name__}")
             action()
             self.check_deployments()
@@ -69,20 +69,44 @@ class ComposeLife(Maintenance):
             self.shared[name] = self.shared[name]._replace(label=str(len(self.log)))
         assert self.run_together(*(self.down_and_up(host, self.file(host)) for host in hosts)) == []
 
-    def change_a_setting(self) -> None:
-        host, name = self.random.choice(self.hosts[1:]), self.random.choice(sorted(self.shared))
-        change = self.random.choice([*CHANGES, {"internal": not self.shared[name].internal}])
-        file = self.file(host) | {name: self.shared[name]._replace(**change)}
-        self.not_compared.clear()
-        errors = self.run_together(self.random.choice((self.up, self.down_and_up))(host, file))
-        if name in self.not_compared:
-            errors = self.run_together(self.up(host, file))
-        if self.version != VERSIONS[0]:
-            assert errors and all(f"the network {name} was declared on {host.name} with" in one for one in errors)
-            assert set(host.controller.refusals.values()) == set(errors)
-            self.runtime.seen["was declared"] += 1
+    def prune(self) -> None:
+        """The networks that other hosts use are there when the prune returns."""
+        host = self.random.choice(self.hosts)
+
+        async def prune_and_up() -> None:
+            await self.remove_containers(host)
+            await host.prune()
             assert all(map(host.named, self.shared)), "a network has not come back"
-        assert self.run_together(self.down_and_up(host, self.file(host))) == []
+            await self.up(host, self.file(host))
+
+        assert self.run_together(prune_and_up()) == []
+        self.runtime.seen["pruned"] += 1
+
+    def with_another_setting(self) -> File:
+        name = self.random.choice(sorted(self.shared))
+        before = self.shared[name]
+        change = self.random.choice(
+            [*OPTIONS, {"subnet": f"10.8.{len(self.log)}.0/24"}, {"internal": not before.internal}]
+        )
+        return {name: before._replace(**change)}
+
+    def declare_another_setting(self) -> None:
+        """One host deploys a changed file while the others run. That succeeds, and the networks stay as they are."""
+        host = self.random.choice(self.hosts)
+        before = list(map(self.runtime.view().named, self.shared))
+        deploy = self.random.choice((self.up, self.down_and_up))
+        assert self.run_together(deploy(host, self.file(host) | self.with_another_setting())) == []
+        assert list(map(self.runtime.view().named, self.shared)) == before
+        self.runtime.seen["setting kept"] += 1
+
+    def change_a_setting(self) -> None:
+        """Follows the advice of ``status``: stop the containers on all hosts, then run down and up on one."""
+        self.shared |= self.with_another_setting()
+        self.run_together(*(host.stop_container(host.containers[0]) for host in self.hosts))
+        first = self.random.choice(self.hosts)
+        assert self.run_together(self.down_and_up(first, self.file(first))) == []
+        self.deploy_all()
+        self.runtime.seen["setting changed"] += 1
 
     def restore(self) -> None:
         """Of a backup from before all networks were created again."""
@@ -126,14 +150,12 @@ class ComposeLife(Maintenance):
 
     async def down_and_up(self, host: Machine, file: File) -> None:
         await self.down_project(host)
-        await self.runtime.sleep(self.random.choice((0.01, 0.2, 0.9, 1.0, 1.1, 3)))
+        await self.runtime.sleep(self.random.choice((0, 0.01, 0.2, 1)))
         await self.up(host, file)
 
     async def down_project(self, host: Machine) -> None:
-        """The plugin cannot tell that from a replacement if the containers have stopped long ago."""
         await self.remove_containers(host)
-        is_unclear = self.version != VERSIONS[0] and self.random.random() < 0.7
-        await host.together(host.remove(one, is_unclear) for name in self.file(host) if (one := host.named(name)))
+        await host.together(host.remove(one) for name in self.file(host) if (one := host.named(name)))
 
     async def remove_containers(self, host: Machine) -> None:
         await host.together(map(host.stop_container, host.containers))
@@ -155,11 +177,11 @@ class ComposeLife(Maintenance):
 
     async def ensure(self, host: Machine, name: str, wanted: Declaration) -> None:
         labels = {} if self.version == VERSIONS[0] else {CONFIG_HASH: repr(wanted)}
-        if (found := host.named(name)) and found.shared.labels != labels:
-            await host.remove(found, is_being_replaced=True)
+        found = host.named(name)
+        if found and labels and found.shared.labels and found.shared.labels != labels:
+            await host.remove(found)
         await self.runtime.sleep(0.02)
         if host.named(name):
-            self.not_compared |= set() if found else {name}
             return
         try:
             await host.create(name, wanted.subnet, wanted.subnet6, dict(wanted.options), labels, wanted.internal)
@@ -168,8 +190,6 @@ class ComposeLife(Maintenance):
                 raise
             if self.version == VERSIONS[1]:
                 await self.ensure(host, name, wanted)
-            elif not found:
-                self.not_compared.add(name)
 
     def check_safety(self) -> None:
         if (now := (self.runtime.index, self.runtime.seen["interface"])) != self._checked:
@@ -183,7 +203,8 @@ class ComposeLife(Maintenance):
         view = self.runtime.view()
         for name, declared in self.shared.items():
             stored = view.named(name)
-            assert (stored.internal, stored.options) == (declared.internal, {})
+            assert (stored.internal, stored.options) == (declared.internal, dict(declared.options))
+            assert declared.subnet in ("", stored.subnet)
             assert view.endpoints[stored.vni].containers() == len(self.hosts)
         for host in self.hosts:
             file = self.file(host)
@@ -193,17 +214,3 @@ class ComposeLife(Maintenance):
                 found = host.directory.find_addresses(network.shared.vni, address, name)
                 assert set(found) == set(view.addresses(view.named(meant).vni))
             self.runtime.seen["alias in two networks"] += len(self.shared) > 1
-
-
-class SlowEngines(ComposeLife):
-    """They take seconds to begin the plugin's creations, which then seem blocked. Deployments may fail."""
-
-    def live(self, actions: int) -> None:
-        self.version = self.random.choice(VERSIONS[1:])
-        self.not_compared = set()
-        self.shared = {"front": Declaration()}
-        self.deploy_all()
-        for _ in range(ROUNDS):
-            host = self.random.choice(self.hosts[1:])
-            host.make_delay = self.random.randrange(3 * TURNS_PER_SECOND)
-            self.run_together(self.down_and_up(host, self.file(host)))

@@ -117,10 +117,10 @@ class Machine(Host):
         self.stop_plugin()
         self.stop_agent()
 
-    async def remove(self, network: EngineNetwork, is_being_replaced: bool = False) -> None:
+    async def remove(self, network: EngineNetwork) -> None:
         """Stopped containers do not prevent it."""
         network.users = sum(one.state != "stopped" and network.shared.name in one.networks for one in self.containers)
-        await super().remove(network, is_being_replaced)
+        await super().remove(network)
 
     async def prune(self) -> None:
         await self.together(map(self.remove, self.networks))

@@ -13,7 +13,7 @@ from pyconsul.docker_network.overlay.view import HOSTS
 from pyconsul.errors import RetryError
 from tests.sim.overlay_churn import Churn
 from tests.sim.overlay_cluster import Host, Runtime
-from tests.sim.overlay_compose import ComposeLife, SlowEngines
+from tests.sim.overlay_compose import ComposeLife
 from tests.sim.overlay_maintenance import Maintenance
 from tests.sim.overlay_run import ACTIONS, Run, run_disaster
 from tests.support.seeds import first_seed
@@ -59,15 +59,10 @@ def test_concurrent_maintenance_under_faults_never_gives_two_containers_one_addr
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_compose_redeploys_on_any_host_and_no_setting_or_restore_goes_wrong_unnoticed(block: int) -> None:
+def test_compose_redeploys_on_any_host_and_settings_change_only_while_no_container_runs(block: int) -> None:
     seen = ComposeLife.run_seeds(first_seed() + block * COMPOSE_SEEDS, COMPOSE_SEEDS)
-    assert {"declared again", "was declared", "two at once", "displaced", "alias in two networks"} <= set(seen), seen
-    assert not seen["mistaken"]
-
-
-@pytest.mark.slow
-def test_a_network_that_a_slow_engine_lets_pass_for_another_one_never_shares_its_segment() -> None:
-    assert SlowEngines.run_seeds(first_seed(), 5 * COMPOSE_SEEDS)["mistaken"]
+    assert {"pruned", "setting kept", "setting changed"} <= set(seen), seen
+    assert {"two at once", "displaced", "alias in two networks"} <= set(seen), seen
 
 
 DISASTERS = [Run.restore_the_store, Run.forget_a_host, Run.lose_a_host, Run.reboot_a_host, Run.lose_files]

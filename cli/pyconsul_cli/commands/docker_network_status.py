@@ -31,22 +31,37 @@ def status(context: Context) -> int:
         raise
     hosts = [["Host", "Address", "Alive", "Reaches"]]
     for name, host in sorted(view.hosts.items()):
-        hosts.append([name, host.address, "yes" if view.is_alive(name) else "no", ", ".join(host.reaches) or "-"])
+        hosts.append([name, host.address, _yes_no(view.is_alive(name)), ", ".join(host.reaches) or "-"])
     context.table(hosts)
-    networks = [["Network", "Subnet", "Containers"]]
-    for network in sorted(view.all.networks, key=lambda network: network.name):
-        count = view.endpoints[network.vni].containers() if network.vni in view.endpoints else 0
-        subnets = " ".join(filter(None, (network.subnet, network.subnet6)))
-        networks.append([network.name or "(being made)", subnets, str(count)])
-    if len(networks) > 1:
+    if view.networks:
         context.out("")
-        context.table(networks)
+        context.table(_network_table(view))
     local = _local_report(context, view)
     problems = list(dict.fromkeys([*local.problems, *find_problems(view)]))
     if local.notes:
         context.lines(["", *(f"Note: {note}." for note in local.notes)])
     context.lines(["", *([f"- {problem}." for problem in problems] or ["All is well"])])
     return PROBLEMS if problems else 0
+
+
+def _network_table(view: View) -> list[list[str]]:
+    """The headings, and a row for each network with the settings that are in force."""
+    from pyconsul.docker_network.overlay.options import chosen_mtu, is_encrypted
+
+    rows = [["Network", "Subnet", "Containers", "Encrypted", "Internal", "MTU"]]
+    for network in sorted(view.all.networks, key=lambda network: network.name):
+        count = view.endpoints[network.vni].containers() if network.vni in view.endpoints else 0
+        subnets = " ".join(filter(None, (network.subnet, network.subnet6)))
+        if network.name:
+            settings = [_yes_no(is_encrypted(network)), _yes_no(network.internal), chosen_mtu(network) or "auto"]
+        else:  # the settings are stored together with the name
+            settings = ["-", "-", "-"]
+        rows.append([network.name or "(being made)", subnets, str(count), *settings])
+    return rows
+
+
+def _yes_no(value: bool) -> str:
+    return "yes" if value else "no"
 
 
 def _local_report(context: Context, view: View) -> Report:
@@ -145,8 +160,9 @@ COMMANDS = {
         sets="C",
         flags=SOCKETS,
         about="Lists the hosts that run the Docker network plugin, which other hosts each can reach, and their "
-        "overlay networks. If it finds a problem, it prints the remedy and exits with 2. Notes do not change the exit "
-        "code: they name this host's last failed operation, and the containers that cannot resolve all names.",
+        "overlay networks with the settings that are in force. If it finds a problem, it prints the remedy and exits "
+        "with 2. Notes do not change the exit code: they name this host's last failed operation, the containers that "
+        "cannot resolve all names, and the Compose networks that keep their settings because other hosts use them.",
         examples=("docker-network status",),
     ),
     "docker-network forget": CliCommand(

@@ -12,6 +12,7 @@ import pytest
 from compat import downloads
 from compat.platforms.docker_engine import package
 from compat.platforms.docker_engine.plugin import plugin_hosts
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
 from tests.kit.processes import wait_for
 from tests.support.seeds import first_seed
 
@@ -29,20 +30,27 @@ SHARED = {
     "data": DRIVERS | {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.9.0.0/24", "gateway": "10.9.0.9"}]}},
     "tools": DRIVERS | {"internal": True},
 }
-CHANGES = {
-    "internal=true": {"internal": True},
-    "encrypted=true": {"driver_opts": {"encrypted": "true"}},
-    "mtu=1400": {"driver_opts": {"com.docker.network.driver.mtu": "1400"}},
-    "subnet=10.8.0.0/24": {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.8.0.0/24"}]}},
-}
+CHANGES = [
+    {"internal": True},
+    {"driver_opts": {"encrypted": "true"}},
+    {"driver_opts": {"com.docker.network.driver.mtu": "1400"}},
+    {"ipam": {"driver": "pyconsul", "config": [{"subnet": "10.8.0.0/24"}]}},
+    {"labels": {"team": "shop"}},
+]
 
 
 @pytest.fixture
-def hosts(tmp_path):
-    path = package.fetched_engine("current")
+def hosts(request, tmp_path):
+    path = package.fetched_engine(getattr(request, "param", "current"))
     package.write_image(tmp_path / "image.tar")
     with plugin_hosts(tmp_path, path, tmp_path / "image.tar") as made:
         yield made
+
+
+def settings_of(host, network):
+    """The network's row in ``status``: its subnet, whether it is encrypted and internal, and its MTU."""
+    (row,) = (line.split() for line in host.status().splitlines() if line.startswith(f"{network} "))
+    return [row[1], *row[-3:]]
 
 
 class Project:
@@ -66,8 +74,12 @@ class Project:
 
     def check(self, host):
         for network in SHARED:
-            name = f"{self.hosts[0].host.name}.shop_{network}"
-            wait_for(f"{name} is reached", partial(host.reaches, f"shop-{host.host.name}-1", name))
+            self.check_name(host, self.hosts[0], network)
+
+    def check_name(self, client, server, network):
+        """The service of one host reaches that of another by its name in the network."""
+        name = f"{server.host.name}.shop_{network}"
+        wait_for(f"{name} is reached", partial(client.reaches, f"shop-{client.host.name}-1", name))
 
     def deploy_all(self):
         self.deploy(self.hosts[0])
@@ -88,6 +100,11 @@ class Project:
             {name: {"external": True, "name": f"shop_{name}"} for name in SHARED},
         )
         self.deploy(host, "down", networks=external)
+        self.deploy(
+            host,
+            "down; docker network prune --force --filter=label=com.docker.compose.network=front",
+            networks=external,
+        )
         self.deploy(host, "down")
 
     def use_a_network_right_after_down(self, chance):
@@ -99,14 +116,12 @@ class Project:
         shared = "--filter=label=com.docker.compose.network=front"
         self.deploy(chance.choice(self.hosts[1:]), f"stop; docker network prune --force {shared}")
 
-    def change_a_setting(self, chance):
-        host, (setting, change) = chance.choice(self.hosts[1:]), chance.choice(list(CHANGES.items()))
-        done = self.compose(
-            host, *chance.choice(([], ["down"])), "up -d", networks=SHARED | {"front": DRIVERS | change}
-        )
-        assert done.returncode != 0 and f"{setting}, but keeps" in done.stderr, done.stderr
-        wait_for("status on another host says why", lambda: f"{setting}, but keeps" in self.hosts[0].status())
-        self.deploy(host, "down")
+    def declare_another_setting(self, chance):
+        """The deployment succeeds, the service keeps its name, and the network its settings."""
+        host, before = chance.choice(self.hosts[1:]), settings_of(self.hosts[0], "shop_front")
+        self.deploy(host, *chance.choice(([], ["down"])), networks=SHARED | {"front": DRIVERS | chance.choice(CHANGES)})
+        self.check_name(self.hosts[0], host, "front")
+        assert settings_of(host, "shop_front") == before
 
     def restore(self, chance):
         """A backup from before the networks were created again."""
@@ -132,11 +147,41 @@ def test_a_project_is_redeployed_on_any_host_while_another_one_uses_its_networks
     chance = random.Random(first_seed())
     actions = [project.redeploy] * 2 + [project.use_external_networks, project.restore]
     actions += [project.use_a_network_right_after_down, project.prune_beside_stopped_containers]
-    actions += [project.change_a_setting] * 2 * is_current
+    actions += [project.declare_another_setting] * 2
     project.deploy_all()
     for action in chance.sample(actions, len(actions)):
         action(chance)
     wait_for("all is well", lambda: "All is well" in hosts[0].status())
+
+
+@pytest.mark.parametrize("hosts", ["ordinary", "current"], indirect=True)
+def test_a_changed_declaration_takes_effect_only_once_the_containers_of_all_hosts_have_stopped(hosts):
+    project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
+    changed = DRIVERS | {"internal": True, "driver_opts": {"encrypted": "true"}}
+
+    def compose(host, *commands, front=changed):
+        done = project.compose(host, *commands, networks={"front": front})
+        assert done.returncode == 0, done.stderr
+
+    compose(creator, "up -d", front=DRIVERS)
+    wait_for("the network is shared", partial(other.has_network, "shop_front"))
+    compose(other, "up -d", front=DRIVERS)
+    for host, *commands in ((other, "up -d"), (other, "down", "up -d"), (creator, "down", "up -d"), (creator, "up -d")):
+        compose(host, *commands)
+        project.check_name(creator, other, "front")
+        project.check_name(other, creator, "front")
+        assert settings_of(host, "shop_front")[1:] == ["no", "no", "auto"]
+    assert f"shop_front. {COMPOSE_RULE}.\n" in other.status()
+    assert f"the network shop_front stays: it has containers on docker1. {COMPOSE_RULE}" in other.log()
+    wait_for("the note is no problem", lambda: "All is well" in other.status())
+
+    compose(creator, "stop")
+    compose(other, "down", "up -d")
+    inspect = partial(creator.engine.try_docker, "network", "inspect", "--format={{.Internal}}", "shop_front")
+    wait_for("the new network is shared", lambda: inspect().stdout.strip() == "true")
+    compose(creator, "up -d")
+    project.check_name(other, creator, "front")
+    assert settings_of(creator, "shop_front")[1:] == ["yes", "yes", "auto"]
 
 
 def network_that_answers(host, client):

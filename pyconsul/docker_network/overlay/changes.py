@@ -153,17 +153,14 @@ def subnet6(wanted: str, random: int) -> str:
     return str(pools.private_subnet6(random, subnet.prefixlen or 64) if is_unspecified(str(subnet)) else subnet)
 
 
-def set_ipv6(view: View, vni: int, subnet: str, gateway: str, absent: Network | None = None) -> list[RepairWrite]:
-    """Enables IPv6 for a network. ``subnet`` is a result of ``subnet6``.
-
-    It may be that of an ``absent`` network, which may be declared again. ``share_network`` checks it later.
-    """
+def set_ipv6(view: View, vni: int, subnet: str, gateway: str) -> list[RepairWrite]:
+    """Enables IPv6 for a network. ``subnet`` is a result of ``subnet6``."""
     found = network(view, vni)
     if (subnet, gateway) == (found.subnet6, found.gateway6):
         return []
     if found.name:
         raise Refused(f"the network {found.name} has {found.subnet6 or 'no IPv6 addresses'}, not {subnet}")
-    taken = _taken6(one for one in view.all.networks if absent is None or one.vni != absent.vni)
+    taken = _taken6(view.all.networks)
     _check_address(_check_no_overlap(_subnet(subnet, IPv6Network), taken), gateway)
     return [_replaced(view, replace(found, subnet6=subnet, gateway6=gateway))]
 

@@ -1,17 +1,19 @@
-"""Reconciles one host's engine with the shared networks. All IO goes through ``OverlayStore`` and ``Engine``.
+"""Keeps the networks of one host's Docker Engine in step with the shared networks in the store.
 
 The engine's driver calls request and release addresses and remove networks. They carry no names of networks or
 containers, and the engine does not learn of other hosts' changes: ``reconcile`` covers both.
+
+A shared network keeps its settings while a container runs in it on any host. The engine lets no plugin refuse a
+removal, so ``network_removed`` brings such a network back. All IO goes through the types in ``interfaces``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
-from ipaddress import IPv4Network, IPv6Network
+from ipaddress import IPv4Network
 from types import MappingProxyType
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -26,35 +28,37 @@ from pyconsul.docker_network.overlay.changes import (
     NotSharedError,
     Refused,
 )
-from pyconsul.docker_network.overlay.declarations import GATEWAY, IP_RANGE, IPV6, SUBNET, SUBNET6, Declared
-from pyconsul.docker_network.overlay.interfaces import Attached, Engine, LocalNetwork, OverlayStore, Scheduler
+from pyconsul.docker_network.overlay.declarations import GATEWAY, IP_RANGE, SUBNET, Declared
+from pyconsul.docker_network.overlay.interfaces import Attached, Engine, LocalNetwork, OverlayStore, Sleep
+from pyconsul.docker_network.overlay.network_states import NetworkEvent, NetworkState, NetworkStates
 from pyconsul.docker_network.overlay.options import MTU, check_options, hosts_that_refuse
 from pyconsul.docker_network.overlay.pools import free_vni
 from pyconsul.docker_network.overlay.records import ContainerEndpoint, Network
-from pyconsul.docker_network.overlay.vacancy import Phase, Vacancy, wait_until
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import PyconsulError, RetryError
 
 REMOVAL_SECONDS = 3.0
-"""Longer than an engine takes to remove a network, or to replace one."""
+"""How long a reconciliation waits for the engine to report the removal of a network that it no longer lists. The
+report normally comes within milliseconds, but never if the engine has died meanwhile.
+"""
+POLL_SECONDS = 0.025
+"""How often the reconciliation looks for that report."""
 
 T = TypeVar("T")
-Item = TypeVar("Item", contravariant=True)
 Decide = Callable[[View], tuple[list[RepairWrite], T]]
+"""Computes a transaction from a view of the store, and the result that holds once the transaction is committed."""
 Step = Callable[[], Awaitable[object]]
 
 
-class Pending(Protocol[Item]):
-    def add(self, item: Item, /) -> None: ...
-
-    def discard(self, item: Item, /) -> None: ...
-
-
 class Controller:
-    """``warn`` gets messages for the administrator. ``options``: the default options of networks created on this host.
+    """Answers the driver calls of one host's engine, and reconciles that engine with the store.
 
-    Raises Refused for an invalid call of the engine, RetryError when the store is unavailable. It changes nothing, and
-    raises HostConflictError, unless the stored record of ``host`` has this host's ``address``.
+    A network is identified by its VXLAN network identifier (VNI). It is *shared* once the store has it with its name.
+    ``pool`` has the addresses for networks without a chosen subnet, and ``options`` are the defaults for the networks
+    that are created on this host. ``warn`` gets messages for the administrator.
+
+    The methods raise Refused for an invalid call of the engine, and RetryError when the store is unavailable. They
+    change nothing, and raise HostConflictError, unless the stored record of ``host`` has this host's ``address``.
     """
 
     def __init__(
@@ -63,17 +67,20 @@ class Controller:
         store: OverlayStore,
         engine: Engine,
         attached: Attached,
-        scheduler: Scheduler,
+        sleep: Sleep,
         warn: Callable[[str], None],
         options: Mapping[str, str] = MappingProxyType({}),
     ) -> None:
         self.host = self.address = ""
+        """This host's node name and IP address. The daemon sets them when it has found the host's agent."""
         self.kept_subnets: list[str] = []
-        """Of the removed networks that stay on this host for its stopped containers."""
+        """The subnets of the removed networks that stay on this host for its stopped containers."""
         self.conflicts: set[str] = set()
-        """Messages about what contradicts the store. Another host may be about to correct it."""
+        """Messages about running containers that contradict the store, as of the last reconciliation."""
         self.refusals: dict[int, str] = {}
-        """Messages about declarations that differ from the shared network, by VNI, until it is removed here."""
+        """Messages about networks that users have created here with the name of a shared one, but other settings.
+        Each is kept under the shared network's VNI, until that network is removed here or from the store.
+        """
         self.allocations = Allocations()
         self.dynamic: dict[Address, None] = {}
         """The dynamic addresses that this host has or had, in the order of their release. The engine does not say whom
@@ -84,74 +91,44 @@ class Controller:
         self._store = store
         self._engine = engine
         self._attached = attached
-        self._scheduler = scheduler
+        self._sleep = sleep
         self._warn = warn
-        self._vacancy = Vacancy(scheduler)
-        # All by VNI:
-        self._new_networks: set[int] = set()  # reserved for the engine, which does not list them yet
-        self._declared: dict[int, Declared] = {}  # of networks that are not shared yet
-        self._listed: set[int] = set()  # last known to be in the engine
-        self._returning: set[int] = set()  # ``network_removed`` is responsible for them
-        self._handled: set[int] = set()  # or has been, since the reconciliation began
+        self._states = NetworkStates()
+        self._declared: dict[int, Declared] = {}
+        """The settings that users have given for the networks that are not shared yet, by VNI."""
 
     def engine_started(self) -> None:
-        """Forgets the pending allocations of the previous engine."""
-        self._new_networks.clear()
+        """Forgets the creations of networks and containers that the engine's previous process left unfinished."""
+        self._states.apply_to_all(NetworkEvent.RESERVATION_DROPPED)
         self.allocations.engine_started()
 
+    # The engine's calls about networks
+
     async def add_network(self, random: int, subnet: str = "", part: str = "") -> Network:
-        """For a network that a user is creating: the shared one that is declared again, or else a reservation, which
-        has no name yet. ``random`` has RANDOM_BITS.
+        """Reserves a VNI and a subnet in the store, for a network that a user is creating. It has no name yet.
+
+        ``random`` chooses the VNI. ``subnet`` and ``part`` are the user's ``--subnet`` and ``--ip-range``, or "".
         """
-        found: dict[int, Network] = {}
 
-        def decide(view: View) -> tuple[list[RepairWrite], int]:
-            vni = free_vni(random, {*view.networks, *self._new_networks})
-            change, added = changes.add_network(view, self.host, self._pool, (subnet, part), vni)
-            found[added.vni] = added
-            return change, added.vni
+        def decide(view: View) -> tuple[list[RepairWrite], Network]:
+            vni = free_vni(random, {*view.networks, *self._states.reserved()})
+            return changes.add_network(view, self.host, self._pool, (subnet, part), vni)
 
-        with self._vacancy.creating(subnet) as creation:
-            absent = creation.absent
-            if await self._vacancy.claim(creation, lambda: bool(self._new_networks)) and absent:
-                network = absent
-            elif absent and absent.vni in self.refusals:  # the declaration came with a concurrent creation
-                raise Refused(self.refusals[absent.vni])
-            else:
-                network = found[await self._allocate(self._new_networks, decide)]
+        network = await self._allocate(
+            decide,
+            hold=lambda chosen: self._states.apply(NetworkEvent.RESERVATION_MADE, chosen.vni),
+            drop=lambda chosen: self._states.apply(NetworkEvent.RESERVATION_DROPPED, chosen.vni),
+        )
         self._declare(network.vni, {SUBNET: subnet, IP_RANGE: part} if subnet else {})
         return network
 
     def _declare(self, vni: int, declared: Declared) -> None:
-        """Refuses settings that a network which is declared again does not have, and remembers those of a new one."""
-        if vni in self._new_networks:
+        """Remembers settings of a network that a user is creating, to compare them if its name proves to be taken."""
+        if self._states[vni] is NetworkState.RESERVED:
             self._declared.setdefault(vni, {}).update(declared)
-        elif (shared := self._vacancy.claimed) and shared.vni == vni and self._is_refused(declared, shared):
-            raise Refused(self.refusals[vni])
-
-    def _is_refused(self, declared: Declared, shared: Network) -> bool:
-        if text := declarations.refusal(declared, shared, self.host):
-            self.refusals[shared.vni] = text
-        return bool(text)
-
-    async def join_network(self, vni: int) -> Network:
-        """The engine creates a shared network at the plugin's request."""
-        self._vacancy.advance(vni, Phase.FILLING)
-        return await self.network(vni)
-
-    def subnet6(self, wanted: str, random: int) -> str:
-        """Of a network that the engine is creating."""
-        if (shared := self._vacancy.claimed) is None:
-            return changes.subnet6(wanted, random)
-        self._declare(shared.vni, {SUBNET6: wanted} if wanted else {IPV6: "true"})
-        return shared.subnet6
-
-    def gateway6(self, subnet: str) -> str:
-        """The default."""
-        shared = self._vacancy.claimed
-        return shared.gateway6 if shared else str(IPv6Network(subnet)[1])
 
     async def network(self, vni: int) -> Network:
+        """The network as the store has it. Raises NotSharedError if the store lacks it."""
         return changes.network(await self._read(), vni)
 
     async def find_network(self, subnet: str) -> int:
@@ -164,18 +141,20 @@ class Controller:
     async def new_network(
         self, vni: int, chosen: Mapping[str, str], internal: bool = False, ipv6: tuple[str, str] = ("", "")
     ) -> Network:
-        """A network that the engine is creating, with the ``chosen`` options merged over the defaults. ``ipv6``: its
-        subnet and gateway.
+        """Checks the settings of a network that the engine is creating, and returns the network with them.
+
+        A copy of a shared network has the stored settings. A user's new network has the ``chosen`` options, merged over
+        this host's defaults. ``ipv6`` is its IPv6 subnet and gateway.
         """
         if ipv6[0]:
-            await self._change(lambda view: (changes.set_ipv6(view, vni, *ipv6, self._vacancy.network), None))
+            await self._change(lambda view: (changes.set_ipv6(view, vni, *ipv6), None))
         view = await self._read()
         network = changes.network(view, vni)
-        declared = replace(network, options={**self._options, **chosen}, internal=internal, subnet6=ipv6[0])
-        self._declare(vni, declarations.of_driver_call(declared, chosen))
         if network.name:
-            check_options(replace(network, options=dict(chosen)) if self._vacancy.claimed else network)
+            check_options(network)
             return network
+        declared = replace(network, options={**self._options, **chosen}, internal=internal)
+        self._declare(vni, declarations.of_driver_call(declared, chosen))
         check_options(declared)
         if old := hosts_that_refuse(view, declared):
             raise Refused(f"the option {MTU} needs pyconsul 0.5.0 on all hosts: upgrade the plugin on {', '.join(old)}")
@@ -185,9 +164,36 @@ class Controller:
         self._declare(vni, {GATEWAY: address})
         await self._change(lambda view: (changes.set_gateway(view, vni, address), None))
 
+    async def release_network(self, vni: int) -> None:
+        """Frees the subnet of a network that has never been shared, as after a failed creation."""
+        self._states.apply(NetworkEvent.RESERVATION_DROPPED, vni)
+        found = (await self._read()).networks.get(vni)
+        if found is not None and not found.name:
+            await self.network_removed(vni)
+
+    async def network_removed(self, vni: int) -> None:
+        """Handles the removal of a network from this host's engine: deletes it from the store, and so from all hosts.
+
+        If a container runs in it on any host, the network stays, and is created here again before this call returns.
+        If the store does not answer, it stays too, and the next reconciliation creates it. The containers of a host
+        that is rebooting do not count, but they share the network again when they start.
+        """
+        self.refusals.pop(vni, None)
+        self._states.apply(NetworkEvent.REMOVAL_BEGAN, vni)
+        try:
+            await self._change(lambda view: (changes.remove_network(view, vni), None))
+        except NetworkInUseError as in_use:
+            self._warn(f"{in_use}. {declarations.rule_for(in_use.network)}")
+            await self._create(in_use.network)
+        finally:
+            self._states.apply(NetworkEvent.REMOVAL_ENDED, vni)
+
+    # The engine's calls about the addresses of containers
+
     async def add_endpoint(self, vni: int, wanted: str = "", is_ipv6: bool = False) -> str:
-        """Allocates a container's address. The network may not be shared yet, or was removed while this host was
-        down.
+        """Allocates the ``wanted`` address, or a free one, for a container, and returns it.
+
+        It first shares a network that is new, or that was removed from the store while this host was down.
         """
 
         def decide(view: View) -> tuple[list[RepairWrite], Address]:
@@ -196,20 +202,21 @@ class Controller:
             change, address = changes.add_endpoint(view, vni, self.host, wanted, busy, is_ipv6, preferred)
             return change, (vni, address)
 
+        allocate = partial(self._allocate, decide, hold=self.allocations.add, drop=self.allocations.discard)
         try:
-            endpoint = await self._allocate(self.allocations, decide)
+            endpoint = await allocate()
         except AddressInUseError:
             await self._free_stale_records(vni, wanted)
-            endpoint = await self._allocate(self.allocations, decide)
+            endpoint = await allocate()
         except NotSharedError:
             # Share it first: once it has a container, it cannot yield to another network of the same name.
             shared = await self._engine.network(vni)
             if shared is None:
                 raise
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
-            endpoint = await self._allocate(self.allocations, decide)
+            endpoint = await allocate()
         self.allocations.commit(endpoint)
-        if wanted:  # its container could not start again if another one got it
+        if wanted:  # a fixed address is not offered to the next container, or its own could not start again
             self.dynamic.pop(endpoint, None)
         else:
             self.dynamic.setdefault(endpoint)
@@ -231,10 +238,15 @@ class Controller:
                 return
 
     def _not_pending(self, view: View, vni: int) -> list[str]:
-        """Call it before asking engine or kernel: an allocation may be used and forgotten after they have answered."""
+        """The network's stored addresses, except those that this host has just allocated for starting containers.
+
+        Call it before asking the engine or the kernel which addresses are in use. Otherwise a container that has
+        started in between would be in neither answer, and its address would be freed.
+        """
         return [address for address in view.addresses(vni) if not self.allocations.is_pending((vni, address))]
 
     async def remove_endpoint(self, vni: int, address: str) -> None:
+        """Frees the address of a container that has left the network."""
         if self.allocations.is_attached((vni, address)):
             return  # the release is late, and another container has the address
         if (vni, address) in self.dynamic:
@@ -242,86 +254,36 @@ class Controller:
         self.allocations.discard((vni, address))
         await self._change(lambda view: (self._update_endpoints(view, vni, {address: None}), None))
 
-    async def release_network(self, vni: int) -> None:
-        """Frees its subnet, unless it is already shared."""
-        self._new_networks.discard(vni)
-        found = (await self._read()).networks.get(vni)
-        if found is not None and not found.name:
-            await self.network_removed(vni)
-
-    async def network_removed(self, vni: int, is_being_replaced: Callable[[], Awaitable[bool]] | None = None) -> None:
-        """The user has removed it here. If other hosts' containers use it, it stays, and is created here again: at
-        once, unless Compose may be about to declare it anew.
-
-        The engine ignores errors of a removal. The containers of a host that is rebooting do not count, but they share
-        the network again when they start.
-        """
-        self.refusals.pop(vni, None)
-        self._listed.discard(vni)
-        self._returning.add(vni)
-        self._handled.add(vni)
-        is_vacant = False
-        try:
-            await self._change(lambda view: (changes.remove_network(view, vni), None))
-        except NetworkInUseError as reason:
-            self._warn(str(reason))
-            if is_being_replaced is not None and await is_being_replaced():
-                is_vacant = await self._vacancy.open(reason.network)
-            if is_vacant:
-                self._scheduler.start(self._fill_vacancy(vni))
-            else:
-                await self._create(reason.network)
-        finally:
-            if not is_vacant:
-                self._returning.discard(vni)
-
-    async def _fill_vacancy(self, vni: int) -> None:
-        """The creation fails if a user's has the name. ``reconcile`` repeats it if need be, and reports errors."""
-        try:
-            await self._vacancy.expire()
-            with suppress(PyconsulError):
-                if (network := (await self._read()).networks.get(vni)) is None:
-                    return
-                self._vacancy.advance(vni, Phase.PROBING)
-                await self._create(network)
-            self._returning.discard(vni)
-            if self._vacancy.claimed:
-                self._listed.add(vni)
-            self._vacancy.advance(vni, Phase.FILLING)
-            await wait_until(
-                self._scheduler, lambda: vni in self._listed or not self._vacancy.creations, REMOVAL_SECONDS
-            )
-        finally:
-            self._vacancy.close()
-            self._returning.discard(vni)
+    # Reconciliation
 
     async def reconcile(self) -> None:
         """Shares networks that are new here or lost in the store, applies other hosts' creations and removals, frees
-        leaked addresses and reconnects stopped containers. Call it after every event, and periodically.
+        leaked addresses and reconnects stopped containers.
 
-        Raises EngineError or RetryError, after doing all that it can. It writes only if the store is unchanged since
-        before the engine was queried; otherwise the next call does it.
+        Call it after every change in the engine or the store, and periodically, but not twice at once. It raises
+        EngineError or RetryError, after doing all that it can. It writes a key only if that is unchanged since before
+        the engine was queried; otherwise the next call does it.
         """
-        self._handled = set(self._returning)
+        self._states.apply_to_all(NetworkEvent.RECONCILIATION_BEGAN)
         view = await self._read()
-        unused = {vni: self._not_pending(view, vni) for vni in view.endpoints}
+        settled = {vni: self._not_pending(view, vni) for vni in view.endpoints}
         local = {one.network.vni: one for one in await self._engine.networks(view)}
-        missing = view.networks.keys() - local.keys() - self._new_networks
-        vanished = missing & self._listed
-        self._listed = (local.keys() - self._handled) | (self._listed & self._handled)
-        self._new_networks -= set(local)
+        self._states.apply_list(local)
+
+        reserved = self._states.reserved()
+        missing = view.networks.keys() - local.keys() - reserved
         unshared = local.keys() - {network.vni for network in view.all.networks if network.name}
-        self._declared = {vni: one for vni, one in self._declared.items() if vni in unshared | self._new_networks}
+        self._declared = {vni: one for vni, one in self._declared.items() if vni in unshared | reserved}
         self.refusals = {vni: text for vni, text in self.refusals.items() if vni in view.networks}
         conflicts = self._check_addresses(view, local)
         kept: list[str] = []
+
         steps: list[Step] = [partial(self._engine.reconnect, vni) for vni in local]
         steps += [partial(self._share_or_remove, view, local[vni], kept, conflicts) for vni in unshared]
         for vni in view.endpoints:
             running = local[vni].endpoints if vni in local else {}
-            steps.append(partial(self._reconcile_endpoints, view, vni, {**dict.fromkeys(unused[vni]), **running}))
-        # The engine stops listing a network before it tells the plugin of its removal.
-        steps.append(partial(wait_until, self._scheduler, lambda: vanished <= self._handled, REMOVAL_SECONDS))
+            steps.append(partial(self._reconcile_endpoints, view, vni, {**dict.fromkeys(settled[vni]), **running}))
+        steps.append(partial(self._await_removal_reports, missing))
         steps += [partial(self._create_or_release, vni) for vni in missing]
         try:
             await _run_all(steps)
@@ -329,7 +291,7 @@ class Controller:
             self.kept_subnets, self.conflicts = sorted(kept), conflicts
 
     def _check_addresses(self, view: View, local: Mapping[int, LocalNetwork]) -> set[str]:
-        """Updates ``dynamic``, and returns the conflicts."""
+        """Updates ``dynamic``, and returns a message for each local container whose address another host has too."""
         for vni, address in self.dynamic.keys() - self.allocations.pending():
             owner = view.addresses(vni).get(address)
             if (vni not in local and vni not in view.networks) or (owner is not None and owner.host != self.host):
@@ -348,10 +310,14 @@ class Controller:
         return conflicts
 
     async def _share_or_remove(self, view: View, local: LocalNetwork, kept: list[str], conflicts: set[str]) -> None:
-        """A network with running containers cannot have been removed, so the store must have lost it.
+        """Decides about a network that the engine has, but that is not shared.
 
-        One with stopped containers stays on this host, and its subnet is added to ``kept``, until another network takes
-        its name or addresses. The first container that starts shares it again.
+        - A new network is shared. So is one with running containers: nobody can have removed it, so the store must
+          have lost it. If such a network cannot be shared, a message is added to ``conflicts``.
+        - One with only stopped containers stays on this host, and its subnet is added to ``kept``. The first container
+          that starts shares it again.
+        - Any other was removed on another host, and is removed here too. So is a network without running containers
+          whose name or addresses another network has taken.
         """
         network, running = local
         try:
@@ -365,22 +331,40 @@ class Controller:
                 if changes.share_network(view, network, {}):  # only to see whether it could be shared
                     kept.append(network.subnet)
             else:
-                await self.network(network.vni)  # it may be newer than the view
+                await self.network(network.vni)  # raises, unless it was stored after the view was read
         except Refused as reason:
             if running:
                 conflicts.add(f"the network {network.name} of {self.host} cannot be shared: {reason}")
-                return
-            if (shared := view.named(network.name)) and network.vni in self._declared:
-                self._is_refused(self._declared[network.vni], shared)
-            self._warn(f"removing the network {network.name} from this host: {reason}")
-            await self._engine.remove(network.vni)
-            if shared is not None:  # before Compose creates a third one
-                await self._create_or_release(shared.vni)
-                self._handled.add(shared.vni)
+            else:
+                self._warn(f"removing the network {network.name} from this host: {reason}")
+                await self._remove(network.vni, view.named(network.name))
+
+    async def _remove(self, vni: int, namesake: Network | None) -> None:
+        """Removes an unshared network from the engine. ``namesake``, the shared network of its name, takes its place.
+
+        If the user has declared other settings than the namesake has, ``refusals`` says so.
+        """
+        if namesake and (text := declarations.refusal(self._declared.get(vni, {}), namesake, self.host)):
+            self.refusals[namesake.vni] = text
+        await self._engine.remove(vni)
+        if namesake:  # at once, or Compose would find the name free, and create yet another network
+            await self._create_or_release(namesake.vni)
+
+    async def _await_removal_reports(self, missing: Collection[int]) -> None:
+        """Waits until the engine has reported the removal of those ``missing`` networks that it had a moment ago.
+
+        Creating such a network before that report would bring back one that its user has removed for good.
+        """
+        for _ in range(round(REMOVAL_SECONDS / POLL_SECONDS)):
+            if not any(self._states[vni] is NetworkState.VANISHED for vni in missing):
+                break
+            await self._sleep(POLL_SECONDS)
+        self._states.apply_to_all(NetworkEvent.REPORT_LOST)
 
     async def _create_or_release(self, vni: int) -> None:
+        """Creates a shared network that the engine lacks, or frees a reservation that this host has abandoned."""
         network = (await self._read()).networks.get(vni)  # it may have been removed meanwhile
-        if network is None or vni in self._handled:
+        if network is None or self._states[vni] is not NetworkState.ABSENT:
             return
         if network.name:
             await self._create(network)
@@ -388,9 +372,10 @@ class Controller:
             await self.release_network(vni)
 
     async def _create(self, network: Network) -> None:
+        """Creates a shared network in the engine, and connects the stopped containers that its last copy had."""
         await self._engine.make(network)
+        self._states.apply(NetworkEvent.CREATED, network.vni)
         await self._engine.reconnect(network.vni)
-        self._listed.add(network.vni)
 
     async def _reconcile_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> None:
         change = self._update_endpoints(view, vni, containers)
@@ -398,7 +383,10 @@ class Controller:
             await self._store.commit(change)
 
     def _update_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> list[RepairWrite]:
-        """None frees the address, unless the engine has just requested it."""
+        """The transaction that records this host's ``containers``, which are given by address.
+
+        None in place of a container frees the address, unless the engine has just requested it.
+        """
         known = {
             address: container
             for address, container in containers.items()
@@ -406,26 +394,33 @@ class Controller:
         }
         return changes.update_endpoints(view, vni, self.host, known)
 
-    async def _allocate(self, pending: Pending[T], decide: Decide[T]) -> T:
-        """Commits an allocation and records it in ``pending``, unless it fails."""
+    # Access to the store
+
+    async def _allocate(self, decide: Decide[T], hold: Callable[[T], None], drop: Callable[[T], None]) -> T:
+        """Commits the network or address that ``decide`` chooses, and returns it.
+
+        ``hold`` is called before the commit, so that no concurrent reconciliation takes the choice for a leak. ``drop``
+        undoes that if the commit fails.
+        """
         taken: list[T] = []
 
         def choose(view: View) -> tuple[list[RepairWrite], T]:
             if taken:
-                pending.discard(taken.pop())
+                drop(taken.pop())
             transaction, result = decide(view)
             taken.append(result)
-            pending.add(result)
+            hold(result)
             return transaction, result
 
         try:
             return await self._change(choose)
         except BaseException:
             if taken:
-                pending.discard(taken.pop())
+                drop(taken.pop())
             raise
 
     async def _read(self) -> View:
+        """Reads the store, and checks that the record under this host's name is really this host's."""
         if not self.host:
             raise RetryError(
                 "the plugin has not found this host's agent yet: try again, or run pyconsul docker-network status"
@@ -437,6 +432,7 @@ class Controller:
         return view
 
     async def _change(self, decide: Decide[T]) -> T:
+        """Commits the transaction of ``decide``, which decides again whenever a concurrent write came first."""
         while True:
             transaction, result = decide(await self._read())
             if not transaction or await self._store.commit(transaction):

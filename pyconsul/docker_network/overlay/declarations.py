@@ -1,42 +1,52 @@
-"""Compares what a user has declared for a network with the shared network that has its name."""
+"""Tells users that a shared network keeps its settings while a container runs in it, whatever they declare for it."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
 from pyconsul.docker_network.overlay.changes import is_unspecified
-from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU, is_encrypted
+from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU, chosen_mtu, is_encrypted
 from pyconsul.docker_network.overlay.records import Network
 
-SUBNET, IP_RANGE, GATEWAY, IPV6, SUBNET6, INTERNAL = "subnet", "ip_range", "gateway", "ipv6", "ipv6_subnet", "internal"
+SUBNET, IP_RANGE, GATEWAY, IPV6, INTERNAL = "subnet", "ip_range", "gateway", "ipv6", "internal"
+
+COMPOSE_PROJECT = "com.docker.compose.project"
+"""The label that Compose gives to every network that it creates."""
+
+_KEEPS = "keeps its settings (encrypted, internal, subnet, MTU) while a container runs in it on any host"
+RULE = f"A network {_KEEPS}. To change them, stop its containers on all hosts, then remove it and create it again"
+COMPOSE_RULE = (
+    f"A Compose network {_KEEPS}, even if the Compose file declares other ones. To change them, stop its containers on "
+    "all hosts, then run docker compose down and up on a host whose file declares it"
+)
 
 Declared = dict[str, str]
-"""Values by setting. What the user has left to the pool or to the host is missing."""
+"""The values that a user has given for a network, by setting. What was left to the pool or to the host is missing."""
 
 
-def settings(network: Network) -> Declared:
-    return {
-        SUBNET: network.subnet,
-        IP_RANGE: network.part,
-        GATEWAY: network.gateway,
-        IPV6: _text(bool(network.subnet6)),
-        SUBNET6: network.subnet6,
-        INTERNAL: _text(network.internal),
-        ENCRYPTED: _text(is_encrypted(network)),
-        MTU: network.options.get(MTU, "").lstrip("0"),
-    }
+def is_from_compose(network: Network) -> bool:
+    return COMPOSE_PROJECT in network.labels
+
+
+def rule_for(network: Network) -> str:
+    """The sentences that say that the network keeps its settings, and how to change them."""
+    return COMPOSE_RULE if is_from_compose(network) else RULE
 
 
 def of_driver_call(declared: Network, chosen: Mapping[str, str]) -> Declared:
-    """Without the option in ``chosen``, a host's ``-encrypt`` may have decided about encryption."""
+    """The settings that the engine's call ``CreateNetwork`` reveals.
+
+    Encryption counts only if it is among the options that the user has ``chosen``, since a host's ``-encrypt`` may
+    have decided about it otherwise.
+    """
     names = (IPV6, INTERNAL, MTU, *([ENCRYPTED] if ENCRYPTED in chosen else []))
-    values = settings(declared)
+    values = _settings(declared)
     return {name: values[name] for name in names}
 
 
 def refusal(declared: Declared, shared: Network, host: str) -> str:
-    """The message for the user; "" if the declaration fits."""
-    stored = settings(shared)
+    """The message that says how a declaration differs from the shared network of its name; "" if it does not."""
+    stored = _settings(shared)
     differing = [name for name, value in declared.items() if not _fits(name, value, stored[name])]
     if not differing:
         return ""
@@ -48,8 +58,20 @@ def refusal(declared: Declared, shared: Network, host: str) -> str:
     )
 
 
+def _settings(network: Network) -> Declared:
+    return {
+        SUBNET: network.subnet,
+        IP_RANGE: network.part,
+        GATEWAY: network.gateway,
+        IPV6: _text(bool(network.subnet6)),
+        INTERNAL: _text(network.internal),
+        ENCRYPTED: _text(is_encrypted(network)),
+        MTU: chosen_mtu(network),
+    }
+
+
 def _fits(name: str, value: str, stored: str) -> bool:
-    if name in (SUBNET, SUBNET6) and is_unspecified(value):
+    if name == SUBNET and is_unspecified(value):
         return value.partition("/")[2] in ("0", stored.partition("/")[2])
     return value == stored
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import NamedTuple, Protocol
 
 from pyconsul.docker.damage import RepairWrite
@@ -11,6 +11,8 @@ from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.errors import PyconsulError
 
+Sleep = Callable[[float], Awaitable[None]]
+"""Waits for so many seconds."""
 Attached = Callable[[int], Awaitable[Collection[str] | None]]
 """The addresses that this host's interfaces in a network have, by the kernel and not the engine. None: not known."""
 
@@ -57,10 +59,3 @@ class Engine(Protocol):
 
     async def reconnect(self, vni: int) -> None:
         """Connects the stopped containers of a removed network with the same name, which could not start otherwise."""
-
-
-class Scheduler(Protocol):
-    async def sleep(self, seconds: float) -> None: ...
-
-    def start(self, work: Coroutine[None, None, None]) -> object:
-        """In the background."""

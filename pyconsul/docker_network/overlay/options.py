@@ -26,6 +26,11 @@ def overhead(network: Network) -> int:
     return VXLAN_OVERHEAD + (WIREGUARD_OVERHEAD if is_encrypted(network) else 0)
 
 
+def chosen_mtu(network: Network) -> str:
+    """The value of the MTU option; "" if it is missing or 0, which leaves the MTU to each host's interface."""
+    return network.options.get(MTU, "").lstrip("0")
+
+
 def path_mtu(network: Network) -> int:
     """The largest packet that the network may send between hosts, if their interfaces allow it."""
     return int(network.options.get(MTU, "0")) or MTU_MAX

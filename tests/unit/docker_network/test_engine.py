@@ -63,8 +63,8 @@ async def test_a_container_that_is_being_connected_gets_its_names_later(tmp_path
     stored = KVEntry(NETWORKS.encode(), msgspec.json.encode(Networks([named])), 0, 1, 1)
     assert await engine.networks(View([stored])) == [found]
 
-    known.add("n1", replace(named, name="other"))  # it was taken for that one, and must not use its segment
-    await engine.identify("n1")
+    known.add("n1", replace(named, name="other"))  # it has that one's VNI, and must not use its segment
+    assert await engine.networks(View(())) == []
     assert not known.networks
 
     await engine.close()

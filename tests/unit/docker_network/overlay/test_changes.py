@@ -274,15 +274,13 @@ def test_a_subnet_of_zeros_asks_for_a_free_one_of_its_size(stored: Stored) -> No
     assert [changes.subnet6(f"::/{bits}", 0x123) for bits in (64, 80)] == ["fd00:0:0:123::/64", "fd00:0:0:123::/80"]
 
 
-def test_a_reservation_may_have_the_ipv6_subnet_of_an_absent_network_but_is_not_shared_with_it(stored: Stored) -> None:
+def test_the_ipv6_subnet_of_another_network_can_be_neither_reserved_nor_shared(stored: Stored) -> None:
     ipv6 = {"subnet6": "fd00:5::/64", "gateway6": "fd00:5::1"}
-    absent = replace(stored.network(), **ipv6)
-    stored.apply([stored.view.with_networks([absent])])
+    stored.apply([stored.view.with_networks([replace(stored.network(), **ipv6)])])
     change, reserved = changes.add_network(stored.view, "docker2", IPv4Network("10.77.0.0/16"), ("", ""), 9)
     stored.apply(change)
     with pytest.raises(Refused, match="overlaps"):
         changes.set_ipv6(stored.view, reserved.vni, *ipv6.values())
-    stored.apply(changes.set_ipv6(stored.view, reserved.vni, *ipv6.values(), absent))
     with pytest.raises(Refused, match="overlaps"):
         changes.share_network(stored.view, replace(reserved, name="other", **ipv6), {})
 

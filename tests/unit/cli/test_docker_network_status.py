@@ -1,0 +1,75 @@
+"""``pyconsul docker-network status`` shows the settings that are in force, and says when Compose cannot change them."""
+
+import msgspec
+import pytest
+
+from pyconsul.docker_network import diagnosis, installation, report
+from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
+from pyconsul.docker_network.overlay.records import ContainerEndpoint, Endpoints, Network, Networks
+from pyconsul.docker_network.overlay.view import ENDPOINTS, NETWORKS
+from pyconsul.testing.local_thread import running_local_server
+
+COMPOSE = {"com.docker.compose.project": "shop"}
+LOCAL = {"Id": "here", "Name": "/here", "State": {"Running": False}}
+
+
+def network(vni, name, **settings):
+    return Network(vni, f"10.77.{vni}.0/24", f"10.77.{vni}.1", "docker1", name=name, **settings)
+
+
+@pytest.fixture
+def status(run, monkeypatch):
+    """Runs the command on a healthy host that has the container ``here``. ``containers``: one for each network."""
+
+    async def ask_plugin(socket):
+        return report.Report()
+
+    async def diagnose_containers(socket, view):
+        return diagnosis.diagnose([LOCAL], view, {})
+
+    monkeypatch.setattr(report, "ask_plugin", ask_plugin)
+    monkeypatch.setattr(diagnosis, "diagnose_containers", diagnose_containers)
+    monkeypatch.setattr(installation, "is_dns_configured", lambda root: True)
+    monkeypatch.setattr(installation, "has_token_in_unit", lambda root: False)
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+
+    def run_status(networks, containers=()):
+        values = {NETWORKS: Networks(networks)}
+        for one, name in zip(networks, containers, strict=False):
+            endpoint = ContainerEndpoint(f"host-{name}", name, [name])
+            values[f"{ENDPOINTS}{one.vni}"] = Endpoints(by_address={f"10.77.{one.vni}.2": endpoint})
+        with running_local_server() as address:
+            environ = {"CONSUL_HTTP_ADDR": address}
+            for key, value in values.items():
+                assert run("kv", "put", key, msgspec.json.encode(value).decode(), environ=environ)[0] == 0
+            code, out, _ = run("docker-network", "status", environ=environ)
+        return code, out.strip().split("\n\n")[1:]
+
+    return run_status
+
+
+def test_the_last_columns_of_a_network_show_encryption_internal_and_mtu(status):
+    networks = [
+        network(1, "inner", internal=True, options={ENCRYPTED: "false", MTU: "0"}),
+        network(2, "vault", options={ENCRYPTED: "", MTU: "1400"}),
+        network(3, ""),
+    ]
+    _, (table, _) = status(networks)
+    assert table.splitlines() == [
+        "Network       Subnet        Containers  Encrypted  Internal  MTU",
+        "(being made)  10.77.3.0/24  0           -          -         -",
+        "inner         10.77.1.0/24  0           no         yes       auto",
+        "vault         10.77.2.0/24  0           yes        no        1400",
+    ]
+
+
+def test_compose_networks_that_other_hosts_use_get_a_note_that_leaves_the_exit_code_at_0(status):
+    networks = [network(vni, name, labels=COMPOSE) for vni, name in enumerate(("front", "back", "only_here"))]
+    networks += [network(3, "by_hand"), network(4, "unused", labels=COMPOSE)]
+    code, (_, note, verdict) = status(networks, ["there", "there", "here", "there"])
+    assert (code, verdict) == (0, "All is well")
+    assert note == (
+        "Note: Other hosts use back, front. A Compose network keeps its settings (encrypted, internal, subnet, MTU) "
+        "while a container runs in it on any host, even if the Compose file declares other ones. To change them, stop "
+        "its containers on all hosts, then run docker compose down and up on a host whose file declares it."
+    )

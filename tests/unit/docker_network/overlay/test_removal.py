@@ -1,0 +1,99 @@
+"""What becomes of a shared network that a user removes on one host, or creates there a second time."""
+
+import pytest
+
+from pyconsul.docker_network.engine import CONFIG_HASH
+from pyconsul.docker_network.overlay.declarations import COMPOSE_PROJECT, COMPOSE_RULE, RULE
+from pyconsul.docker_network.overlay.options import ENCRYPTED
+from tests.sim.overlay_cluster import Host, Runtime
+
+pytestmark = pytest.mark.virtual_time
+
+
+class RecordingHost(Host):
+    """Reconciles only on request, and records the plugin's warnings and the networks that it creates."""
+
+    def __init__(self, runtime, number):
+        self.warnings, self.made = [], []
+        super().__init__(runtime, f"docker{number}", f"192.0.2.{number}")
+
+    def notice(self):
+        pass
+
+    def hear(self, text):
+        self.warnings.append(text)
+
+    async def make(self, network):
+        self.made.append(network.name)
+        await super().make(network)
+
+
+async def host_with_network(is_used=True, labels=None, seed=1):
+    """The host that has created the encrypted network db. ``is_used``: another host runs a container in it."""
+    runtime = Runtime(seed)
+    here, there = RecordingHost(runtime, 1), RecordingHost(runtime, 2)
+    await here.create("db", "", options={ENCRYPTED: ""}, labels=labels)
+    await here.reconcile()
+    await there.reconcile()
+    if is_used:
+        await there.start(there.named("db"), "web")
+    return here
+
+
+@pytest.mark.parametrize(
+    ("labels", "rule"), [({}, RULE), ({COMPOSE_PROJECT: "shop"}, COMPOSE_RULE)], ids=["by-hand", "compose"]
+)
+async def test_a_network_in_use_is_back_when_its_removal_returns_and_the_log_states_the_rule(labels, rule):
+    host = await host_with_network(labels=labels)
+    removed = host.named("db")
+    await host.remove(removed)
+    assert host.named("db").id != removed.id and host.named("db").shared == removed.shared
+    assert host.warnings == [f"the network db stays: it has containers on docker2. {rule}"]
+
+
+async def test_a_network_comes_back_with_all_labels_but_the_config_hash_of_compose():
+    host = await host_with_network(labels={COMPOSE_PROJECT: "shop", CONFIG_HASH: "1", "team": "a"})
+    await host.remove(host.named("db"))
+    assert host.named("db").shared.labels == {COMPOSE_PROJECT: "shop", "team": "a"}
+
+
+async def test_a_network_removed_while_the_store_does_not_answer_is_back_after_the_next_reconciliation():
+    host = await host_with_network()
+    host.runtime.faults = 1
+    await host.remove(host.named("db"))
+    assert not host.named("db")
+    host.runtime.faults = 0
+    await host.reconcile()
+    assert host.named("db")
+
+
+async def test_a_network_whose_removal_the_engine_never_reports_is_back_after_the_next_reconciliation():
+    host = await host_with_network()
+    host.networks.clear()
+    await host.reconcile()
+    assert host.named("db")
+
+
+@pytest.mark.parametrize("is_used", [False, True], ids=["unused", "used"])
+async def test_a_reconciliation_does_not_create_a_network_that_is_being_removed(is_used):
+    """Only the removal itself brings a used network back, once."""
+    for seed in range(100):
+        host = await host_with_network(is_used, seed=seed)
+        host.runtime.start(host.remove(host.named("db")))
+        host.runtime.run(lambda: None, seed % 10)
+        host.runtime.start(host.reconcile())
+        host.runtime.run(lambda: None)
+        assert host.made == ["db"] * is_used, f"seed {seed}"
+
+
+@pytest.mark.parametrize("encrypted", ["true", "false"])
+async def test_a_second_network_of_the_same_name_gives_way_and_is_reported_if_its_settings_differ(encrypted):
+    first = await host_with_network()
+    late = RecordingHost(first.runtime, 3)
+    await late.create("db", "", options={ENCRYPTED: encrypted})
+    await late.reconcile()
+    assert late.made == ["db"] and late.named("db").shared == first.named("db").shared
+    reported = "declared on docker3 with encrypted=false, but keeps encrypted=true"
+    assert [reported in text for text in late.controller.refusals.values()] == [True] * (encrypted == "false")
+    await late.remove(late.named("db"))
+    assert not late.controller.refusals
