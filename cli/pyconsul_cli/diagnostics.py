@@ -213,7 +213,7 @@ def _http(agents: Sequence[AgentProbe]) -> Iterator[Finding]:
             f"Everybody who reaches {names} over the network may read and change everything: access control is off.",
             f"Set {' and '.join(keys)} so that only the host itself can ask, or {ENABLE_ACLS}. "
             f"{MOVE_PROGRAMS}: Docker's cluster-store, the -http-addr of the Docker plugin, and all others that use "
-            f"the host's address. {OUTSIDE_PROGRAMS}.",
+            f"the host's address. Restart them after that. {OUTSIDE_PROGRAMS}.",
             secured=True,
         )
     if names := _names(agent for agent in open_ones if agent.setting("EnableRemoteScriptChecks")):

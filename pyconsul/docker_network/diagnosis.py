@@ -1,5 +1,5 @@
 """Finds what ``status`` says about this host's containers: which could not start, which cannot resolve all names, and
-which Compose networks the containers of other hosts keep from changing.
+which Compose networks ignore a changed declaration.
 """
 
 from __future__ import annotations
@@ -7,14 +7,14 @@ from __future__ import annotations
 import asyncio
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
 
-from pyconsul.docker_network.engine import DRIVER
+from pyconsul.docker_network.engine import CONFIG_HASH, DRIVER
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
-from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, is_from_compose
+from pyconsul.docker_network.overlay.declarations import COMPOSE_PROJECT, COMPOSE_RULE, is_from_compose
 from pyconsul.docker_network.overlay.names import in_lookup_order
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.report import Report
@@ -22,6 +22,7 @@ from pyconsul.docker_network.report import Report
 NETWORK_ERROR = re.compile(rf"{DRIVER}|IpamDriver|NetworkDriver|remote: |network \w+ not found")
 NETWORK_ID = re.compile(r"[0-9a-f]{12,64}")
 NDOTS = re.compile(r"^options\b.*\bndots:0*[1-9]", re.MULTILINE)
+SERVICE_LABEL, ONE_OFF_LABEL = "com.docker.compose.service", "com.docker.compose.oneoff"
 LIMITS = {
     "dns": f"With --dns, containers of other hosts are not found, unless {ADDRESS} is the first server",
     "ndots": "With the DNS option ndots, containers of other hosts are found only as NAME.NETWORK",
@@ -40,17 +41,24 @@ async def diagnose_containers(engine_socket: str, view: View) -> Report:
         networks = await engine.request("GET", "/networks")
         ids = {network["Name"]: network["Id"] for network in networks}
         foreign = {network["Name"] for network in networks if network["Driver"] != DRIVER}
+        hashed = {network["Name"] for network in networks if CONFIG_HASH in (network["Labels"] or ())}
         listed = await engine.request("GET", "/containers/json?all=1")
-        paths = [f"/containers/{one['Id']}/json" for one in listed if _endpoints(one).keys() - foreign]
+        paths = [
+            f"/containers/{one['Id']}/json"
+            for one in listed
+            if _endpoints(one).keys() - foreign or _has_lost_network(one, view)
+        ]
         inspected = await asyncio.gather(*(engine.request("GET", path, missing=True) for path in paths))
     finally:
         await engine.close()
-    return await asyncio.to_thread(diagnose, list(filter(None, inspected)), view, ids)
+    return await asyncio.to_thread(diagnose, list(filter(None, inspected)), view, ids, hashed)
 
 
-def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Report:
-    """``ids``: of the engine's networks, by name. A failed start in a shared network is a problem if Docker should keep
-    the container running. Otherwise its user has seen it.
+def diagnose(containers: list[Inspected], view: View, ids: dict[str, str], hashed: Collection[str] = ()) -> Report:
+    """The problems and notes about this host's ``containers``, and about their networks.
+
+    A failed start in a shared network is a problem if Docker should keep the container running. Otherwise its user has
+    seen it. ``ids`` are the IDs of the engine's networks, by name. ``hashed`` names those with the label CONFIG_HASH.
     """
     report = Report()
     own = {container["Id"][:12] for container in containers}
@@ -69,6 +77,11 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Re
                 misled.setdefault(hidden, []).append(name)
             for limit in _limits(container, remote):
                 affected[limit].append(name)
+            if loss := _lost_by_service(container, view):
+                (report.notes if _endpoints(container) else report.problems).append(
+                    f"The container {name} has lost {loss}, as happens when Compose tries to replace a network. Run "
+                    "docker compose down and up on this host"
+                )
         elif NETWORK_ERROR.search(state.get("Error") or ""):
             restarts = container["HostConfig"]["RestartPolicy"]["Name"] not in ("", "no")
             text = f"The container {name} could not start ({state['Error'].strip()}): {_remedy(container, ids)}"
@@ -82,9 +95,45 @@ def diagnose(containers: list[Inspected], view: View, ids: dict[str, str]) -> Re
     report.notes += [
         f"{LIMITS[limit]}. This concerns: {', '.join(names)}" for limit, names in affected.items() if names
     ]
-    if in_use := sorted(one.name for one in view.all.networks if is_from_compose(one) and remote.get(one.name)):
-        report.notes.append(f"Other hosts use {', '.join(in_use)}. {COMPOSE_RULE}")
+    report.notes += _compose_notes(view, remote, hashed)
     return report
+
+
+def _compose_notes(view: View, remote: dict[str, set[str]], hashed: Collection[str]) -> Iterator[str]:
+    """Names the Compose networks with containers for which ``up`` on this host would not apply a changed declaration.
+
+    ``remote``: the names of other hosts' containers, by network.
+    """
+    in_use = sorted(one.name for one in view.all.networks if is_from_compose(one) and view.addresses(one.vni))
+    if used_elsewhere := [name for name in in_use if remote[name]]:
+        yield f"Other hosts use {', '.join(used_elsewhere)}. {COMPOSE_RULE}"
+    if unhashed := [name for name in in_use if not remote[name] and name not in hashed]:
+        yield (
+            "On this host, docker compose up does not apply new settings, such as encrypted, to "
+            f"{', '.join(unhashed)}. To apply them, run docker compose down first"
+        )
+
+
+def _lost_by_service(container: Inspected, view: View) -> str:
+    """What the container of a Compose service lacks: its network, or its service name in one. "" if neither."""
+    labels = container.get("Config", {}).get("Labels") or {}
+    if labels.get(ONE_OFF_LABEL) != "False":
+        return ""
+    if _has_lost_network(container, view):
+        return f"its network {container['HostConfig']['NetworkMode']}"
+    service = labels.get(SERVICE_LABEL)
+    for name, endpoint in _endpoints(container).items():
+        names = [container["Name"].removeprefix("/"), *(endpoint.get("Aliases") or ())]
+        network = view.named(name)
+        if network and network.labels.get(COMPOSE_PROJECT) == labels.get(COMPOSE_PROJECT) and service not in names:
+            return f"its name {service} in {name}"
+    return ""
+
+
+def _has_lost_network(container: Inspected, view: View) -> bool:
+    """Whether the container was created in a Compose network, but is not connected to that any more."""
+    network = view.named(container["HostConfig"].get("NetworkMode"))
+    return network is not None and is_from_compose(network) and network.name not in _endpoints(container)
 
 
 def _endpoints(container: Inspected) -> dict[str, Inspected]:

@@ -77,7 +77,7 @@ class DockerEngine(EngineApi):
             known = stored if stored.subnet in subnets else None
         if known is None:
             return None
-        if known.name not in ("", inspected["Name"]):  # it has the VNI of another network, and must not join that
+        if known.name not in ("", inspected["Name"]):  # it has the VNI of another network, as by --ipam-opt
             await asyncio.to_thread(self._known.remove, inspected["Id"])
             return None
         named = replace(known, name=inspected["Name"], internal=inspected["Internal"], labels=inspected["Labels"] or {})

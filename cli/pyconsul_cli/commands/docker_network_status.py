@@ -162,7 +162,7 @@ COMMANDS = {
         about="Lists the hosts that run the Docker network plugin, which other hosts each can reach, and their "
         "overlay networks with the settings that are in force. If it finds a problem, it prints the remedy and exits "
         "with 2. Notes do not change the exit code: they name this host's last failed operation, the containers that "
-        "cannot resolve all names, and the Compose networks that keep their settings because other hosts use them.",
+        "cannot resolve all names, and the Compose networks that ignore a changed declaration.",
         examples=("docker-network status",),
     ),
     "docker-network forget": CliCommand(

@@ -184,6 +184,18 @@ def test_a_changed_declaration_takes_effect_only_once_the_containers_of_all_host
     assert settings_of(creator, "shop_front")[1:] == ["yes", "yes", "auto"]
 
 
+def test_status_names_a_service_that_a_plain_up_has_left_without_its_name_and_down_and_up_restore_it(hosts):
+    """Only on the host where Compose has created the network does it try to replace it."""
+    project, (creator, other, _) = Project(hosts, downloads.current_compose()), hosts
+    changed = SHARED | {"front": DRIVERS | {"labels": {"team": "shop"}}}
+    project.deploy_all()
+    assert project.compose(creator, "up -d", networks=changed).returncode == 0
+    assert "shop-docker1-1 has lost its name docker1 in shop_front" in creator.status()
+    project.deploy(creator, "down", networks=changed)
+    project.check_name(other, creator, "front")
+    assert "has lost" not in creator.status()
+
+
 def network_that_answers(host, client):
     """The second number of its addresses; none if the answer mixes networks."""
     found = set(re.findall(r"Address: 10\.(\d+)\.", host.engine.try_docker("exec", client, "nslookup", "api").stdout))

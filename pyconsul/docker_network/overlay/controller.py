@@ -1,7 +1,8 @@
 """Keeps the networks of one host's Docker Engine in step with the shared networks in the store.
 
-The engine's driver calls request and release addresses and remove networks. They carry no names of networks or
-containers, and the engine does not learn of other hosts' changes: ``reconcile`` covers both.
+The engine calls the plugin, as its driver, when it creates or removes a network, and when a container gets or loses an
+address. These calls carry no names of networks or containers, so ``reconcile`` asks the engine for the names. It also
+applies the changes that other hosts have made.
 
 A shared network keeps its settings while a container runs in it on any host. The engine lets no plugin refuse a
 removal, so ``network_removed`` brings such a network back. All IO goes through the types in ``interfaces``.
@@ -84,7 +85,8 @@ class Controller:
         self.allocations = Allocations()
         self.dynamic: dict[Address, None] = {}
         """The dynamic addresses that this host has or had, in the order of their release. The engine does not say whom
-        an address is for, so a container gets the last one that is free: after a restart, its own.
+        an address is for, so a container gets the free one that was released last. A restarted container thus gets its
+        own address again.
         """
         self._options = options
         self._pool = pool
@@ -182,11 +184,13 @@ class Controller:
         self._states.apply(NetworkEvent.REMOVAL_BEGAN, vni)
         try:
             await self._change(lambda view: (changes.remove_network(view, vni), None))
+            return
         except NetworkInUseError as in_use:
             self._warn(f"{in_use}. {declarations.rule_for(in_use.network)}")
             await self._create(in_use.network)
         finally:
             self._states.apply(NetworkEvent.REMOVAL_ENDED, vni)
+        await self._engine.reconnect(vni)  # only after REMOVAL_ENDED, since the next removal may begin meanwhile
 
     # The engine's calls about the addresses of containers
 
@@ -216,17 +220,18 @@ class Controller:
             await self._change(lambda view: (changes.share_network(view, shared, {}), None))
             endpoint = await allocate()
         self.allocations.commit(endpoint)
-        if wanted:  # a fixed address is not offered to the next container, or its own could not start again
+        if wanted:  # if the next container got a fixed address, the container that needs it could not start again
             self.dynamic.pop(endpoint, None)
         else:
             self.dynamic.setdefault(endpoint)
         return endpoint[1]
 
     async def _free_stale_records(self, vni: int, wanted: str) -> None:
-        """Frees the ``wanted`` address, or else all, if it is this host's but has no interface and is not pending.
+        """Frees this host's stored addresses that no interface has and no starting container is about to get: only the
+        ``wanted`` one, or all if that is "".
 
-        A release is lost while the store is unavailable. ``reconcile`` comes too late for the containers that start
-        with the engine, which answers no request until then.
+        A release is lost while the store is unavailable. ``reconcile`` would free the address too late for the
+        containers that start with the engine, because the engine answers no request until they have started.
         """
         while True:
             view = await self._read()
@@ -312,11 +317,11 @@ class Controller:
     async def _share_or_remove(self, view: View, local: LocalNetwork, kept: list[str], conflicts: set[str]) -> None:
         """Decides about a network that the engine has, but that is not shared.
 
-        - A new network is shared. So is one with running containers: nobody can have removed it, so the store must
-          have lost it. If such a network cannot be shared, a message is added to ``conflicts``.
-        - One with only stopped containers stays on this host, and its subnet is added to ``kept``. The first container
+        - It shares a new network. It also shares one with running containers: nobody can have removed that, so the
+          store must have lost it. If that is refused, it adds a message to ``conflicts``.
+        - It keeps one with only stopped containers on this host, and adds its subnet to ``kept``. The first container
           that starts shares it again.
-        - Any other was removed on another host, and is removed here too. So is a network without running containers
+        - It removes any other, because a user has removed that on another host. It also removes a new or kept network
           whose name or addresses another network has taken.
         """
         network, running = local
@@ -368,14 +373,14 @@ class Controller:
             return
         if network.name:
             await self._create(network)
+            await self._engine.reconnect(vni)
         elif network.maker == self.host:
             await self.release_network(vni)
 
     async def _create(self, network: Network) -> None:
-        """Creates a shared network in the engine, and connects the stopped containers that its last copy had."""
+        """Creates this host's copy of a shared network."""
         await self._engine.make(network)
         self._states.apply(NetworkEvent.CREATED, network.vni)
-        await self._engine.reconnect(network.vni)
 
     async def _reconcile_endpoints(self, view: View, vni: int, containers: Mapping[str, Container | None]) -> None:
         change = self._update_endpoints(view, vni, containers)

@@ -17,7 +17,8 @@ _KEEPS = "keeps its settings (encrypted, internal, subnet, MTU) while a containe
 RULE = f"A network {_KEEPS}. To change them, stop its containers on all hosts, then remove it and create it again"
 COMPOSE_RULE = (
     f"A Compose network {_KEEPS}, even if the Compose file declares other ones. To change them, stop its containers on "
-    "all hosts, then run docker compose down and up on a host whose file declares it"
+    "all hosts, then run docker compose down and up on a host whose file declares it. Without the down, up can cut "
+    "the services off from the network"
 )
 
 Declared = dict[str, str]
@@ -53,8 +54,7 @@ def refusal(declared: Declared, shared: Network, host: str) -> str:
     wanted, present = (", ".join(f"{name}={one[name] or 'none'}" for name in differing) for one in (declared, stored))
     return (
         f"the network {shared.name} was declared on {host} with {wanted}, but keeps {present}, because other hosts use "
-        f"it. To change it, remove it on all hosts first (docker compose down). Or restore the setting, and run down "
-        f"and up on {host}"
+        f"it. {rule_for(shared)}. To keep the network as it is, restore the setting, and run down and up on {host}"
     )
 
 

@@ -2,8 +2,8 @@
 
 A reconciliation compares the engine's list of networks with the store. That list alone would mislead it, because users
 create and remove networks meanwhile: the engine lists a network only after the last driver call of its creation, and
-stops listing it before the first driver call of its removal. The states tell these cases from a network that is
-really missing.
+stops listing it some time before it reports the removal by the call ``DeleteNetwork``. The states distinguish these
+cases from a network that is really missing. A network is identified by its VXLAN network identifier (VNI).
 """
 
 from __future__ import annotations
@@ -26,9 +26,11 @@ class NetworkState(Enum):
     REMOVING = auto()
     """The engine has reported the removal. The plugin is deleting the network from the store, or bringing it back."""
     JUST_CREATED = auto()
-    """The plugin has created the network since the latest reconciliation began, whose list may therefore lack it."""
+    """The plugin has created the network after the latest reconciliation began. That one's list may still lack it."""
     JUST_REMOVED = auto()
-    """The removal has ended since the latest reconciliation began, whose list may therefore still have the network."""
+    """A removal has left the engine without the network after the latest reconciliation began. That one's list may
+    still have it.
+    """
 
 
 class NetworkEvent(Enum):
@@ -37,7 +39,7 @@ class NetworkEvent(Enum):
     RESERVATION_MADE = auto()
     """The plugin has chosen the VNI for a network that a user is creating."""
     RESERVATION_DROPPED = auto()
-    """The user's creation will not finish with this VNI: it has failed, or the engine has restarted."""
+    """The reservation has failed, or the engine has released its subnet, or has restarted."""
     RECONCILIATION_BEGAN = auto()
     """A reconciliation is about to ask the engine for its list, which will show all changes made so far."""
     LISTED = auto()
@@ -49,7 +51,7 @@ class NetworkEvent(Enum):
     REMOVAL_BEGAN = auto()
     """The engine reports the removal of the network, by a driver call."""
     REMOVAL_ENDED = auto()
-    """That driver call returns, or fails."""
+    """The plugin has dealt with the removal, or has failed to."""
     CREATED = auto()
     """The engine has created the network at the plugin's request."""
 

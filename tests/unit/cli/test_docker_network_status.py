@@ -25,7 +25,7 @@ def status(run, monkeypatch):
         return report.Report()
 
     async def diagnose_containers(socket, view):
-        return diagnosis.diagnose([LOCAL], view, {})
+        return diagnosis.diagnose([LOCAL], view, {}, hashed={"created_here"})
 
     monkeypatch.setattr(report, "ask_plugin", ask_plugin)
     monkeypatch.setattr(diagnosis, "diagnose_containers", diagnose_containers)
@@ -64,12 +64,22 @@ def test_the_last_columns_of_a_network_show_encryption_internal_and_mtu(status):
 
 
 def test_compose_networks_that_other_hosts_use_get_a_note_that_leaves_the_exit_code_at_0(status):
-    networks = [network(vni, name, labels=COMPOSE) for vni, name in enumerate(("front", "back", "only_here"))]
+    networks = [network(vni, name, labels=COMPOSE) for vni, name in enumerate(("front", "back", "created_here"))]
     networks += [network(3, "by_hand"), network(4, "unused", labels=COMPOSE)]
     code, (_, note, verdict) = status(networks, ["there", "there", "here", "there"])
     assert (code, verdict) == (0, "All is well")
     assert note == (
         "Note: Other hosts use back, front. A Compose network keeps its settings (encrypted, internal, subnet, MTU) "
         "while a container runs in it on any host, even if the Compose file declares other ones. To change them, stop "
-        "its containers on all hosts, then run docker compose down and up on a host whose file declares it."
+        "its containers on all hosts, then run docker compose down and up on a host whose file declares it. Without "
+        "the down, up can cut the services off from the network."
+    )
+
+
+def test_a_copy_of_a_compose_network_that_only_this_host_uses_gets_a_note_that_up_does_not_change_it(status):
+    code, (_, note, _) = status([network(1, "copy", labels=COMPOSE)], ["here"])
+    assert code == 0
+    assert note == (
+        "Note: On this host, docker compose up does not apply new settings, such as encrypted, to copy. To apply them, "
+        "run docker compose down first."
     )

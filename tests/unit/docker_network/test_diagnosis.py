@@ -105,3 +105,29 @@ def test_the_remedy_for_a_removed_network_depends_on_what_has_replaced_it(ids, n
 def test_a_container_without_a_shared_network_is_never_a_problem():
     stopped = container("db", error="network 0123456789ab not found", restart="always")
     assert not diagnose([stopped], View(()), {}).problems
+
+
+@pytest.mark.parametrize(
+    ("endpoints", "one_off", "problems", "notes"),
+    [
+        pytest.param({"prod": {"Aliases": ["web"]}, "by-hand": {}}, "False", [], [], id="intact"),
+        pytest.param({"prod": {}}, "True", [], [], id="compose-run"),
+        pytest.param({"prod": {}}, "False", [], ["its name web in prod"], id="no-alias"),
+        pytest.param({"by-hand": {}}, "False", [], ["its network prod"], id="another-network-left"),
+        pytest.param({}, "False", ["its network prod"], [], id="no-network-left"),
+    ],
+)
+def test_a_compose_service_that_has_lost_its_name_or_network_is_named(endpoints, one_off, problems, notes):
+    project = {"com.docker.compose.project": "shop"}
+    networks = [
+        Network(1, "", "", "docker1", name="prod", labels=project),
+        Network(2, "", "", "docker1", name="by-hand"),
+    ]
+    view = View([KVEntry(NETWORKS.encode(), msgspec.json.encode(Networks(networks)), 0, 1, 1)])
+    labels = project | {"com.docker.compose.service": "web", "com.docker.compose.oneoff": one_off}
+    service = container("web-1") | {"Config": {"Labels": labels}, "NetworkSettings": {"Networks": endpoints}}
+    text = (
+        "The container web-1 has lost {}, as happens when Compose tries to replace a network. Run docker compose down "
+        "and up on this host"
+    )
+    assert diagnose([service], view, IDS) == Report([*map(text.format, problems)], [*map(text.format, notes)])

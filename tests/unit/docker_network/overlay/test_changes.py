@@ -276,7 +276,8 @@ def test_a_subnet_of_zeros_asks_for_a_free_one_of_its_size(stored: Stored) -> No
 
 def test_the_ipv6_subnet_of_another_network_can_be_neither_reserved_nor_shared(stored: Stored) -> None:
     ipv6 = {"subnet6": "fd00:5::/64", "gateway6": "fd00:5::1"}
-    stored.apply([stored.view.with_networks([replace(stored.network(), **ipv6)])])
+    owner = replace(stored.network(), **ipv6)
+    stored.apply([stored.view.with_networks([owner])])
     change, reserved = changes.add_network(stored.view, "docker2", IPv4Network("10.77.0.0/16"), ("", ""), 9)
     stored.apply(change)
     with pytest.raises(Refused, match="overlaps"):

@@ -79,11 +79,32 @@ async def test_a_reconciliation_does_not_create_a_network_that_is_being_removed(
     """Only the removal itself brings a used network back, once."""
     for seed in range(100):
         host = await host_with_network(is_used, seed=seed)
+        if seed % 3 == 0:  # a restarted plugin knows the network only from the engine's list
+            host.kill_plugin()
+            await host.reconcile()
         host.runtime.start(host.remove(host.named("db")))
         host.runtime.run(lambda: None, seed % 10)
         host.runtime.start(host.reconcile())
         host.runtime.run(lambda: None)
         assert host.made == ["db"] * is_used, f"seed {seed}"
+
+
+@pytest.mark.parametrize("overlaps", [False, True], ids=["alone", "while-an-earlier-removal-ends"])
+async def test_reconciliations_leave_a_network_to_its_removal_however_long_that_takes(overlaps):
+    host = await host_with_network()
+    if overlaps:
+        host.runtime.start(host.remove(host.named("db")))
+        while not (host.made and host.named("db")):
+            host.runtime.run(lambda: None, 1)
+        host.made.clear()
+    slow_removal = host.controller.network_removed(host.networks.pop().shared.vni)
+    slow_removal.send(None)
+    host.runtime.run(lambda: None)
+    await host.reconcile()
+    assert host.made == []
+    host.runtime.start(slow_removal)
+    host.runtime.run(lambda: None)
+    assert host.made == ["db"]
 
 
 @pytest.mark.parametrize("encrypted", ["true", "false"])
