@@ -175,7 +175,14 @@ def test_networks_by_the_plugin_and_hosts_that_do_not_reach_each_other(browser: 
                 page.get_by_role("table", name="Networks by the plugin").get_by_text("1", exact=True)
             ).to_be_visible()
             rows = page.get_by_role("table", name="Networks by the plugin").get_by_role("row")
-            expect(rows).to_contain_text(["EncryptedInternalMTU", "nonoauto", "yesno1400", "noyesauto"])
+            expect(rows).to_contain_text(
+                [
+                    "EndpointsSettings",
+                    "1not encrypted, not internal, MTU auto",
+                    "0encrypted, not internal, MTU 1400",
+                    "0not encrypted, internal, MTU auto",
+                ]
+            )
             expect(page.get_by_role("table", name="Endpoints by the plugin")).to_contain_text("web")
             expect(page.get_by_text("Packets do not get from h2 to h1 and back")).to_be_visible()
             expect(page.get_by_text("Large or encrypted packets do not get from h1 to h2")).to_be_visible()

@@ -17,9 +17,7 @@ const NETWORKS: Column<SharedNetwork>[] = [
   { id: "gateway", title: "Gateway", address: true, render: ({ gateway }) => gateway && <Address text={gateway} /> },
   { id: "vni", title: "VXLAN id", width: "7rem", numeric: true, render: ({ vni }) => String(vni) },
   { id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints - b.endpoints, render: ({ endpoints }) => String(endpoints) },
-  { id: "encrypted", title: "Encrypted", width: "6.5rem", render: ({ encrypted }) => (encrypted ? "yes" : "no") },
-  { id: "internal", title: "Internal", width: "6rem", render: ({ internal }) => (internal ? "yes" : "no") },
-  { id: "mtu", title: "MTU", width: "5rem", numeric: true, render: ({ mtu }) => String(mtu || "auto") },
+  { id: "settings", title: "Settings", width: "8rem", render: ({ encrypted, internal, mtu }) => <span>{!encrypted && "not\u00a0"}encrypted, {!internal && "not\u00a0"}internal, MTU&nbsp;{mtu || "auto"}</span> },
 ];
 
 const ENDPOINTS: Column<SharedEndpoint>[] = [

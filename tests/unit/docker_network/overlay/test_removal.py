@@ -69,9 +69,10 @@ async def test_a_network_removed_while_the_store_does_not_answer_is_back_after_t
 
 async def test_a_network_whose_removal_the_engine_never_reports_is_back_after_the_next_reconciliation():
     host = await host_with_network()
-    host.networks.clear()
-    await host.reconcile()
-    assert host.named("db")
+    for _ in range(2):  # the user's network, and then the plugin's copy
+        host.networks.clear()
+        await host.reconcile()
+        assert host.named("db")
 
 
 @pytest.mark.parametrize("is_used", [False, True], ids=["unused", "used"])
