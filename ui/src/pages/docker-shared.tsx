@@ -17,7 +17,7 @@ const NETWORKS: Column<SharedNetwork>[] = [
   { id: "gateway", title: "Gateway", address: true, render: ({ gateway }) => gateway && <Address text={gateway} /> },
   { id: "vni", title: "VXLAN id", width: "7rem", numeric: true, render: ({ vni }) => String(vni) },
   { id: "endpoints", title: "Endpoints", width: "6.5rem", numeric: true, sort: (a, b) => a.endpoints - b.endpoints, render: ({ endpoints }) => String(endpoints) },
-  { id: "settings", title: "Settings", width: "8rem", render: ({ encrypted, internal, mtu }) => <span>{!encrypted && "not\u00a0"}encrypted, {!internal && "not\u00a0"}internal, MTU&nbsp;{mtu || "auto"}</span> },
+  { id: "settings", title: "Settings", width: "minmax(0, 2fr)", render: ({ encrypted, internal, mtu }) => <span>{!encrypted && "not\u00a0"}encrypted, {!internal && "not\u00a0"}internal, MTU&nbsp;{mtu || "auto"}</span> },
 ];
 
 const ENDPOINTS: Column<SharedEndpoint>[] = [
