@@ -17,7 +17,7 @@ BARE = {
     "api/cache/agent_cache.py": (1, "awaited"),
     "api/blocking.py": (1, "fails the request"),
     "api/shared_results.py": (1, "the event loop logs it; each request then reads for itself"),
-    "docker_network/daemon.py": (7, "ends the plugin"),
+    "docker_network/daemon.py": (8, "ends the plugin"),
     "docker_network/host_resolver.py": (1, "awaited"),
     "gossip/pool/snapshot_writer.py": (1, "catches and logs"),
     "local/check_script.py": (1, "the event loop logs it; the check then runs again"),

@@ -13,7 +13,7 @@ from compat import downloads
 from compat.platforms.docker_engine import package
 from compat.platforms.docker_engine.plugin import plugin_hosts
 from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
-from tests.kit.processes import wait_for
+from tests.kit.processes import wait_for, wait_for_log
 from tests.support.seeds import first_seed
 
 pytestmark = pytest.mark.slow
@@ -172,7 +172,7 @@ def test_a_changed_declaration_takes_effect_only_once_the_containers_of_all_host
         project.check_name(other, creator, "front")
         assert settings_of(host, "shop_front")[1:] == ["no", "no", "auto"]
     assert f"shop_front. {COMPOSE_RULE}.\n" in other.status()
-    assert f"the network shop_front stays: it has containers on docker1. {COMPOSE_RULE}" in other.log()
+    wait_for_log(other, f"the network shop_front stays: it has containers on docker1. {COMPOSE_RULE}")
     wait_for("the note is no problem", lambda: "All is well" in other.status())
 
     compose(creator, "stop")
