@@ -11,10 +11,17 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
 
-from pyconsul.docker_network.engine import CONFIG_HASH, DRIVER
+from pyconsul.docker_network.engine import DRIVER
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.name_server import ADDRESS
-from pyconsul.docker_network.overlay.declarations import COMPOSE_PROJECT, COMPOSE_RULE, is_from_compose
+from pyconsul.docker_network.overlay.compose import (
+    COMPOSE_ONE_OFF,
+    COMPOSE_PROJECT,
+    COMPOSE_SERVICE,
+    CONFIG_HASH,
+    is_from_compose,
+)
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE
 from pyconsul.docker_network.overlay.names import in_lookup_order
 from pyconsul.docker_network.overlay.view import View
 from pyconsul.docker_network.report import Report
@@ -22,7 +29,6 @@ from pyconsul.docker_network.report import Report
 NETWORK_ERROR = re.compile(rf"{DRIVER}|IpamDriver|NetworkDriver|remote: |network \w+ not found")
 NETWORK_ID = re.compile(r"[0-9a-f]{12,64}")
 NDOTS = re.compile(r"^options\b.*\bndots:0*[1-9]", re.MULTILINE)
-SERVICE_LABEL, ONE_OFF_LABEL = "com.docker.compose.service", "com.docker.compose.oneoff"
 LIMITS = {
     "dns": f"With --dns, containers of other hosts are not found, unless {ADDRESS} is the first server",
     "ndots": "With the DNS option ndots, containers of other hosts are found only as NAME.NETWORK",
@@ -117,11 +123,11 @@ def _compose_notes(view: View, remote: dict[str, set[str]], hashed: Collection[s
 def _lost_by_service(container: Inspected, view: View) -> str:
     """What the container of a Compose service lacks: its network, or its service name in one. "" if neither."""
     labels = container.get("Config", {}).get("Labels") or {}
-    if labels.get(ONE_OFF_LABEL) != "False":
+    if labels.get(COMPOSE_ONE_OFF) != "False":
         return ""
     if _has_lost_network(container, view):
         return f"its network {container['HostConfig']['NetworkMode']}"
-    service = labels.get(SERVICE_LABEL)
+    service = labels.get(COMPOSE_SERVICE)
     for name, endpoint in _endpoints(container).items():
         names = [container["Name"].removeprefix("/"), *(endpoint.get("Aliases") or ())]
         network = view.named(name)

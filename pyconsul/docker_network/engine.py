@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from pyconsul.docker_network.engine_api import EngineApi
 from pyconsul.docker_network.known_networks import KnownNetworks
 from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.compose import labels_of_copy
 from pyconsul.docker_network.overlay.interfaces import EngineError, EngineUnreachableError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network
 from pyconsul.docker_network.overlay.view import View
@@ -26,8 +27,6 @@ JOIN = "vni"
 MAC_ADDRESS = "pyconsul.mac-address"
 """The option of an endpoint that carries its ``--mac-address`` over a reconnect, at which Engine 26 forgets it."""
 EVENTS = {"type": ["network", "container"], "event": ["create", "connect", "disconnect", "destroy", "rename"]}
-CONFIG_HASH = "com.docker.compose.config-hash"
-"""The label by which Compose, since 2.31, notices that a network's declaration has changed."""
 FAMILIES = ("IPv4Address", "IPv6Address")
 STOPPED = ("created", "exited")
 CONFIGURED = ("Aliases", "IPAMConfig", "Links", "DriverOpts", "GwPriority")
@@ -180,15 +179,6 @@ class DockerEngine(EngineApi):
         Ends, or raises EngineUnreachableError, when the engine stops.
         """
         return self.follow(f"/events?filters={filters(EVENTS)}")
-
-
-def labels_of_copy(network: Network) -> dict[str, str]:
-    """The labels with which the plugin creates a shared network in its engine: all but CONFIG_HASH.
-
-    With that label, Compose would react to a changed declaration by stopping the services and removing the network,
-    which would only come back with the same settings. Without it, Compose uses the network as it is.
-    """
-    return {name: value for name, value in network.labels.items() if name != CONFIG_HASH}
 
 
 async def shared_networks(engine_socket: str, data_dir: Path) -> list[LocalNetwork]:

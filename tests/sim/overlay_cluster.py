@@ -17,9 +17,9 @@ import msgspec
 from msgspec.structs import replace
 
 from pyconsul.docker.damage import RepairWrite
-from pyconsul.docker_network.engine import labels_of_copy
 from pyconsul.docker_network.overlay import changes, records
 from pyconsul.docker_network.overlay.changes import Container
+from pyconsul.docker_network.overlay.compose import labels_of_copy
 from pyconsul.docker_network.overlay.controller import Controller
 from pyconsul.docker_network.overlay.interfaces import EngineError, LocalNetwork
 from pyconsul.docker_network.overlay.records import Network

@@ -6,7 +6,7 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import NamedTuple
 
-from pyconsul.docker_network.engine import CONFIG_HASH
+from pyconsul.docker_network.overlay.compose import CONFIG_HASH
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU
 from pyconsul.errors import PyconsulError
 from tests.sim.overlay_cluster import NameConflictError

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pyconsul.docker_network.overlay.changes import is_unspecified
+from pyconsul.docker_network.overlay.compose import is_from_compose
 from pyconsul.docker_network.overlay.options import ENCRYPTED, MTU, chosen_mtu, is_encrypted
 from pyconsul.docker_network.overlay.records import Network
 
 SUBNET, IP_RANGE, GATEWAY, IPV6, INTERNAL = "subnet", "ip_range", "gateway", "ipv6", "internal"
-
-COMPOSE_PROJECT = "com.docker.compose.project"
-"""The label that Compose gives to every network that it creates."""
 
 _KEEPS = "keeps its settings (encrypted, internal, subnet, MTU) while a container runs in it on any host"
 RULE = f"A network {_KEEPS}. To change them, stop its containers on all hosts, then remove it and create it again"
@@ -23,10 +21,6 @@ COMPOSE_RULE = (
 
 Declared = dict[str, str]
 """The values that a user has given for a network, by setting. What was left to the pool or to the host is missing."""
-
-
-def is_from_compose(network: Network) -> bool:
-    return COMPOSE_PROJECT in network.labels
 
 
 def rule_for(network: Network) -> str:

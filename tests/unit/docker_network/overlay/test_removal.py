@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyconsul.docker_network.engine import CONFIG_HASH
-from pyconsul.docker_network.overlay.declarations import COMPOSE_PROJECT, COMPOSE_RULE, RULE
+from pyconsul.docker_network.overlay.compose import COMPOSE_PROJECT, CONFIG_HASH
+from pyconsul.docker_network.overlay.declarations import COMPOSE_RULE, RULE
 from pyconsul.docker_network.overlay.options import ENCRYPTED
 from tests.sim.overlay_cluster import Host, Runtime
 
