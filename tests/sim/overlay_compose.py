@@ -47,7 +47,7 @@ class ComposeLife(Maintenance):
         self.deploy_all()
         for _ in range(ROUNDS):
             action = self.random.choice(
-                [self.redeploy, self.prune, self.declare_another_setting, self.change_a_setting, self.restore]
+                [self.redeploy] * 2 + [self.prune, self.declare_another_setting, self.change_a_setting, self.restore]
             )
             self.log.append(f"{self.version}: {action.__name__}")
             action()
