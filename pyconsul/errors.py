@@ -25,6 +25,7 @@ PyconsulError
 │   ├── CorruptionError
 │   ├── DiskFullError
 │   └── LockedError
+├── SupersededError        a recovery by hand has left this server's cluster out
 └── InvariantError         a bug: an invariant was violated
     └── LogConflictError   no bug, as a rule: a recovery by hand has left servers with different committed entries
 """
@@ -223,6 +224,10 @@ class DiskFullError(StorageError):
 
 class LockedError(StorageError):
     """Another process uses the data directory."""
+
+
+class SupersededError(PyconsulError):
+    """This server has given way to a cluster that was recovered without it. The text names cause and remedies."""
 
 
 class InvariantError(PyconsulError):

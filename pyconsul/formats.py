@@ -49,7 +49,12 @@ FORMAT_7 = 7
 versions ignore the file last-run.json.
 """
 
-FORMAT = 7
+FORMAT_8 = 8
+"""0.7.0. A leader tells its followers of a recovery that has left them out (server/recovery_watch.py). Older versions
+ignore the file raft/superseded.
+"""
+
+FORMAT = 8
 """What this version writes, and the newest that it reads."""
 
 LOG_FORMAT = FORMAT_5
@@ -63,6 +68,7 @@ RELEASES = {
     FORMAT_5: "0.4.0",
     FORMAT_6: "0.5.0",
     FORMAT_7: "0.6.0",
+    FORMAT_8: "0.7.0",
 }
 """The first release with each format."""
 

@@ -274,6 +274,9 @@ class ServerAgent(MemberAgent):
             for pool, report in zip(pools, reports, strict=True)
         ]  # fmt: skip
 
+    def gossip_warnings(self) -> list[str]:
+        return [*super().gossip_warnings(), *self._server.recovery_watch.warnings]
+
     def leaderless(self) -> Leaderless | None:
         if self.consensus.leader_address():
             return None

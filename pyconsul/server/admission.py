@@ -10,14 +10,14 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 
-from pyconsul.errors import RpcError
-from pyconsul.formats import FORMAT_1
-from pyconsul.gossip.member import ALIVE
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server.config import ServerConfig
+from pyconsul.raft.on_vote import CANDIDACY_TIMEOUTS
+from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, may_lead
-from pyconsul.server.rpc_methods import LINEAGE, PEER_IDS, STATUS_PEERS
+from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, is_recovered_since, may_lead
+from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage, settled_lineage
+from pyconsul.server.membership import is_outsider, outsiders
+from pyconsul.server.rpc_methods import LINEAGE
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import Clock
@@ -25,9 +25,12 @@ from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 
-ASK_SECONDS_MAX = 5.0
 VERDICT_SECONDS = 3.0
-"""For how long an answer counts."""
+"""For how long a leader may add a server that it has admitted, and a follower ignores one that it has refused."""
+FOLLOW_TICKS = CANDIDACY_TIMEOUTS * ELECTION_TICKS
+"""For how long a follower hears an outsider of its own cluster. This must outlast an election: the request that caused
+the question was dropped, and the candidate sends the next one only after its election timeout.
+"""
 RETRY = RetryPolicy(0.25, 4.0)
 LOG_SECONDS = 60.0
 
@@ -55,12 +58,13 @@ class Admission:
     ) -> None:  # fmt: skip
         self._config = config
         self._consensus = consensus
+        self._raft = consensus.raft
         self._servers = servers
         self._clock = clock
         self._tasks = tasks
         self._logger = logger
         self._wanted = asyncio.Event()
-        self._admitted: Collection[str] = ()
+        self._admitted: Collection[ServerInfo] = ()
         self._admitted_until = 0.0
         self._may_follow: dict[str, bool] = {}
         self._logged_at: dict[tuple[str, str], float] = {}
@@ -69,22 +73,16 @@ class Admission:
         server.register(LINEAGE, self._on_lineage)
 
     def _on_lineage(self, argument: None, reply: Reply) -> None:
-        send_reply(reply, self._own())
-
-    def _own(self) -> Lineage | None:
-        """None during a replay, which may not have come to the timeline yet."""
-        core, store = self._consensus.raft.core, self._consensus.store
-        origin = store.timeline.origin
-        if not origin and core.applied_index < core.commit_index:
-            return None
-        peers, voters = [each.id for each in core.configuration.servers], list(core.voters)
-        return Lineage(core.id, peers, voters, core.leader_id, origin, core.last_term, store.may_have_lost_origin)
+        send_reply(reply, settled_lineage(self._raft))
 
     # At the leader
 
     def may_join(self, server: ServerInfo) -> bool:
-        """Whether the leader may add this server now. If that is not known, ``lead`` finds out."""
-        is_admitted = server.id in self._admitted and self._clock.monotonic() < self._admitted_until
+        """Whether the leader may add this server now, or store its new address. If unknown, ``lead`` finds out."""
+        core = self._raft.core
+        if not is_outsider(server, core.configuration, core.id):
+            return True
+        is_admitted = server in self._admitted and self._clock.monotonic() < self._admitted_until
         if not is_admitted:
             self._wanted.set()
         return is_admitted
@@ -97,34 +95,32 @@ class Admission:
                 async with asyncio.timeout(RETRY.delay(failures) if failures else None):
                     await self._wanted.wait()
             self._wanted.clear()
-            members = {each.id for each in self._consensus.raft.core.configuration.servers}
-            outsiders = [each for each in self._servers().values() if each.status == ALIVE and each.id not in members]
-            admitted = await self._admit(outsiders)
-            self._admitted = {each.id for each in admitted}
+            applicants = outsiders(self._servers(), self._raft.core.configuration, self._raft.core.id)
+            self._admitted = admitted = await self._admit(applicants)
             self._admitted_until = self._clock.monotonic() + VERDICT_SECONDS
             on_admitted([each.name for each in admitted])
-            failures = failures + 1 if len(admitted) < len(outsiders) else 0
+            failures = failures + 1 if len(admitted) < len(applicants) else 0
 
-    async def _admit(self, outsiders: list[ServerInfo]) -> list[ServerInfo]:
-        """No new server is admitted while another cluster can elect a leader: both would add it."""
-        results, own = await asyncio.gather(*map(self._ask, outsiders)), self._own()
+    async def _admit(self, applicants: list[ServerInfo]) -> list[ServerInfo]:
+        """The applicants that may join. No new one may while another cluster can elect a leader: both would add it."""
+        answers, own = await asyncio.gather(*map(self._ask, applicants)), settled_lineage(self._raft)
         if own is None:
             return []
-        answers = {each.id: each for each in results if isinstance(each, Lineage)}
-        not_new = {each.id for each in outsiders if each.id not in answers or not answers[each.id].is_new}
-        foreign = foreign_servers(own, list(answers.values()), not_new)
+        asked = list(zip(applicants, answers, strict=True))
+        not_new = {server.id for server, answer in asked if answer.has_cluster or answer.error}
+        foreign = foreign_servers(own, [each.lineage for each in answers if each.lineage is not None], not_new)
         is_contested = any(can_elect(each, not_new) for each in foreign)
         admitted = []
-        for server, result in zip(outsiders, results, strict=True):
-            if result is None:
+        for server, (lineage, error) in asked:
+            if error is not None:
+                self._log(SILENT, server.name, server=server.name, address=server.rpc_address, error=error)
+            elif lineage is None:
                 continue
-            if isinstance(result, str):
-                self._log(SILENT, server.name, server=server.name, address=server.rpc_address, error=result)
-            elif result in foreign:
-                self._log_foreign(own, server, result)
+            elif lineage in foreign:
+                self._log_foreign(own, server, lineage)
             elif not self._consensus.format_gate.can_join(server):
                 self._log(TOO_OLD, server.name, server=server.name)
-            elif not (is_contested and result.is_new):
+            elif not (is_contested and lineage.is_new):
                 admitted.append(server)
         return admitted
 
@@ -138,38 +134,29 @@ class Admission:
         return self._may_follow.get(server_id, False)
 
     async def _check_leader(self, server: ServerInfo) -> None:
-        other, own = await self._ask(server), self._own()
+        other, own = (await self._ask(server)).lineage, settled_lineage(self._raft)
         seconds = VERDICT_SECONDS
-        if own is None or not isinstance(other, Lineage):
+        if own is None or other is None:
             seconds = RETRY.delay()
         elif may_lead(other, own):
             self._may_follow[server.id] = True
+            seconds = FOLLOW_TICKS * self._raft.tick_seconds
         elif own.id in other.peers:
             self._log_foreign(own, server, other)
         asyncio.get_running_loop().call_later(seconds, partial(self._may_follow.pop, server.id))
 
     # Both
 
-    async def _ask(self, server: ServerInfo) -> Lineage | str | None:
-        """Its answer, or an error's text. An older release only tells its peers, the first one by their addresses."""
-        client, gate = self._consensus.pool.client(server.rpc_address), self._consensus.format_gate
-        try:
-            if (server.format or FORMAT_1) >= LINEAGE.since:
-                found = await client.invoke(LINEAGE, None, ASK_SECONDS_MAX)
-                return found if found is None or found.id == server.id else "another server has its address"
-            if await gate.probed_format(server) >= PEER_IDS.since:
-                peers = await client.invoke(PEER_IDS, None, ASK_SECONDS_MAX)
-            else:
-                ids = {each.address: each.id for each in self._consensus.raft.core.configuration.servers}
-                peers = [ids.get(each, each) for each in await client.invoke(STATUS_PEERS, None, ASK_SECONDS_MAX)]
-        except RpcError as error:
-            return str(error)
-        return Lineage(server.id, peers, peers)
+    async def _ask(self, server: ServerInfo) -> LineageAnswer:
+        await self._consensus.format_gate.probed_format(server)  # for ``can_join``
+        client = self._consensus.pool.client(server.rpc_address)
+        return await ask_lineage(client, self._raft.core.configuration, server.id)
 
     def _log_foreign(self, own: Lineage, server: ServerInfo, other: Lineage) -> None:
         if server.bootstrap and self._config.bootstrap:
             self._log(TWO_CLUSTERS, server.name, other=server.name)
-        self._log(CLAIMED if own.id in other.peers else OTHER_CLUSTER, server.name, other=server.name)
+        is_claimed = own.id in other.peers and not is_recovered_since(own, other)
+        self._log(CLAIMED if is_claimed else OTHER_CLUSTER, server.name, other=server.name)
 
     def _log(self, message: str, name: str, **fields: object) -> None:
         now = self._clock.monotonic()

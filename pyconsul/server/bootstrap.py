@@ -10,6 +10,7 @@ configuration.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import Enum
 
 import msgspec
 
@@ -19,15 +20,36 @@ from pyconsul.server.tags import ServerInfo
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Not yet. ``why`` goes to the log."""
+    """Too few servers are alive: so many voters are ``missing``."""
 
-    why: str
+    missing: int
+
+
+class Obstacle(Enum):
+    """What another server does that prevents a founding. Each value is the message for the log."""
+
+    OTHER_EXPECT = (
+        "Member has a conflicting expect value. All nodes should expect the same number: "
+        "member={server.name} expect={server.expect} ours={expect}"
+    )
+    FOUNDER = "Member has bootstrap mode. Expect disabled: member={server.name}"
+    FAILED_FOUNDER = (
+        "Member has bootstrap mode. Expect disabled: member={server.name}. It has failed: start it again, or "
+        "give up its data with pyconsul force-leave {server.name}"
+    )
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """The servers' settings contradict each other, and an operator has to fix that."""
+    """The settings of ``server`` contradict this server's ``expect``, and an operator has to fix that."""
 
-    why: str
+    obstacle: Obstacle
+    server: ServerInfo
+    expect: int
+
+    @property
+    def why(self) -> str:
+        """The message for the log."""
+        return self.obstacle.value.format(server=self.server, expect=self.expect)
 
 
 class QueryPeers(msgspec.Struct, frozen=True):
@@ -41,30 +63,23 @@ class QueryPeers(msgspec.Struct, frozen=True):
 Decision = Wait | Conflict | QueryPeers
 
 
-def decide(expect: int, datacenter: str, servers: Sequence[ServerInfo]) -> Decision:
-    """The decision of a server with an empty log and ``bootstrap_expect = expect``.
+def decide(expect: int, servers: Sequence[ServerInfo]) -> Decision:
+    """The decision of a server with an empty log and ``bootstrap_expect = expect``. leaderless.py explains it to users.
 
-    ``servers``: all members that are servers, in any status, including this one.
+    ``servers``: those of its datacenter, in any status, including this one.
     """
-    same = [server for server in servers if server.datacenter == datacenter]
-    alive = {server.id: server for server in same if server.status == ALIVE}
+    alive = {server.id: server for server in servers if server.status == ALIVE}
     for server in alive.values():
         if server.expect not in (0, expect):
-            return Conflict(
-                f"Member has a conflicting expect value. All nodes should expect the same number: "
-                f"member={server.name} expect={server.expect} ours={expect}"
-            )
+            return Conflict(Obstacle.OTHER_EXPECT, server, expect)
         if server.bootstrap:
-            return Conflict(f"Member has bootstrap mode. Expect disabled: member={server.name}")
-    for server in same:
+            return Conflict(Obstacle.FOUNDER, server, expect)
+    for server in servers:
         if server.bootstrap and server.status == FAILED:  # it has a cluster, and needs no other server to lead it
-            return Conflict(
-                f"Member has bootstrap mode. Expect disabled: member={server.name}. It has failed: start it again, or "
-                f"give up its data with pyconsul force-leave {server.name}"
-            )
+            return Conflict(Obstacle.FAILED_FOUNDER, server, expect)
     voters = sum(1 for server in alive.values() if not server.read_replica)
     if voters < expect:
-        return Wait(f"{voters} of {expect} expected servers are known")
+        return Wait(expect - voters)
     return QueryPeers(
         Configuration(
             tuple(Server(id_, each.rpc_address, not each.read_replica) for id_, each in sorted(alive.items()))

@@ -7,13 +7,14 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 
 from pyconsul.codec.host_port import join_host_port
-from pyconsul.errors import PeerError, RpcError
+from pyconsul.errors import PeerError
 from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul.gossip.pool.resolve import with_default_port
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server import rpc_methods
 from pyconsul.server.bootstrap import Conflict, Decision, QueryPeers, decide
 from pyconsul.server.config import ServerConfig
+from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage
 from pyconsul.server.membership import Membership
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.tags import ServerInfo
@@ -80,22 +81,23 @@ class Bootstrapper:
         """
         members = [*self._config.join, *discovered]
         for start in range(0, len(members), PEERS_AT_ONCE):
-            if any(await asyncio.gather(*map(self._has_peers, members[start : start + PEERS_AT_ONCE]))):
+            if any(await asyncio.gather(*map(self._is_cluster_at, members[start : start + PEERS_AT_ONCE]))):
                 return True
         return False
 
-    async def _has_peers(self, member: str) -> bool:
+    async def _is_cluster_at(self, member: str) -> bool:
+        """Whether a server at this join address has a cluster. Silence means no: the first server starts alone."""
         try:
-            address = join_host_port(with_default_port(member, 0)[0], self._config.rpc_port)
-            peers = await self._pool.client(address).invoke(rpc_methods.STATUS_PEERS, None, PEERS_SECONDS)
-        except (PeerError, RpcError):  # bootstrap mode starts without any other server
+            host, _ = with_default_port(member, 0)
+        except PeerError:  # the join reports an invalid address
             return False
-        if peers:
+        answer = await self._ask(join_host_port(host, self._config.rpc_port))
+        if answer.has_cluster:
             self._logger.warning(PEERS_REPORTED, extra=pairs(server=member))
-        return bool(peers)
+        return answer.has_cluster
 
     def check(self) -> None:
-        """Called when the servers in gossip have changed."""
+        """Decides anew, in the background, whether to found a cluster. Call it when the servers in gossip change."""
         if self.expect and not self._querying:
             self._querying = True
             self._tasks.start(self._query_and_bootstrap())
@@ -106,11 +108,7 @@ class Bootstrapper:
         try:
             while isinstance(decision := self._decide(), QueryPeers):
                 attempt += 1
-                servers = [each for each in self._servers() if each.id != self._config.node_id]
-                servers = [each for each in servers if each.status in (ALIVE, FAILED)]
-                answers = await asyncio.gather(*(self._is_new(each, attempt) for each in servers))
-                self.silent = [each for each, is_new in zip(servers, answers, strict=True) if is_new is None]
-                if False in answers:
+                if await self._is_cluster_in_gossip(attempt):
                     self.expect = 0
                 elif self.silent:
                     await asyncio.sleep(PEERS_RETRY.delay(attempt))
@@ -125,12 +123,13 @@ class Bootstrapper:
 
     def _servers(self) -> list[ServerInfo]:
         membership = self._membership()
-        return membership.servers() if membership is not None else []
+        servers = membership.servers() if membership is not None else []
+        return [each for each in servers if each.datacenter == self._config.datacenter]
 
     def _decide(self) -> Decision | None:
         if self._raft.core.last_index or self._raft.core.term:
             self.expect = 0  # it has a log, or got a vote request: there is a cluster
-        return decide(self.expect, self._config.datacenter, self._servers()) if self.expect else None
+        return decide(self.expect, self._servers()) if self.expect else None
 
     def _bootstrap(self, configuration: Configuration) -> None:
         addresses = ",".join(each.address for each in configuration.servers)
@@ -138,18 +137,21 @@ class Bootstrapper:
         self._raft.core.bootstrap(configuration)
         self._raft.wake()
 
-    async def _is_new(self, server: ServerInfo, attempt: int) -> bool | None:
-        """Whether the server has no Raft peers. None if it is alive and does not answer."""
-        try:
-            peers = await self._pool.client(server.rpc_address).invoke(rpc_methods.STATUS_PEERS, None, PEERS_SECONDS)
-        except RpcError as error:
-            if server.status != ALIVE:
-                return True
-            if attempt % LOGGED_ATTEMPTS == 1:
-                self._logger.error(
-                    UNCONFIRMED, extra=pairs(server=server.name, address=server.rpc_address, error=error)
-                )
-            return None
-        if peers:
-            self._logger.info(PEERS_REPORTED, extra=pairs(server=server.name))
-        return not peers
+    async def _is_cluster_in_gossip(self, attempt: int) -> bool:
+        """Whether an alive or failed server says that it has a cluster. Notes the alive ones that are ``silent``."""
+        others = [each for each in self._servers() if each.id != self._config.node_id]
+        others = [each for each in others if each.status in (ALIVE, FAILED)]
+        answers = await asyncio.gather(*(self._ask(each.rpc_address) for each in others))
+        self.silent = []
+        for server, answer in zip(others, answers, strict=True):
+            if answer.has_cluster:
+                self._logger.info(PEERS_REPORTED, extra=pairs(server=server.name))
+            elif answer.error is not None and server.status == ALIVE:
+                self.silent.append(server)
+                if attempt % LOGGED_ATTEMPTS == 1:
+                    fields = pairs(server=server.name, address=server.rpc_address, error=answer.error)
+                    self._logger.error(UNCONFIRMED, extra=fields)
+        return any(answer.has_cluster for answer in answers)
+
+    async def _ask(self, address: str) -> LineageAnswer:
+        return await ask_lineage(self._pool.client(address), self._raft.core.configuration, seconds_max=PEERS_SECONDS)

@@ -35,7 +35,7 @@ class Connections:
         )
         self.dialer = Dialer()
         self.dialer.bind(config.bind_address, logger.getChild("rpc"))
-        self.pool = rpc_methods.RpcPool(self.dialer)
+        self.pool = self.new_pool()
         self.rpc = RpcServer(metrics.count(RPC_REQUEST), metrics.count(RPC_REQUEST_ERROR))
         self._config = config
         self._transport: RaftTransport | None = None
@@ -44,6 +44,10 @@ class Connections:
     def own_address(self) -> str:
         """The address (host:port) at which other servers reach this one."""
         return join_host_port(self._config.advertise_address, self.port)
+
+    def new_pool(self) -> rpc_methods.RpcPool:
+        """A pool that shares no connection with any other. The caller closes it."""
+        return rpc_methods.RpcPool(self.dialer)
 
     def create_raft_transport(self, receive: Callable[[list[bytes]], None], logger: logging.Logger) -> RaftTransport:
         """Creates the Raft transport. Incoming messages go to ``receive``."""

@@ -40,6 +40,7 @@ from pyconsul.server.membership import Membership, addresses, by_id
 from pyconsul.server.operators import Operators
 from pyconsul.server.peer_health import PeerHealth
 from pyconsul.server.quota import Quota
+from pyconsul.server.recovery_watch import RecoveryWatch
 from pyconsul.server.replication.disk_space import Level
 from pyconsul.server.replication.disk_writer import DiskWriter
 from pyconsul.server.replication.failures import describe
@@ -62,6 +63,7 @@ from pyconsul.state.effects import RestoreAborted, StateReplaced
 from pyconsul.state.own_data import keeps_own_data, not_in_force
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.storage.raft_storage import RaftStorage
+from pyconsul.storage.superseded_file import SupersededFile
 from pyconsul.system.clock import Clock, Random
 from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
@@ -97,6 +99,7 @@ class ConsensusServer:
         self.raft: RaftLoop
         self.snapshots: Snapshotter
         self.bootstrap: Bootstrapper
+        self.recovery_watch: RecoveryWatch
         self.membership: Membership | None = None
         self._clock = clock
         self._random = random
@@ -120,7 +123,7 @@ class ConsensusServer:
     async def open(self, primary: Primary | None = None) -> None:
         """Loads the data from disk. ``primary``: the primary datacenter, if another one is configured.
 
-        Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``).
+        Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError (``peers.json``).
         """
         config, clock, pool, logger = self.config, self._clock, self.connections.pool, self._logger
         storage, machine, core, applier, restore_seconds = await open_stored(
@@ -165,9 +168,7 @@ class ConsensusServer:
         )
         self._leader_changes = LeaderChanges(consensus, logger)
         self.ca = ForwardingCa(consensus, self._local_ca)
-        self.bootstrap = Bootstrapper(config, raft, pool, lambda: self.membership, self._tasks, logger)
-        admission = Admission(config, consensus, self._known_servers, clock, self._tasks, logger)
-        raft.peers.may_follow = admission.may_follow
+        admission = self._create_membership_rules()
         self.duties = LeaderDuties(
             config, consensus, self._expiry, self._local_ca, admission, lambda: self.membership, peers.problems,
             clock, self._tasks, logger,
@@ -188,8 +189,23 @@ class ConsensusServer:
         raft.on_applied = self._applied
         raft.on_tick = self._raft_ticked
         handlers = ConsensusHandlers(consensus, self._expiry)
-        for part in (handlers, self.operators, self.verifier, self.ca, peers, self._quota, admission):
+        for part in (handlers, self.operators, self.verifier, self.ca, peers, self._quota):
             part.register(self.connections.rpc)
+
+    def _create_membership_rules(self) -> Admission:
+        """Creates the parts that decide which cluster a server belongs to (docs/design/server-life.md)."""
+        config, raft, connections = self.config, self.raft, self.connections
+        clock, tasks, logger = self._clock, self._tasks, self._logger
+        self.bootstrap = Bootstrapper(config, raft, connections.pool, lambda: self.membership, tasks, logger)
+        admission = Admission(config, self.consensus, self._known_servers, clock, tasks, logger)
+        raft.peers.may_follow = admission.may_follow
+        file = SupersededFile(self._storage.path, self._storage.files)
+        self.recovery_watch = RecoveryWatch(
+            config.node_name, raft, connections, file, self._known_servers, clock, tasks, logger
+        )
+        for part in (admission, self.recovery_watch):
+            part.register(connections.rpc)
+        return admission
 
     async def _open_verifier(self, logger: logging.Logger) -> Verifier:
         files = QuarantineFiles(self._storage.path, self._storage.files)
@@ -222,6 +238,8 @@ class ConsensusServer:
         self._tasks.start(self._tick_loop())
         self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
         self._tasks.supervise("health reports", self._peer_health.watch, self._logger)
+        self._tasks.supervise("search for a recovered voter", self.recovery_watch.watch_voters, self._logger)
+        self._tasks.supervise("search for a second cluster", self.recovery_watch.watch_outsiders, self._logger)
         self._tasks.supervise("timeline", lambda: finish_recovery(self.consensus, self._logger), self._logger)
 
     def configure(self, config: ServerConfig) -> None:
@@ -309,6 +327,7 @@ class ConsensusServer:
                 self._paused_ttls = core.term, self._expiry.session_times()
             self.duties.end()
         self._leader_changes.changed(soft.leader)
+        self.recovery_watch.check_silent_voters()
         self.consensus.format_gate.refresh()
         if soft.role is RaftRole.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(

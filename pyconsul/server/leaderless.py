@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from pyconsul.gossip.member import ALIVE, FAILED
+from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.messages import Configuration
 from pyconsul.raft.quorum import majority
 from pyconsul.server.backend import Leaderless
+from pyconsul.server.bootstrap import Conflict, Obstacle, Wait, decide
 from pyconsul.server.tags import ServerInfo
 
 SERVER_PORT = 8300
@@ -121,38 +122,33 @@ def _without_quorum(configuration: Configuration, servers: Sequence[ServerInfo],
 
 
 def _before_bootstrap(servers: Sequence[ServerInfo], expect: int, join_address: str) -> Leaderless:
-    """Explains why a new cluster has not bootstrapped yet."""
-    for server in servers:
-        if server.bootstrap and server.status == FAILED:
+    """Explains why a new cluster has not bootstrapped yet, by the same decision that holds it back."""
+    match decide(expect, servers):
+        case Conflict(Obstacle.FAILED_FOUNDER, founder):
             return Leaderless(
-                f"The server {server.name} has begun a cluster with -bootstrap, and has failed.",
+                f"The server {founder.name} has begun a cluster with -bootstrap, and has failed.",
                 "Start it again. Or give up its data, and let the others found a new cluster",
-                f"pyconsul force-leave {server.name}",
+                f"pyconsul force-leave {founder.name}",
             )
-    servers = [server for server in servers if server.status == ALIVE]
-    expected = {server.expect for server in servers if server.expect}
-    if len(expected) > 1:
-        listed = ", ".join(f"{server.expect} at {_short(server.rpc_address)}" for server in servers if server.expect)
-        return Leaderless(
-            f"The servers were started with different -bootstrap-expect: {listed}.", "Start all with the same number."
-        )
-    for server in servers:
-        if server.bootstrap:
+        case Conflict(Obstacle.FOUNDER, founder):
             return Leaderless(
-                f"The server at {_short(server.rpc_address)} has -bootstrap, others have -bootstrap-expect.",
+                f"The server at {_short(founder.rpc_address)} has -bootstrap, others have -bootstrap-expect.",
                 "Start all with the same -bootstrap-expect, and none with -bootstrap.",
             )
-    missing = expect - sum(not server.read_replica for server in servers)
-    if missing > 0:
-        return Leaderless(
-            f"The cluster waits for {missing} more {'server' if missing == 1 else 'servers'}.",
-            f"{LOCAL.format(join_address)} {JOIN}" if join_address.startswith(LOOPBACK) else JOIN,
-            f"pyconsul join {join_address}",
-        )
-    return Leaderless(
-        "All expected servers are there, and begin to elect a leader.",
-        UNREACHED,
-    )
+        case Conflict(Obstacle.OTHER_EXPECT):
+            expecting = (each for each in servers if each.status == ALIVE and each.expect)
+            listed = ", ".join(f"{each.expect} at {_short(each.rpc_address)}" for each in expecting)
+            return Leaderless(
+                f"The servers were started with different -bootstrap-expect: {listed}.",
+                "Start all with the same number.",
+            )
+        case Wait(missing):
+            return Leaderless(
+                f"The cluster waits for {missing} more {'server' if missing == 1 else 'servers'}.",
+                f"{LOCAL.format(join_address)} {JOIN}" if join_address.startswith(LOOPBACK) else JOIN,
+                f"pyconsul join {join_address}",
+            )
+    return Leaderless("All expected servers are there, and begin to elect a leader.", UNREACHED)
 
 
 def _servers(count: int) -> str:

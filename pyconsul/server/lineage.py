@@ -2,7 +2,7 @@
 
 Raft takes two entries with the same term and index for the same, and all clusters begin with the same terms. So two
 clusters must exchange no Raft message. Node IDs do not tell them apart: a server may keep its ID when it loses its log.
-Design: docs/design/raft.md, "Two clusters".
+Design: docs/design/server-life.md, "Two clusters" and "After a recovery".
 """
 
 from __future__ import annotations
@@ -36,12 +36,43 @@ class Lineage(msgspec.Struct, array_like=True, frozen=True):
         return not (self.peers or self.leader)
 
 
+def _have_same_origin(one: Lineage, other: Lineage) -> bool:
+    return bool(one.origin) and one.origin == other.origin
+
+
+def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
+    """Whether ``later`` has both signs of a recovery that ``earlier`` has missed: a gap in terms, and a new origin."""
+    return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
+
+
+def is_superseded(own: Lineage, other: Lineage) -> bool:
+    """Whether a server must stop, because one of its voters leads a cluster that was recovered without it.
+
+    Ask this only if the server's cluster has elected a leader: a lone server rejoins instead. ``other`` must have
+    answered at its address in the server's Raft configuration: anywhere else, it may be a copy.
+    """
+    leads_without_us = other.leader == other.id and own.id not in other.peers
+    return other.id in own.voters and leads_without_us and is_recovered_since(other, own)
+
+
+def are_split_by_recovery(one: Lineage, other: Lineage) -> bool:
+    """Whether the two servers belong to two working clusters, and one was recovered without the other server.
+
+    Both may have been recovered. Lineages cannot tell whether the two clusters ever were one.
+    """
+    earlier, later = sorted((one, other), key=lambda each: each.last_term)
+    if not (earlier.leader and later.leader) or later.last_term < TERM_GAP or earlier.id in later.peers:
+        return False
+    if earlier.origin and later.origin:
+        return earlier.origin != later.origin
+    return earlier.leader not in later.peers
+
+
 def may_lead(leader: Lineage, follower: Lineage) -> bool:
     """Whether the two have the same log. Where origins cannot tell, a common peer is taken as the sign."""
-    if leader.origin and leader.origin == follower.origin:
+    if _have_same_origin(leader, follower):
         return True
-    may_be_recovered = leader.last_term >= follower.last_term + TERM_GAP  # which begins another origin
-    if leader.origin and follower.origin and not (may_be_recovered or leader.may_have_lost_origin):
+    if leader.origin and follower.origin and not (is_recovered_since(leader, follower) or leader.may_have_lost_origin):
         return False
     return not set(leader.peers).isdisjoint(follower.peers)
 
@@ -64,6 +95,7 @@ def foreign_servers(leader: Lineage, answers: Sequence[Lineage], outsiders: Coll
         if server.leader and server.leader not in leader.peers:
             return True
         has_other_origin = bool(leader.origin and server.origin) and leader.origin != server.origin
-        return not may_lead(widened, server) or (has_other_origin and can_elect(server, outsiders))
+        has_parted = has_other_origin or is_recovered_since(leader, server)  # the new origin may not be set yet
+        return not may_lead(widened, server) or (has_parted and can_elect(server, outsiders))
 
     return [each for each in answers if not each.is_new and is_foreign(each)]

@@ -78,6 +78,20 @@ def by_id(servers: Iterable[ServerInfo], configuration: Configuration) -> dict[s
     return {server.id: server for server in sorted(servers, key=rank)}
 
 
+def is_outsider(server: ServerInfo, configuration: Configuration, own_id: str) -> bool:
+    """Whether the configuration lacks this other server, or has another address for it.
+
+    A known ID at a new address proves nothing: it may be a copy of that server, with a cluster of its own.
+    """
+    members = ((each.id, each.address) for each in configuration.servers)
+    return server.id != own_id and (server.id, server.rpc_address) not in members
+
+
+def outsiders(servers: Mapping[str, ServerInfo], configuration: Configuration, own_id: str) -> list[ServerInfo]:
+    """The alive servers for which ``is_outsider`` holds."""
+    return [each for each in servers.values() if each.status == ALIVE and is_outsider(each, configuration, own_id)]
+
+
 def addresses(servers: Mapping[str, ServerInfo]) -> dict[str, str]:
     """The RPC addresses of the servers that have not left, by their IDs."""
     present = (ALIVE, LEAVING, FAILED)

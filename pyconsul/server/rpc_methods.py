@@ -21,7 +21,7 @@ from pyconsul.errors import (
     PyconsulError,
     RpcError,
 )
-from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5, FORMAT_6, FORMAT_7
+from pyconsul.formats import FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8
 from pyconsul.model.acl import Token
 from pyconsul.model.autopilot import AutopilotState, AutopilotSummary, PlainAutopilotState
 from pyconsul.model.ca import Certificate
@@ -73,6 +73,9 @@ PEER_IDS = Method[None, list[str]]("status.peer-ids", FORMAT_2)
 
 LINEAGE = Method[None, Lineage | None]("status.lineage", FORMAT_7)
 """Result: None while the server replays its log, and does not know it yet."""
+
+CHECK_RECOVERY = Method[str, None]("status.check-recovery", FORMAT_8)
+"""Argument: the ID of the voter whose recovery has superseded the calling leader. The follower then asks that voter."""
 
 RaftRow = tuple[str, str, str, bool, str, bool, int]
 """The fields of a RaftPeer."""

@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 
 from pyconsul.errors import PyconsulError
-from pyconsul.model.server_health import BEHIND
 from pyconsul.server.consensus_server import ConsensusServer
-from pyconsul.server.leadership.autopilot import ALIVE, is_replaced, policy_in, removable_voters
+from pyconsul.server.leadership.autopilot import policy_in, removable_voters
+from pyconsul.server.leadership.predecessors import Predecessor, is_replaced, judge
 from pyconsul.server.readiness import CONFIRM_SECONDS_MAX, DIAL_ROUND_TRIPS, UNCONFIRMED
 
 NO_VOTE = "This server has no vote yet."
@@ -31,8 +31,8 @@ async def why_not_a_voter(server: ConsensusServer, is_starting: bool) -> str:
 async def _predecessor(server: ConsensusServer, voters: list[str], configured_at: int) -> str:
     store = server.consensus.store
     policy = policy_in(store)
-    suspects = [each for each in voters if is_replaced(each, voters, store.catalog)]
-    if not suspects or not removable_voters(len(voters), policy):
+    replaced = [each for each in voters if is_replaced(each, voters, store.catalog)]
+    if not replaced or not removable_voters(len(voters), policy):
         return ""
     try:  # only the leader knows which of them answer
         async with asyncio.timeout(DIAL_ROUND_TRIPS * CONFIRM_SECONDS_MAX):
@@ -42,11 +42,7 @@ async def _predecessor(server: ConsensusServer, voters: list[str], configured_at
     if state is None:
         return PREDECESSOR
     for each in state.servers:
-        is_silent = each.node_status != ALIVE and each.last_contact_ns > policy.last_contact_threshold_ns
-        # Gossip may take longer to find a failure than a new leader to promote. But a dead server stores no entry,
-        # and cannot report why. Autopilot never removes one that can, so waiting would not help.
-        reports_cause = any(problem.kind != BEHIND for problem in state.problems.get(each.id, ()))
-        is_missing = each.last_index < configured_at and not reports_cause
-        if each.id in suspects and not each.leader and (is_silent or is_missing):
+        verdict = judge(each, state.problems.get(each.id, ()), configured_at, policy, server.raft.tick_seconds)
+        if each.id in replaced and verdict is not Predecessor.RUNNING:
             return PREDECESSOR
     return ""

@@ -34,7 +34,8 @@ For the day on which most servers of this cluster are lost and will not come bac
 3. Start them. Each takes over the list, says so in its log, and deletes peers.json.
 
 Everything in the log of a server counts as agreed upon from then on, also what the lost majority never confirmed.
-A server that still works must not be left out: it would go on with the others as if nothing had happened.
+Keep the servers that you leave out switched off until their raft folders are moved away. If enough of them run, they
+go on as a second cluster, which accepts writes and grants the same locks.
 """
 
 

@@ -16,7 +16,6 @@ from pyconsul.errors import DecodeError
 from pyconsul.gossip import member
 from pyconsul.model.autopilot import DEFAULTS, AutopilotServer, AutopilotState
 from pyconsul.model.server_health import DISK_STALLED, SLOWNESS, Problem
-from pyconsul.state.catalog import Catalog
 from pyconsul.state.store import Store
 
 ALIVE, LEFT, FAILED, NONE = "alive", "left", "failed", "none"
@@ -143,14 +142,6 @@ def _is_healthy(sample: AutopilotServer, leader: AutopilotServer, policy: Autopi
         and sample.last_term == leader.last_term
         and leader.last_index - sample.last_index <= policy.max_trailing_logs
     )
-
-
-def is_replaced(server_id: str, voters: Collection[str], catalog: Catalog) -> bool:
-    """Whether a dead server has a successor. Unlike the memory of a promotion, these signs outlast an election.
-
-    A successor with its name has taken its node in the catalog. Any other has made the number of voters even.
-    """
-    return catalog.node_by_id(server_id) is None or (server_id in voters and len(voters) % 2 == 0)
 
 
 def removable_voters(voters: int, policy: AutopilotPolicy) -> int:

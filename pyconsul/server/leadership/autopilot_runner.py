@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RetryError
@@ -13,15 +13,14 @@ from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddVoter, RemoveServer
 from pyconsul.server.leadership.autopilot import (
     FAILED,
-    LEFT,
     NONE,
     Autopilot,
     AutopilotPolicy,
-    is_replaced,
     policy_in,
     removable,
     status_name,
 )
+from pyconsul.server.leadership.predecessors import Predecessor, is_absent, is_replaced, judge
 from pyconsul.server.membership import Membership, by_id
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
@@ -36,7 +35,9 @@ NEWCOMER_UPDATE_SECONDS = 0.2
 
 CLEANUP_SECONDS = 10.0
 UNKNOWN_GRACE_SECONDS = 120.0
-"""A leader may itself have just started: for this long, a server that gossip does not know may only be late."""
+"""A leader may itself have just started: for this long, a member that gossip does not know may only be late. It
+keeps its node in the catalog, and its vote.
+"""
 
 
 class AutopilotRunner:
@@ -88,24 +89,25 @@ class AutopilotRunner:
     def _removals(
         self, membership: Membership, state: AutopilotState, policy: AutopilotPolicy, now: float
     ) -> list[AutopilotServer]:
-        """A server that gossip does not have counts as dead only if it is silent, too."""
-        voters, catalog = self._raft.core.voters, self._raft.machine.store.catalog
-        absent = [each for each in state.servers if each.node_status in (NONE, LEFT) and self._is_silent(each)]
+        """The servers to remove now: dead predecessors at once, and other dead servers at each clean-up."""
         has_promoted = self._has_replacement(state)
-        # One that has followed this leader gets the time for a restart.
-        gone = [each for each in absent if not each.last_index or each.last_contact_ns >= CLEANUP_SECONDS * SECOND]
-        if replaced := removable([each for each in gone if is_replaced(each.id, voters, catalog)], len(voters), policy):
+        if replaced := removable(self._dead_predecessors(state, policy), len(self._raft.core.voters), policy):
             return replaced
         if not has_promoted and now < self._cleanup_at:
             return []
         self._cleanup_at = now + CLEANUP_SECONDS
         is_overdue = has_promoted or now >= self._unknown_gone_from
+        absent = [each for each in state.servers if is_absent(each, self._raft.tick_seconds)]
         lost = [each.id for each in absent if is_overdue or self._is_client_agent(membership, each.id)]
         return self._autopilot.removals(policy, lost, has_promoted)
 
-    def _is_silent(self, server: AutopilotServer) -> bool:
-        peer = self._raft.core.peers.get(server.id)
-        return peer is not None and not self._raft.core.is_in_contact(peer)
+    def _dead_predecessors(self, state: AutopilotState, policy: AutopilotPolicy) -> Iterator[AutopilotServer]:
+        raft, core = self._raft, self._raft.core
+        for server in state.servers:
+            if is_replaced(server.id, core.voters, raft.machine.store.catalog):
+                problems = state.problems.get(server.id, ())
+                if judge(server, problems, core.configuration_index, policy, raft.tick_seconds) is Predecessor.DEAD:
+                    yield server
 
     def _is_client_agent(self, membership: Membership, server_id: str) -> bool:
         node = self._raft.machine.store.catalog.node_by_id(server_id)

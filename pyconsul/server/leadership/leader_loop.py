@@ -14,7 +14,12 @@ from pyconsul.model.catalog import CRITICAL
 from pyconsul.model.server_health import Problem
 from pyconsul.raft.config import AddNonVoter, AddVoter, RemoveServer
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.leadership.autopilot_runner import FIRST_UPDATE_SECONDS, NEWCOMER_UPDATE_SECONDS, AutopilotRunner
+from pyconsul.server.leadership.autopilot_runner import (
+    FIRST_UPDATE_SECONDS,
+    NEWCOMER_UPDATE_SECONDS,
+    UNKNOWN_GRACE_SECONDS,
+    AutopilotRunner,
+)
 from pyconsul.server.leadership.lost_members import PAUSE_SECONDS, find_lost
 from pyconsul.server.leadership.reconcile import (
     Action,
@@ -45,8 +50,6 @@ NODE_CONFLICT = (
 RETRY = RetryPolicy(0.2)
 """The delay before a postponed action is retried."""
 
-# A leader may itself have just started: for this long, a member that gossip does not know is not taken for reaped.
-GONE_GRACE_SECONDS = 120.0
 FAILED_GRACE_SECONDS = 10.0
 """For this long a new leader spares members that had failed before its election. After an outage, they are often back
 and gossip is about to hear of it; marked critical, healthy hosts would lose their sessions and locks.
@@ -87,7 +90,7 @@ class LeaderLoop:
         self._lost: set[str] = set()
         self._full_reconcile_at = 0.0
         self.since = clock.monotonic() if since is None else since
-        self._gone_from = self.since + GONE_GRACE_SECONDS
+        self._gone_from = self.since + UNKNOWN_GRACE_SECONDS
         self._failed_from = self.since + FAILED_GRACE_SECONDS
 
     def reconcile_soon(self, names: Iterable[str] | None = None) -> None:
@@ -193,9 +196,8 @@ class LeaderLoop:
                         await self._act(action, member.name)
                 continue
             actions = member_actions(member, store, core.configuration, core.id, self._config.datacenter)
-            known = {server.id for server in core.configuration.servers}
-            is_new = any(isinstance(action, AddServer) and action.server.id not in known for action in actions)
-            if is_new and member.server is not None and not self._may_join(member.server):
+            changes_raft = any(isinstance(action, AddServer) for action in actions)
+            if changes_raft and member.server is not None and not self._may_join(member.server):
                 # Nor does it replace a former server.
                 actions = [action for action in actions if not isinstance(action, AddServer | DropServer)]
             for action in actions:

@@ -22,6 +22,7 @@ from pyconsul.storage.peers_file import PeersFile
 from pyconsul.storage.quarantine import QuarantineFiles
 from pyconsul.storage.raft_storage import RaftStorage, Recovered
 from pyconsul.storage.skipped_entries import remember_skipped
+from pyconsul.storage.superseded_file import SupersededFile
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
@@ -31,12 +32,14 @@ def open_storage(
 ) -> RaftStorage:
     """Opens the log, and performs a recovery if ``peers.json`` exists.
 
-    Raises ConfigError if that file is invalid, and the errors of ``open_``. This can take seconds: run it in a thread.
+    Raises ConfigError if that file is invalid, SupersededError if this server has given way to another server's
+    recovery, and the errors of ``open_``. This can take seconds: run it in a thread.
     """
     storage = open_()
     _log_damage(storage.recovered, logger)
     peers = PeersFile(storage.path, storage.files)
     try:
+        SupersededFile(storage.path, storage.files).check()
         try:
             peers.explain()
         except DiskFullError as error:  # the instructions are not needed to start

@@ -30,7 +30,7 @@ class StoredState(NamedTuple):
 
 
 async def open_stored(config: ServerConfig, clock: Clock, random: Random, logger: logging.Logger) -> StoredState:
-    """Raises StorageError, LockedError, CorruptionError, or ConfigError (``peers.json``)."""
+    """Raises StorageError, LockedError, CorruptionError, SupersededError, or ConfigError (``peers.json``)."""
     loop = asyncio.get_running_loop()
     path, progress = config.data_dir / "raft", log_progress(clock, logger)
     open_ = partial(RaftStorage.open, path, progress=progress)

@@ -8,7 +8,7 @@ from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.system.clock import Clock
 from pyconsul.system.log import pairs
 
-AFTER_SECONDS = 5.0
+AFTER_TICKS = 100
 """An ordinary election is over by then."""
 REPEAT_SECONDS = 60.0
 MESSAGE = (
@@ -34,7 +34,7 @@ class WithheldVotes:
             return
         now = self._clock.monotonic()
         if self._warn_at is None:
-            self._warn_at = now + AFTER_SECONDS
+            self._warn_at = now + AFTER_TICKS * self._raft.tick_seconds
         elif now >= self._warn_at:
             self._warn_at = now + REPEAT_SECONDS
             self._logger.warning(MESSAGE, extra=pairs(asked_by=core.withheld_from))

@@ -32,7 +32,7 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks, poll_until
 
 DIVERGED = "this server's state differs from that of the other servers (pyconsul operator raft verify)"
-TRANSFER_SECONDS_MAX = 10.0
+TRANSFER_TICKS_MAX = 200
 SNAPSHOT_SECONDS_MAX = 300.0
 """How long the other server may need to take a snapshot."""
 CATCH_UP_SECONDS_MAX = 10.0
@@ -139,7 +139,8 @@ class Repair:
 
     async def _run(self) -> None:
         try:
-            await self._until(lambda: not self._raft.is_leader, TRANSFER_SECONDS_MAX, "leadership is transferred")
+            transfer_seconds = TRANSFER_TICKS_MAX * self._raft.tick_seconds
+            await self._until(lambda: not self._raft.is_leader, transfer_seconds, "leadership is transferred")
             async with self._snapshots.paused():
                 async with self._copying:
                     await self._save_copy(self._files.copy_path(REPAIR_COPY, self._raft.machine.store.state_index))

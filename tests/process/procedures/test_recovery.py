@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -12,11 +14,14 @@ from pathlib import Path
 import pytest
 
 from tests.kit.processes import (
+    PYCONSUL,
     AgentProcess,
     Cluster,
     call_api,
     command_output,
+    json_or_none,
     run_command,
+    running,
     wait_for,
     wait_for_log,
     wan_members,
@@ -95,6 +100,69 @@ def test_one_of_three_servers_recovers_the_quorum_with_peers_json(tmp_path: Path
             wait_for("three servers vote", lambda: survivor.voters() == names, DEADLINE_SECONDS)
         survivor.restart()
         wait_for("the key is kept", lambda: survivor.kv_get("kept") == b"1")
+
+
+def supersede_two_servers(cluster: Cluster, message: str) -> tuple[AgentProcess, list[AgentProcess]]:
+    """Recovers one server beside two that run. Each side has a key that the other lacks: ``old``, and ``recovered``."""
+    command_output(cluster.leader(), "operator", "autopilot", "set-config", "-min-quorum=3")
+    survivor = cluster.followers()[0]
+    lost = [each for each in cluster.agents if each is not survivor]
+    survivor.terminate()
+    lost[0].kv_put("old", b"1")
+    peer = {"id": (survivor.data_dir / "node-id").read_text().strip(), "address": f"{survivor.address}:8300"}
+    (survivor.data_dir / "raft" / "peers.json").write_text(json.dumps([peer]))
+    survivor.start()
+    for server in lost:
+        wait_for_log(server, message)
+        assert server.wait_exit() == 70
+    survivor.kv_put("recovered", b"1")
+    return survivor, lost
+
+
+def exported_keys(server: AgentProcess, raft_folder: Path) -> list[str]:
+    """The keys in a folder that was moved away from this server, read as the manual says."""
+    placeholders = {"<data-dir>": server.data_dir, "FOLDER": raft_folder, "127.0.0.1": server.address}
+    with Procedure(PAGE, "Read the data of a cluster that you gave up", raft_folder.parent, placeholders) as page:
+        page.placeholders["old-data"] = raft_folder.with_name("old-data")
+        for words in ("mkdir", "cp -r", "cp <", "rm ", "echo"):
+            page.run(words)
+        with running([*PYCONSUL, *shlex.split(page.command("pyconsul agent"))[1:]], raft_folder.with_name("old.log")):
+            wait_for("the temporary server serves", lambda: page.attempt("kv export").returncode == 0)
+            return [each["key"] for each in json.loads(page.run("kv export"))]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("kept", [pytest.param("recovered", marks=pytest.mark.gate), "old"])
+def test_superseded_servers_stay_stopped_until_the_operator_keeps_either_cluster(tmp_path: Path, kept: str) -> None:
+    with (
+        cluster_with_client(tmp_path, 3, "a") as cluster,
+        Procedure(PAGE, "If the lost servers return", tmp_path) as page,
+    ):
+        survivor, lost = supersede_two_servers(cluster, page.span("was left out"))
+        client = cluster.clients[0]
+        wait_for("the client agent uses the recovered cluster", lambda: client.kv_get("recovered"))
+        survivor.terminate()
+        for server in lost:
+            refused = run_command("agent", "-server", f"-bind={server.address}", f"-data-dir={server.data_dir}")
+            assert refused.returncode == 1 and page.span("was left out") in refused.stdout + refused.stderr
+        staying, given_up = ([survivor], lost) if kept == "recovered" else (lost, [survivor])
+        for server in given_up:
+            moved = (server.data_dir / "raft").rename(tmp_path / f"raft-of-{server.name}")
+        assert exported_keys(given_up[-1], moved) == ["old" if kept == "recovered" else "recovered"]
+        if kept == "old":
+            for server in lost:
+                page.placeholders["<data-dir>"] = server.data_dir
+                page.run("rm ")
+        else:
+            page.leave_out("rm ", because="the recovered cluster is kept")
+        for server in given_up:
+            server.arguments.append("-bootstrap-expect=0")
+        for server in (*staying, *given_up):
+            server.start()
+        cluster.wait_until_whole()
+        for agent in (*cluster.agents, client):
+            wait_for("it has the kept data", lambda agent=agent: json_or_none(agent, "/v1/kv/?keys") == [kept])
 
 
 def alive_in(listing: str, agents: Sequence[AgentProcess]) -> list[str]:

@@ -99,6 +99,8 @@ class SimRpcServer:
 class SimRpcClient:
     """RpcClient to one address."""
 
+    connection = None
+
     def __init__(self, owner: Node, address: str) -> None:
         self._owner = owner
         self._address = address
@@ -261,7 +263,7 @@ def surroundings(cluster: ServerSimulation) -> Iterator[None]:
     def config(**settings: Any) -> RaftConfig:
         return RaftConfig(**settings, max_entries_per_append=setting.max_entries, max_inflight=4, chunk_timeout_ticks=8)
 
-    grace = leader_loop.GONE_GRACE_SECONDS / setting.speed
+    grace = leader_loop.UNKNOWN_GRACE_SECONDS / setting.speed
     with contextlib.ExitStack() as stack:
         for target, name, value in (
             (startup, "RaftStorage", SimStorage),
@@ -271,7 +273,7 @@ def surroundings(cluster: ServerSimulation) -> Iterator[None]:
             (consensus_server, "DiskWriter", SimDiskWriter),
             (startup, "RaftConfig", config),
             (StateMachine, "apply_bytes", apply_bytes),
-            (leader_loop, "GONE_GRACE_SECONDS", grace),
+            (leader_loop, "UNKNOWN_GRACE_SECONDS", grace),
             (leader_loop, "FAILED_GRACE_SECONDS", leader_loop.FAILED_GRACE_SECONDS / setting.speed),
             (leader_loop, "RECONCILE_SECONDS", leader_loop.RECONCILE_SECONDS / setting.speed),
             (lost_members, "LOST_SECONDS", lost_members.LOST_SECONDS / setting.speed),

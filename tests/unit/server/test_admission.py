@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
 
+from pyconsul.config.sections import RaftTiming
+from pyconsul.config.setting import default
 from pyconsul.gossip.member import LEFT
 from pyconsul.model.server_health import BEHIND
+from pyconsul.raft.on_vote import DOUBLINGS_MAX
 from pyconsul.server import admission, leaving
 from pyconsul.server.backend import ReadMode
+from pyconsul.server.config import ELECTION_TICKS
 from pyconsul.state.fsm.commands import KVSet
 from tests.kit.cluster import Cluster
 from tests.kit.virtual_time import until
@@ -41,6 +46,13 @@ async def test_a_silent_server_keeps_only_itself_out_and_is_named(cluster: Clust
     await cluster.voters(3)
 
 
+async def test_a_server_of_another_datacenter_does_not_count_for_a_founding(cluster: Cluster) -> None:
+    cluster.tags[1] = {"dc": "dc2"}
+    first, _ = await cluster.start(0), await cluster.start(1)
+    await asyncio.sleep(10)
+    assert not peers(first)
+
+
 async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: Cluster, caplog) -> None:
     one, other = await found_alone(cluster, 0), await found_alone(cluster, 1)
     new = await cluster.start(2)
@@ -49,6 +61,31 @@ async def test_no_new_server_is_added_until_the_other_cluster_is_gone(cluster: C
     assert admission.OTHER_CLUSTER in caplog.text
     await cluster.stop(1)
     await until(lambda: peers(new) == {one.config.node_id, new.config.node_id}, "the new server is added", 15)
+
+
+async def test_an_outside_leader_that_could_not_be_asked_is_asked_again(cluster: Cluster) -> None:
+    leader, away = await cluster.lose_a_follower()
+    may_follow, away_id = leader.raft.peers.may_follow, cluster._configs[away].node_id
+    for _ in range(2):
+        assert not may_follow(away_id)
+        await asyncio.sleep(10)
+    await cluster.start(away)
+    await until(lambda: may_follow(away_id), "the second answer counts")
+
+
+@pytest.mark.parametrize("multiplier", [1, 5, 10])
+async def test_an_outside_candidate_is_heard_at_its_next_request_but_not_for_ever(cluster: Cluster, multiplier) -> None:
+    """Its first request is dropped. From multiplier 5 on, all others were too, and a majority elected no leader."""
+    cluster.configure(raft=msgspec.structs.replace(default(RaftTiming), multiplier=multiplier))
+    await cluster.start_voters()
+    voter, candidate, _ = cluster.running
+    await until(lambda: all(each.consensus.store.timeline.origin for each in cluster.running), "all know their origin")
+    may_follow, tick_seconds = voter.raft.peers.may_follow, voter.raft.tick_seconds
+    assert not may_follow(candidate.config.node_id)
+    await asyncio.sleep((2 * ELECTION_TICKS << DOUBLINGS_MAX) * tick_seconds)
+    assert may_follow(candidate.config.node_id)
+    await asyncio.sleep(admission.FOLLOW_TICKS * tick_seconds)
+    assert not may_follow(candidate.config.node_id)
 
 
 async def test_a_leaving_server_passes_on_the_leadership_that_another_leaver_hands_it(cluster: Cluster) -> None:

@@ -11,19 +11,19 @@ from pyconsul.server.bootstrap import Conflict, QueryPeers, Wait, decide
 from pyconsul.server.tags import ServerInfo, parse_server, server_tags
 
 
-def server(name: str, expect: int = 2, bootstrap: bool = False, datacenter: str = "dc1", **tags: str) -> ServerInfo:
-    given = {**server_tags(f"id-{name}", datacenter, 8300, bootstrap, expect, None), **tags}
+def server(name: str, expect: int = 2, bootstrap: bool = False, **tags: str) -> ServerInfo:
+    given = {**server_tags(f"id-{name}", "dc1", 8300, bootstrap, expect, None), **tags}
     info = parse_server(name, f"10.0.0.{ord(name)}", 1, given)
     assert info is not None
     return info
 
 
 def test_too_few_servers_wait() -> None:
-    assert decide(2, "dc1", [server("a")]) == Wait("1 of 2 expected servers are known")
+    assert decide(2, [server("a")]) == Wait(missing=1)
 
 
 def test_enough_servers_all_become_voters_in_one_order() -> None:
-    decision = decide(2, "dc1", [server("b"), server("a")])
+    decision = decide(2, [server("b"), server("a")])
     assert isinstance(decision, QueryPeers)
     assert decision.configuration.servers == (
         Server("id-a", "10.0.0.97:8300", True),
@@ -32,45 +32,44 @@ def test_enough_servers_all_become_voters_in_one_order() -> None:
 
 
 def test_three_that_expect_two_and_see_each_other_start_with_three() -> None:
-    decision = decide(2, "dc1", [server("a"), server("b"), server("c")])
+    decision = decide(2, [server("a"), server("b"), server("c")])
     assert isinstance(decision, QueryPeers)
     assert len(decision.configuration.servers) == 3
 
 
 def test_other_expectations_are_a_conflict_that_names_the_member() -> None:
-    decision = decide(2, "dc1", [server("a"), server("b", expect=3)])
+    decision = decide(2, [server("a"), server("b", expect=3)])
     assert isinstance(decision, Conflict)
     assert "member=b expect=3 ours=2" in decision.why
 
 
 def test_a_server_in_bootstrap_mode_is_a_conflict() -> None:
-    assert isinstance(decide(2, "dc1", [server("a"), server("b", expect=0, bootstrap=True)]), Conflict)
+    assert isinstance(decide(2, [server("a"), server("b", expect=0, bootstrap=True)]), Conflict)
 
 
-def test_servers_that_expect_nothing_and_other_datacenters_do_not_disturb() -> None:
-    assert isinstance(decide(2, "dc1", [server("a"), server("b", expect=0)]), QueryPeers)
-    assert isinstance(decide(2, "dc1", [server("a"), server("b", datacenter="dc2", expect=5)]), Wait)
+def test_servers_that_expect_nothing_do_not_disturb() -> None:
+    assert isinstance(decide(2, [server("a"), server("b", expect=0)]), QueryPeers)
 
 
 @pytest.mark.parametrize("status", [FAILED, LEAVING, LEFT])
 def test_a_server_that_is_gone_neither_counts_nor_votes_nor_blocks(status: int) -> None:
     gone = msgspec.structs.replace(server("c"), status=status)
-    assert decide(2, "dc1", [server("a"), gone]) == Wait("1 of 2 expected servers are known")
-    without_it = decide(2, "dc1", [server("a"), server("b")])
-    assert decide(2, "dc1", [server("a"), server("b"), msgspec.structs.replace(gone, expect=5)]) == without_it
+    assert decide(2, [server("a"), gone]) == Wait(missing=1)
+    without_it = decide(2, [server("a"), server("b")])
+    assert decide(2, [server("a"), server("b"), msgspec.structs.replace(gone, expect=5)]) == without_it
 
 
 def test_a_failed_server_in_bootstrap_mode_blocks_until_force_leave() -> None:
     failed = msgspec.structs.replace(server("c", expect=0, bootstrap=True), status=FAILED)
-    decision = decide(2, "dc1", [server("a"), server("b"), failed])
+    decision = decide(2, [server("a"), server("b"), failed])
     assert isinstance(decision, Conflict) and decision.why.endswith("pyconsul force-leave c")
     left = msgspec.structs.replace(failed, status=LEFT)
-    assert isinstance(decide(2, "dc1", [server("a"), server("b"), left]), QueryPeers)
+    assert isinstance(decide(2, [server("a"), server("b"), left]), QueryPeers)
 
 
 def test_read_replicas_do_not_count_and_do_not_vote() -> None:
-    assert isinstance(decide(2, "dc1", [server("a"), server("b", read_replica="1")]), Wait)
-    decision = decide(2, "dc1", [server("a"), server("b"), server("c", read_replica="1")])
+    assert isinstance(decide(2, [server("a"), server("b", read_replica="1")]), Wait)
+    decision = decide(2, [server("a"), server("b"), server("c", read_replica="1")])
     assert isinstance(decision, QueryPeers)
     assert [each.voter for each in decision.configuration.servers] == [True, True, False]
 

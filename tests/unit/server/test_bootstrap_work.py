@@ -13,6 +13,7 @@ from pyconsul.errors import RpcError
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.config import ServerConfig
+from pyconsul.server.lineage import Lineage
 from pyconsul.system.failures import reported_as
 from pyconsul.system.tasks import Tasks
 
@@ -26,13 +27,13 @@ CONFIG = ServerConfig(
 def work(peers: dict[str, list[str]]) -> Bootstrapper:
     """``peers``: what servers tell of theirs, by their addresses; the others do not answer."""
 
-    async def ask(address: str) -> list[str]:
+    async def ask(address: str) -> Lineage:
         if address not in peers:
             raise RpcError("nobody is there", False)
-        return peers[address]
+        return Lineage(address, peers[address], peers[address])
 
     pool: Any = SimpleNamespace(
-        client=lambda address: SimpleNamespace(invoke=lambda method, argument, seconds_max: ask(address)),
+        client=lambda address: SimpleNamespace(connection=None, invoke=lambda *arguments: ask(address)),
     )
     own = Configuration((Server("s1-id", "10.0.0.1:8300", True),))
     raft: Any = SimpleNamespace(core=SimpleNamespace(last_index=1, configuration=own))

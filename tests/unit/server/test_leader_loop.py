@@ -20,7 +20,7 @@ from pyconsul.model.catalog import CRITICAL
 from pyconsul.raft.config import AddVoter
 from pyconsul.raft.messages import Configuration, Server
 from pyconsul.server.config import ServerConfig
-from pyconsul.server.leadership.leader_loop import FAILED_GRACE_SECONDS, GONE_GRACE_SECONDS, LeaderLoop
+from pyconsul.server.leadership.leader_loop import FAILED_GRACE_SECONDS, UNKNOWN_GRACE_SECONDS, LeaderLoop
 from pyconsul.server.leadership.reconcile import MemberView, member_actions
 from pyconsul.server.tags import ServerInfo
 from pyconsul.state.fsm.apply import StateMachine
@@ -111,10 +111,10 @@ async def test_a_server_of_another_cluster_takes_the_place_of_nobody() -> None:
             registered.set()
         return True
 
-    def nobody(server: ServerInfo) -> bool:
-        return False
+    def is_ours(server: ServerInfo) -> bool:
+        return server == info
 
-    async with leading(StateMachine(Store()), write, {"s2": moved, "y2": stranger}, may_join=nobody) as (loop, _):
+    async with leading(StateMachine(Store()), write, {"s2": moved, "y2": stranger}, may_join=is_ours) as (loop, _):
         core: Any = loop._raft.core
         core.configuration, core.propose_configuration = ours, changes.append
         loop._raft.wake = lambda: None  # type: ignore[method-assign]
@@ -185,7 +185,7 @@ async def test_a_leader_that_has_restored_a_snapshot_removes_its_nodes_at_once()
             removed.set()
         return True
 
-    async with leading(machine, write, {}, since=SystemClock().monotonic() - GONE_GRACE_SECONDS):
+    async with leading(machine, write, {}, since=SystemClock().monotonic() - UNKNOWN_GRACE_SECONDS):
         await asyncio.wait_for(removed.wait(), 10.0)
 
 

@@ -6,7 +6,15 @@ import msgspec
 import pytest
 
 from pyconsul.formats import FORMAT_5
-from pyconsul.server.lineage import TERM_GAP, Lineage, can_elect, foreign_servers, may_lead
+from pyconsul.server.lineage import (
+    TERM_GAP,
+    Lineage,
+    are_split_by_recovery,
+    can_elect,
+    foreign_servers,
+    is_superseded,
+    may_lead,
+)
 from pyconsul.state.changes.timeline import RECOVERED, Timeline
 from pyconsul.state.fsm.apply import StateMachine
 from pyconsul.state.fsm.commands import RestoreEnd
@@ -41,6 +49,12 @@ RECOVERY = server("a", "a", "two", "a", 2 * TERM_GAP)
         pytest.param(RESTORED, [server("x", "abx", "other")], "", id="off while an older release restored a backup"),
         pytest.param(RECOVERY, [server("x", "axy", "one")], "", id="left out of a recovery"),
         pytest.param(RECOVERY, [server(each, "axy", "one") for each in "xy"], "xy", id="a quorum from before it"),
+        pytest.param(
+            server("a", "a", "", "a", 2 * TERM_GAP),
+            [server(each, "axy", "one", "a") for each in "xy"],
+            "xy",
+            id="a quorum, before the recovered copy of its leader has a new origin",
+        ),
     ],
 )
 def test_a_leader_recognizes_the_servers_of_another_cluster(leader: Lineage, answers: list, foreign: str) -> None:
@@ -50,6 +64,49 @@ def test_a_leader_recognizes_the_servers_of_another_cluster(leader: Lineage, ans
 
 def test_a_recovered_server_does_not_follow_the_cluster_from_before() -> None:
     assert not may_lead(server("x", "axy", "one", "x", term=9), RECOVERY)
+
+
+LEFT_OUT = server("x", "axy", "one", "x", term=5)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "stops"),
+    [
+        pytest.param({}, {}, True, id="a voter leads a recovered cluster"),
+        pytest.param({}, {"last_term": 5 + TERM_GAP}, True, id="the smallest gap"),
+        pytest.param({"origin": ""}, {"origin": ""}, True, id="data without origins"),
+        pytest.param({}, {"last_term": 4 + TERM_GAP}, False, id="founded separately"),
+        pytest.param({}, {"origin": "one"}, False, id="the same origin"),
+        pytest.param({"voters": ["x", "y"]}, {}, False, id="no voter"),
+        pytest.param({}, {"leader": ""}, False, id="no leader yet"),
+        pytest.param({}, {"leader": "b"}, False, id="follows another leader"),
+        pytest.param({}, {"peers": ["a", "x"]}, False, id="includes this server"),
+    ],
+)
+def test_a_server_is_superseded_only_if_every_condition_holds(own: dict, other: dict, stops: bool) -> None:
+    replace = msgspec.structs.replace
+    assert is_superseded(replace(LEFT_OUT, **own), replace(RECOVERY, **other)) is stops
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "are_split"),
+    [
+        pytest.param(RECOVERY, server("x", "xy", "one", "y"), True, id="the majority has removed the survivor"),
+        pytest.param(RECOVERY, server("x", "x", "three", "x", 2 * TERM_GAP + 7), True, id="both were recovered"),
+        pytest.param(RECOVERY, server("x", "axy", "one", "a"), True, id="a recovered copy of the leader"),
+        pytest.param(RECOVERY, server("x", "axy", "one"), False, id="a lone server"),
+        pytest.param(RECOVERY, server("x", "", "", "a", 0), False, id="a new server that is being added"),
+        pytest.param(OURS, server("x", "x", "other", "x"), False, id="founded separately"),
+        pytest.param(
+            server("a", "abx", "two", "a", 2 * TERM_GAP),
+            server("x", "x", "other", "x"),
+            False,
+            id="a member has bootstrapped long after a recovery",
+        ),
+    ],
+)
+def test_both_sides_agree_on_whether_a_recovery_has_split_them(one: Lineage, other: Lineage, are_split: bool) -> None:
+    assert are_split_by_recovery(one, other) is are_split_by_recovery(other, one) is are_split
 
 
 def test_a_cluster_can_elect_if_most_of_its_voters_are_there() -> None:

@@ -6,10 +6,11 @@ from collections.abc import Callable
 
 import pytest
 
-from pyconsul.server.replication.withheld_votes import AFTER_SECONDS, MESSAGE, REPEAT_SECONDS, WithheldVotes
-from tests.unit.server.replication.kit import LOGGER, Replica, ReplicaSet, logged
+from pyconsul.server.replication.withheld_votes import AFTER_TICKS, MESSAGE, REPEAT_SECONDS, WithheldVotes
+from tests.unit.server.replication.kit import LOGGER, TICK, Replica, ReplicaSet, logged
 
 Check = Callable[[float], int]
+AFTER_SECONDS = AFTER_TICKS * TICK
 
 
 @pytest.fixture
@@ -71,3 +72,9 @@ def test_a_server_that_has_caught_up_does_not_warn_when_the_leader_is_lost_again
     cluster.isolate(empty)
     cluster.until(lambda: not empty.core.leader_id)
     assert [check(AFTER_SECONDS) for _ in range(2)] == [0, 0]
+
+
+def test_with_a_higher_raft_multiplier_a_withheld_vote_is_reported_later(check: Check, empty: Replica) -> None:
+    """The warning advises peers.json, which is wrong while an ordinary election may still be under way."""
+    empty.raft.tick_seconds *= 5
+    assert [check(seconds) for seconds in (0, 5 * AFTER_SECONDS - 0.5, 0.5)] == [0, 0, 1]

@@ -1,0 +1,75 @@
+"""Asks another server whether it has a cluster, and which one, and answers that question for this server."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from pyconsul.errors import RpcError, detached
+from pyconsul.net.rpc_client import RpcClient
+from pyconsul.raft.messages import Configuration
+from pyconsul.server.lineage import Lineage
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.rpc_methods import LINEAGE, PEER_IDS, STATUS_PEERS
+
+ASK_SECONDS_MAX = 5.0
+
+
+class LineageAnswer(NamedTuple):
+    """A server's lineage, or the error of the call. A server that is still replaying its log gives neither."""
+
+    lineage: Lineage | None = None
+    error: RpcError | None = None
+
+    @property
+    def has_cluster(self) -> bool:
+        """Whether the server has said that it belongs to a cluster.
+
+        What an ``error`` means depends on the decision at hand: see the table in docs/design/server-life.md.
+        """
+        return self.error is None and (self.lineage is None or not self.lineage.is_new)
+
+
+async def ask_lineage(
+    client: RpcClient, configuration: Configuration, server_id: str = "", seconds_max: float = ASK_SECONDS_MAX
+) -> LineageAnswer:
+    """Asks a server of any release for its lineage. With ``server_id``, the answer of another server is an error.
+
+    ``configuration``: this server's own, which gives the IDs of peers that the first release names by address.
+    """
+    try:
+        lineage = await _invoke(client, configuration, server_id, seconds_max)
+    except RpcError as error:
+        return LineageAnswer(error=detached(error))
+    if server_id and lineage is not None and lineage.id != server_id:
+        return LineageAnswer(error=RpcError("another server has its address", sent=True))
+    return LineageAnswer(lineage)
+
+
+async def _invoke(
+    client: RpcClient, configuration: Configuration, server_id: str, seconds_max: float
+) -> Lineage | None:
+    """Calls the newest method that the server has. Releases before 0.6.0 tell only their peers. Raises RpcError."""
+    try:
+        return await client.invoke(LINEAGE, None, seconds_max)
+    except RpcError:
+        if client.connection is None or client.format >= LINEAGE.since:
+            raise
+    if client.format >= PEER_IDS.since:
+        peers = await client.invoke(PEER_IDS, None, seconds_max)
+    else:
+        ids = {each.address: each.id for each in configuration.servers}
+        peers = [ids.get(each, each) for each in await client.invoke(STATUS_PEERS, None, seconds_max)]
+    return Lineage(server_id, peers, peers)
+
+
+def own_lineage(raft: RaftLoop) -> Lineage:
+    """This server's lineage. It may lack the origin while the server replays its log."""
+    core, store = raft.core, raft.machine.store
+    peers, voters, origin = [each.id for each in core.configuration.servers], list(core.voters), store.timeline.origin
+    return Lineage(core.id, peers, voters, core.leader_id, origin, core.last_term, store.may_have_lost_origin)
+
+
+def settled_lineage(raft: RaftLoop) -> Lineage | None:
+    """This server's lineage, or None while the rest of a replay may still bring the origin."""
+    own = own_lineage(raft)
+    return own if own.origin or raft.core.applied_index >= raft.core.commit_index else None

@@ -1,0 +1,160 @@
+"""Notices that a recovery with ``peers.json`` has made two clusters out of one.
+
+If this server is superseded, it stops. In any other case it warns. The rules are in lineage.py, and their reasons in
+docs/design/server-life.md, "After a recovery".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from contextlib import closing
+
+from pyconsul.errors import RpcError, StorageError
+from pyconsul.net.rpc import Reply, RpcServer
+from pyconsul.raft.messages import Server
+from pyconsul.server.connections import Connections
+from pyconsul.server.lineage import Lineage, are_split_by_recovery, is_superseded
+from pyconsul.server.lineage_rpc import ASK_SECONDS_MAX, ask_lineage, own_lineage
+from pyconsul.server.membership import outsiders
+from pyconsul.server.replication.raft_loop import RaftLoop
+from pyconsul.server.rpc_methods import CHECK_RECOVERY, LINEAGE
+from pyconsul.server.rpc_replies import send_reply
+from pyconsul.server.tags import ServerInfo
+from pyconsul.storage.superseded_file import SupersededFile
+from pyconsul.system.clock import Clock
+from pyconsul.system.log import pairs
+from pyconsul.system.tasks import Tasks
+
+VOTERS_SECONDS = 1.0
+OUTSIDERS_SECONDS = 5.0
+LOG_SECONDS = 60.0
+WRITE_SECONDS_MAX = 30.0
+"""A superseded server whose disk hangs exits without its file after this long."""
+
+OUT_OF_SERVICE = "this server was left out of a recovery with peers.json, and is stopping"
+NOT_STORED = "The stop of this server could not be stored. Keep the server from being started again"
+NOT_TOLD = "A server could not be told that this cluster was left out of a recovery. Stop it, if it still runs"
+SPLIT = (
+    "Two clusters are running: that of {recovered} was recovered with peers.json, and that of {left_out} was not part "
+    "of the recovery. Both accept writes and grant locks, so stop the servers of one of them now, and follow "
+    "'If the lost servers return' in docs/reference/recovery.md. If they never were one cluster, follow "
+    "'Separate two clusters' there instead"
+)
+
+
+class RecoveryWatch:
+    """Asks silent voters, and servers outside the configuration, for their lineage.
+
+    ``servers()``: those that gossip knows, by their IDs.
+    ``warnings``: for ``doctor``, while a second cluster runs on the other side of a recovery.
+    """
+
+    def __init__(
+        self, node_name: str, raft: RaftLoop, connections: Connections, file: SupersededFile,
+        servers: Callable[[], Mapping[str, ServerInfo]], clock: Clock, tasks: Tasks, logger: logging.Logger,
+    ) -> None:  # fmt: skip
+        self.warnings: list[str] = []
+        self._node_name = node_name
+        self._raft = raft
+        self._connections = connections
+        self._file = file
+        self._servers = servers
+        self._clock = clock
+        self._tasks = tasks
+        self._logger = logger
+        self._asking: set[Server] = set()
+        self._is_stopping = False
+
+    def register(self, server: RpcServer) -> None:
+        server.register(CHECK_RECOVERY, self._on_check)
+
+    # Giving way
+
+    async def watch_voters(self) -> None:
+        """Repeats ``check_silent_voters`` until it is cancelled."""
+        while True:
+            await asyncio.sleep(VOTERS_SECONDS)
+            self.check_silent_voters()
+
+    def check_silent_voters(self) -> None:
+        """At a leader, asks each voter that has not answered it yet, or not lately, whether it was recovered."""
+        core = self._raft.core
+        for server in core.configuration.servers if self._raft.is_leader else ():
+            peer = core.peers.get(server.id)
+            if server.voter and peer is not None and not (peer.match and core.is_in_contact(peer)):
+                self._start_check(server)
+
+    def _on_check(self, voter_id: str, reply: Reply) -> None:
+        """The leader is superseded by this voter. A follower stops only if it gets the same evidence itself."""
+        for server in self._raft.core.configuration.servers:
+            if server.id == voter_id:
+                self._start_check(server)
+        send_reply(reply, None)
+
+    def _start_check(self, voter: Server) -> None:
+        if voter not in self._asking:
+            self._asking.add(voter)
+            self._tasks.start(self._check(voter))
+
+    async def _check(self, voter: Server) -> None:
+        other = await self._ask(voter.id, voter.address)
+        self._asking.remove(voter)
+        if other is not None and is_superseded(own_lineage(self._raft), other) and not self._is_stopping:
+            await self._give_way(voter)
+
+    async def _give_way(self, voter: Server) -> None:
+        """Stops serving at once. Ends the server when the stop is on disk, and its followers have been told."""
+        raft, self._is_stopping = self._raft, True
+        followers = [each for each in raft.core.configuration.servers if each.id in raft.core.peers and each != voter]
+        raft.take_out_of_service(OUT_OF_SERVICE)
+        await asyncio.gather(self._store(voter), *(self._tell(each, voter) for each in followers))
+        raft.fail(self._file.error(voter.address))
+
+    async def _store(self, voter: Server) -> None:
+        try:
+            async with asyncio.timeout(WRITE_SECONDS_MAX):
+                await asyncio.get_running_loop().run_in_executor(None, self._file.write, voter.address)
+        except (StorageError, TimeoutError) as error:
+            self._logger.error(NOT_STORED, extra=pairs(error=str(error) or "the disk does not respond"))
+
+    async def _tell(self, follower: Server, voter: Server) -> None:
+        try:
+            with closing(self._connections.new_pool()) as pool:
+                await pool.client(follower.address).invoke(CHECK_RECOVERY, voter.id, ASK_SECONDS_MAX)
+        except RpcError as error:
+            self._logger.warning(NOT_TOLD, extra=pairs(address=follower.address, error=error))
+
+    # Warning
+
+    async def watch_outsiders(self) -> None:
+        """Keeps ``warnings`` current, and logs them once a minute, until it is cancelled."""
+        log_at = self._clock.monotonic()
+        while True:
+            await asyncio.sleep(OUTSIDERS_SECONDS)
+            warning = await self._find_split()
+            self.warnings = [warning] if warning else []
+            if warning and self._clock.monotonic() >= log_at:
+                log_at = self._clock.monotonic() + LOG_SECONDS
+                self._logger.error("%s", warning)
+
+    async def _find_split(self) -> str:
+        """The warning if this server and an outsider each have a leader, with a recovery between them. Else empty."""
+        core = self._raft.core
+        servers = outsiders(self._servers(), core.configuration, core.id) if core.leader_id else []
+        servers = [each for each in servers if (each.format or 0) >= LINEAGE.since]  # older ones tell no term
+        answers = await asyncio.gather(*(self._ask(each.id, each.rpc_address) for each in servers))
+        own = own_lineage(self._raft)
+        for server, other in zip(servers, answers, strict=True):
+            if other is None or not are_split_by_recovery(own, other):
+                continue
+            if own.last_term > other.last_term:
+                return SPLIT.format(recovered=self._node_name, left_out=server.name)
+            return SPLIT.format(recovered=server.name, left_out=self._node_name)
+        return ""
+
+    async def _ask(self, server_id: str, address: str) -> Lineage | None:
+        """Asks over a new connection: after a partition, TCP's backoff can keep an old one silent for minutes."""
+        with closing(self._connections.new_pool()) as pool:
+            return (await ask_lineage(pool.client(address), self._raft.core.configuration, server_id)).lineage
