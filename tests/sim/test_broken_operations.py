@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from pyconsul.server import admission, leaving, succession
+from pyconsul.server import admission, leaving, recovery_watch, succession
 from pyconsul.server.bootstrapper import Bootstrapper
 from pyconsul.server.consensus_server import ConsensusServer
 from pyconsul.server.leadership.autopilot_runner import AutopilotRunner
@@ -38,13 +38,15 @@ def bug(plan: str, violation: str) -> Callable[[Plant], Plant]:
 
 @bug("expect-1 grow:closed-port", "founds a second cluster")
 def a_server_that_does_not_answer_is_taken_for_new(patch: Patch) -> None:
-    is_new = Bootstrapper._is_new
+    is_cluster_in_gossip = Bootstrapper._is_cluster_in_gossip
 
-    async def at_last(self, server, attempt):
-        answer = await is_new(self, server, attempt)
-        return True if answer is None and attempt >= 6 else answer
+    async def at_last(self, attempt):
+        found = await is_cluster_in_gossip(self, attempt)
+        if attempt >= 6:
+            self.silent = []
+        return found
 
-    patch.setattr(Bootstrapper, "_is_new", at_last)
+    patch.setattr(Bootstrapper, "_is_cluster_in_gossip", at_last)
 
 
 @bug("bootstrap-and-two rebuild:leftovers", "two logs are taken for one")
@@ -84,13 +86,39 @@ def a_restarted_server_answers_while_it_replays(patch: Patch) -> None:
 
 @bug("expect-3 down-and-up", "the dead keep their votes")
 def a_replaced_identity_gets_the_grace_period_of_a_late_server(patch: Patch) -> None:
-    patch.setattr(AutopilotRunner, "_is_silent", lambda self, _: self._clock.monotonic() >= self._unknown_gone_from)
+    removals = AutopilotRunner._removals
+
+    def after_grace(self, membership, state, policy, now):
+        return removals(self, membership, state, policy, now) if now >= self._unknown_gone_from else []
+
+    patch.setattr(AutopilotRunner, "_removals", after_grace)
     patch.setattr(succession, "is_replaced", lambda *arguments: False)
 
 
 @bug("expect-3 new-volumes", "is ready, and cannot vote")
 def a_server_is_ready_without_a_vote(patch: Patch) -> None:
     patch.setattr(succession, "NO_VOTE", "")
+
+
+@bug("expect-3 recover-cut-off", "a returning majority does not give way")
+def a_majority_ignores_the_recovery_of_one_of_its_voters(patch: Patch) -> None:
+    patch.setattr(recovery_watch, "is_superseded", lambda own, other: False)
+
+
+@bug("expect-3 recover-cut-off", "a returning majority does not give way")
+def only_the_leader_gives_way_to_a_recovery(patch: Patch) -> None:
+    patch.setattr(recovery_watch.RecoveryWatch, "_tell", lambda *arguments: asyncio.sleep(0))
+
+
+@bug("expect-3 miss-a-replacement", "a majority elects no leader")
+def an_outside_candidate_is_heard_for_three_seconds_with_any_multiplier(patch: Patch) -> None:
+    check_leader = admission.Admission._check_leader
+
+    async def briefly(self, server):
+        patch.setattr(admission, "FOLLOW_TICKS", 3.0 / self._raft.tick_seconds)
+        await check_leader(self, server)
+
+    patch.setattr(admission.Admission, "_check_leader", briefly)
 
 
 @pytest.mark.parametrize("name", BUGS)

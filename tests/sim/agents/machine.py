@@ -127,12 +127,15 @@ class AgentMachine(Machine):
         try:
             await agent.start()
         except Exception as error:
-            runtime.failures.append(error)
+            self._start_failed(error)
             return
         self.agent = agent
         await agent.ended.wait()
         if agent.failure is not None or not self._is_leaving:
             await self._ended(agent)
+
+    def _start_failed(self, error: Exception) -> None:
+        self.cluster.runtime.failures.append(error)
 
     async def _ended(self, agent: ServerAgent | ClientAgent) -> None:
         note_exception(agent.failure)

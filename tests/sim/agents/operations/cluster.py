@@ -34,15 +34,20 @@ class OperatorSetting(Setting):
     def __init__(self, seed: int, plan: Sequence[str] | None) -> None:
         super().__init__(seed, ())
         chance = random.Random(f"operator of {seed}")
-        self.multiplier = chance.choice([1, 2, 2, 3])
+        self.multiplier = chance.choice([1, 2, 3, 5, 7, 10])
         self.stabilization_seconds = chance.choice([1, 10])
-        self.min_quorum = chance.choice([0, 3])
+        self.min_quorum = chance.choice([0, 0, 3, 3, 5])
+        self.cleans_up = chance.random() < 0.75
+        self.has_acls = chance.random() < 0.3
         self.snapshot_threshold = chance.choice([2, 20, 10_000])
         names = [chance.choice(FOUNDINGS), STEPS[seed % len(STEPS)], *chance.choices(STEPS, k=ROUNDS - 1)]
         drawn = [f"{each}:{chance.choice(MISTAKES)}" if chance.random() < MISTAKE_CHANCE else each for each in names]
         self.step_seconds = chance.choice([0.0002, 0.001])
         """What a step of the event loop takes, so that timers fall between the entries that are applied."""
         self.plan = drawn if plan is None else plan
+
+    def autopilot_removes_one_of(self, voters: int) -> bool:
+        return self.cleans_up and voters > max(2, self.min_quorum)
 
 
 class _Messages(logging.Handler):
@@ -85,6 +90,12 @@ class OperatorSimulation(AgentSimulation):
     def upsets(self) -> int:
         """Counts what may cost any program its lock, and its place in DNS."""
         return self.operator.outages + self.history.replacements + len(self.history.logs)
+
+    def cut_off(self, site: Sequence[Host]) -> None:
+        """Takes down the link between these hosts and all others. Users still reach both sides. No hosts: it is up."""
+        self.log("--", f"cut off: {[each.name for each in site]}")
+        links = {(one.name, other.name) for one in site for other in self.hosts if other not in site}
+        self.network.blocked = links | {link[::-1] for link in links}
 
     @staticmethod
     def users_keys(store: Store) -> list[bytes]:

@@ -9,18 +9,21 @@ from typing import TYPE_CHECKING
 from pyconsul.agent.client_agent import ClientAgent
 from pyconsul.agent.server_agent import ServerAgent
 from pyconsul.config.runtime_config import RuntimeConfig
-from pyconsul.errors import LogConflictError
+from pyconsul.errors import LogConflictError, SupersededError
 from pyconsul.gossip.member import ALIVE
 from pyconsul.raft.core import Raft
+from tests.sim.agents.cluster import ACLS, TOKENS
 from tests.sim.agents.discovery.clients import DNS_PORT
+from tests.sim.agents.http import request
 from tests.sim.agents.machine import DATA, AgentMachine, configuration, host_of
-from tests.sim.runtime import IO
+from tests.sim.runtime import IO, Process
 
 if TYPE_CHECKING:
     from tests.sim.agents.operations.cluster import OperatorSimulation
     from tests.sim.agents.operations.invariants import Log
 
 BOOTSTRAP = "bootstrap = true\nbootstrap_expect = 0"
+RECOVERY_TOKEN = "agent-recovery"
 
 
 def expects(count: int) -> str:
@@ -32,6 +35,7 @@ class Host(AgentMachine):
 
     ``messages``: the warnings and errors of its agent since its start, each with the time at which it was last logged.
     ``log``: the one that its disk has a part of. ``applied``: how much of that it has ever applied.
+    ``is_superseded``: its agent has given way to a recovery, or has refused to start for that reason.
     """
 
     cluster: OperatorSimulation
@@ -43,7 +47,7 @@ class Host(AgentMachine):
         self.messages: dict[str, float] = {}
         self.log: Log | None = None
         self.applied = 0
-        self.was_ready = self.began_empty = False
+        self.was_ready = self.began_empty = self.is_superseded = False
         cluster.nodes[name] = cluster.network.by_host[self.host] = self
 
     @property
@@ -90,6 +94,10 @@ class Host(AgentMachine):
         if self.process is process:
             self.kill()
 
+    async def join(self, other: Host) -> None:
+        """Runs ``pyconsul join``. With ACLs, only the agent's recovery token works without a leader."""
+        await request(self, "PUT", f"/v1/agent/join/{other.host}?token={RECOVERY_TOKEN}")
+
     def move(self) -> None:
         """Gives it a new address."""
         self.kill()
@@ -107,14 +115,17 @@ class Host(AgentMachine):
         else:
             self.replace_disk()
             self.node_id = str(uuid.uuid4())
-        self.log, self.applied = None, 0
+        self.log, self.applied, self.is_superseded = None, 0, False
         self.cluster.history.count_disks()
 
     def _configuration(self) -> RuntimeConfig:
         setting = self.cluster.setting
         lines = [f"ports {{ dns = {DNS_PORT} }}", f"performance {{ raft_multiplier = {setting.multiplier} }}"]
+        if setting.has_acls:
+            lines.append(ACLS.replace(TOKENS, f'{TOKENS}, agent_recovery = "{RECOVERY_TOKEN}"'))
         if self.is_server:
-            lines += [self.founding, f"autopilot {{ min_quorum = {setting.min_quorum} }}"]
+            autopilot = f"min_quorum = {setting.min_quorum}, cleanup_dead_servers = {str(setting.cleans_up).lower()}"
+            lines += [self.founding, f"autopilot {{ {autopilot} }}"]
         else:
             lines.append(f'services = [{{ name = "web-{self.name}", port = 80 }}]')
         return configuration(
@@ -126,6 +137,22 @@ class Host(AgentMachine):
         process = self.process
         if agent.failure is None:  # it has left
             await agent.stop()
+        elif isinstance(agent.failure, SupersededError):
+            self._gave_way()
         elif not (isinstance(agent.failure, LogConflictError) or self.cluster.history.is_forfeit(self)):
             await super()._ended(agent)
+        self._exit(process)
+
+    def _start_failed(self, error: Exception) -> None:
+        if isinstance(error, SupersededError):
+            self._gave_way()
+            self._exit(self.process)
+        else:
+            super()._start_failed(error)
+
+    def _gave_way(self) -> None:
+        self.is_superseded = True
+        self.cluster.history.gave_way(self)
+
+    def _exit(self, process: Process) -> None:
         self.cluster.runtime.push(0.0, IO, lambda: self.kill() if self.process is process else None)

@@ -178,11 +178,11 @@ class Operator:
         if at.was_ready:
             await bystander.check()
 
-    async def recover(self, survivors: Sequence[Host]) -> None:
-        """By the manual: all servers stop, and the one with the longest log starts first."""
+    async def recover(self, survivors: Sequence[Host], cut_off: Sequence[Host] = ()) -> None:
+        """By the manual: all servers within reach stop, and the one with the longest log starts first."""
         self.outages += 1
         self.recoveries += 1
-        await asyncio.gather(*(each.stop() for each in self.cluster.hosts if each.is_server))
+        await asyncio.gather(*(each.stop() for each in self.cluster.hosts if each.is_server and each not in cut_off))
         survivors = sorted((each for each in survivors if each.applied and each.is_server), key=lambda it: -it.applied)
         self.cluster.log("--", f"operator: peers.json for {[each.name for each in survivors]}")
         for each in survivors:
@@ -217,9 +217,18 @@ class Operator:
         return True
 
     def _dead_voters(self, at: Host) -> list[str]:
-        """The voters whose identities are gone for good, if they enlarge the quorum."""
+        """The voters whose identities are gone for good, if they enlarge the quorum and autopilot may remove them."""
         voters, known = at.core.voters, {each.node_id for each in self.cluster.hosts}
-        return [each for each in voters if each not in known and len(voters) in (4, 6)]
+        is_due = len(voters) in (4, 6) and self.cluster.setting.autopilot_removes_one_of(len(voters))
+        return [each for each in voters if each not in known and is_due]
+
+    async def remove_kept_voters(self) -> None:
+        """Removes the voters that are gone for good by hand, where autopilot's settings keep them."""
+        for leader in self.cluster.servers:
+            voters, wanted = leader.core.voters if leader.leads else (), {each.node_id for each in self.cluster.servers}
+            if len(voters) > 3 and not self.cluster.setting.autopilot_removes_one_of(len(voters)):
+                for each in sorted(set(voters) - wanted):
+                    await request(leader, "DELETE", f"/v1/operator/raft/peer?id={each}")
 
     # After a step
 
@@ -248,6 +257,7 @@ class Operator:
             await bystander.check()
 
     async def _is_whole(self) -> bool:
+        await self.remove_kept_voters()
         return not await self._problem()
 
     async def _problem(self) -> str:
@@ -259,7 +269,7 @@ class Operator:
         wanted, voters = {each.node_id for each in servers}, set(leader.core.voters)
         if apart := [each.name for each in servers if each.node_id not in voters or each.log is not leader.log]:
             return f"{', '.join(apart)} cannot vote in the cluster of {leader.name}"
-        if voters - wanted and len(voters) > max(2, self.cluster.setting.min_quorum):
+        if voters - wanted and self.cluster.setting.autopilot_removes_one_of(len(voters)):
             return f"the dead keep their votes: {sorted(voters - wanted)}"
         for each in (*servers, *self.cluster.clients):
             if not await self.is_ready(each):

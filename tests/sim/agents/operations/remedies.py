@@ -60,7 +60,8 @@ class Remedies:
             self._operator.start(each)
 
     async def _rebuild_stopped(self) -> bool:
-        stopped = [each for each in self._cluster.servers if not each.runs and each.says("cannot go on")]
+        stopped = [each for each in self._cluster.servers if not each.runs]
+        stopped = [each for each in stopped if each.is_superseded or each.says("cannot go on")]
         await self._rebuild(stopped, keeps_id=True)
         return bool(stopped)
 
@@ -120,5 +121,5 @@ class Remedies:
         servers = [each for each in self._cluster.servers if each.agent]
         missing = [(host, server) for host in hosts for server in servers if not host.knows(server)]
         for host, server in missing:
-            await request(host, "PUT", f"/v1/agent/join/{server.host}")
+            await host.join(server)
         return bool(missing)

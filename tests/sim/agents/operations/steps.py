@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from pyconsul.raft.quorum import majority
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host, expects
 from tests.sim.runtime import Violation
@@ -17,10 +19,13 @@ FOUNDINGS = ("bootstrap", "expect-1", "bootstrap-and-two", "expect-3", "expect-5
 STEPS = (
     "grow", "shrink", "shrink-by-two", "replace", "replace-dead", "replace-all", "rebuild", "new-volume",
     "new-volumes", "down-and-up", "demote", "rename", "move", "move-all", "restore", "recover", "power-cut",
+    "recover-cut-off", "miss-a-replacement",
 )  # fmt: skip
 GROWINGS = ("grow-by-tutorial", "grow-by-tutorial-at-once")
 """Two of the ways in which ``grow`` may go, for plans that need them."""
 SERVERS_MAX = 5
+GIVE_WAY_SECONDS = 25.0
+"""For a call that the partition has swallowed, the next one, and the same at the followers."""
 
 
 class GivenUp(Exception):
@@ -83,7 +88,7 @@ class Steps:
     async def _join(self, hosts: Sequence[Host], through: Host, at_once: bool) -> None:
         joins = []
         for each in hosts:
-            joins.append(self._cluster.begin(request(each, "PUT", f"/v1/agent/join/{through.host}")))
+            joins.append(self._cluster.begin(each.join(through)))
             await asyncio.sleep(0.0 if at_once else self._chance.uniform(0.01, 3.0))
         await asyncio.wait(joins)
 
@@ -176,6 +181,25 @@ class Steps:
     async def _replace_all(self) -> None:
         for each in self._choose(0):
             await self._replace(each)
+
+    async def _miss_a_replacement(self) -> None:
+        """A voter is off while a server is replaced. Then others fail, and it is started to regain the quorum."""
+        stopped, replaced = self._choose(2)
+        others = [each for each in self._cluster.servers if each not in (stopped, replaced)]
+        self._operator.outages += 1
+        await stopped.stop()
+        await self._replace(replaced)
+        await self._until(lambda: any(each.leads for each in self._cluster.servers), "there is no leader")
+        voters = next(each.core.voters for each in self._cluster.servers if each.leads)
+        spare = sum(each.node_id in voters for each in self._cluster.servers) - majority(len(voters))
+        failed = others[: max(0, spare)]
+        for each in failed:
+            each.kill(power=True)
+        self._operator.start(stopped)
+        await self._until(lambda: any(each.leads for each in self._cluster.servers), "a majority elects no leader")
+        for each in failed:
+            if each.is_wanted:
+                self._operator.start(each)
 
     # Disks
 
@@ -277,6 +301,51 @@ class Steps:
         await self._until_ready(*self._cluster.servers)
         await self._add()
 
+    async def _recover_cut_off(self) -> None:
+        """Most servers are taken for lost, but only their link is down. They run on, or boot before it is back."""
+        hosts = self._choose(0)
+        if len(hosts) < 3:
+            raise GivenUp
+        lost, survivors = hosts[: majority(len(hosts))], hosts[majority(len(hosts)) :]
+        site = [*lost, *(each for each in self._cluster.clients if self._chance.random() < 0.5)]
+        self._operator.outages += 1
+        self._cluster.cut_off(site)
+        is_dark = self._chance.random() < 0.5
+        for each in lost:
+            each.is_wanted = False
+            if is_dark:
+                each.kill(power=True)
+        with contextlib.suppress(GivenUp):
+            await self._operator.recover(survivors, cut_off=lost)
+            await self._until_ready(*survivors)
+            for each in lost:
+                each.start()
+            await self._until(lambda: any(each.leads for each in lost), "the lost servers elect no leader")
+            await asyncio.sleep(self._chance.choice([0.0, 5.0, 60.0]))
+        self._cluster.cut_off([])
+        await asyncio.sleep(GIVE_WAY_SECONDS)
+        if not self._operator.has_erred:
+            await self._check_meeting(lost, survivors)
+        for each in lost:
+            each.wipe(keeps_id=True)
+            each.is_wanted, each.founding = True, expects(0)
+        for each in lost:
+            self._operator.start(each)
+        await self._until_ready(*lost)
+
+    async def _check_meeting(self, lost: Sequence[Host], survivors: Sequence[Host]) -> None:
+        """All lost servers must have given way. If they have removed the survivors, both sides must name the cause."""
+        if all(each.is_superseded for each in lost):
+            return
+        recovered = {each.node_id for each in survivors if each.leads}
+        if any(each.core is None or recovered.intersection(each.core.voters) for each in lost):
+            raise Violation("a returning majority does not give way to the recovery")
+        await survivors[0].join(lost[0])
+        await self._until(
+            lambda: all(each.says("was recovered with peers.json") for each in (*lost, *survivors)),
+            "two clusters run, and a server does not name the recovery",
+        )
+
     async def _power_cut(self) -> None:
         self._operator.outages += 1
         hosts = [*self._choose(0, of_at_least=1), *self._cluster.clients]
@@ -304,6 +373,7 @@ class Steps:
             return all([await self._operator.is_ready(each) for each in hosts if each.is_wanted])
 
         await self._until(is_ready, f"{', '.join(each.name for each in hosts)} did not become ready")
+        await self._operator.remove_kept_voters()
 
     async def _until(self, condition: Callable[[], object], failure: str) -> None:
         if not await self._operator.until(condition, is_step=True):

@@ -1,0 +1,174 @@
+"""Whole agents after a recovery with ``peers.json``: which servers give way to it, and which must not."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+
+import pytest
+
+from pyconsul.server.admission import CLAIMED
+from pyconsul.server.recovery_watch import NOT_STORED
+from pyconsul.server.rpc_methods import CHECK_RECOVERY
+from tests.sim.agents.http import request
+from tests.sim.agents.operations.cluster import OperatorSimulation
+from tests.sim.agents.operations.hosts import BOOTSTRAP, Host
+
+pytestmark = [pytest.mark.slow, pytest.mark.consensus]
+
+NAMES_RECOVERY = "was recovered with peers.json"
+LONG_SECONDS = 90.0
+"""Longer than gossip needs to reconnect, and than a full reconciliation."""
+
+
+def play(scenario, founding="expect-3", **settings) -> None:
+    """Runs ``scenario(cluster)`` once the operator has founded a cluster with a client agent."""
+    cluster = OperatorSimulation(0, [founding])
+    vars(cluster.setting).update({"multiplier": 2, "cleans_up": False, "min_quorum": 0, **settings})
+    found = cluster.operator.run
+
+    async def run(plan) -> None:
+        await found(plan)
+        cluster.operator.outages += 1
+        await scenario(cluster)
+
+    cluster.operator.run = run
+    cluster.run()
+
+
+async def recover_alone(cluster, host) -> None:
+    await host.stop()
+    host.write_peers([host])
+    host.start()
+    assert await cluster.operator.until(lambda: host.leads)
+
+
+async def split(cluster) -> tuple[Host, list[Host]]:
+    """Cuts one server off from all other agents, and recovers it. Returns it, and the majority, which has a leader."""
+    survivor, *lost = cluster.servers
+    cluster.cut_off([survivor])
+    await recover_alone(cluster, survivor)
+    assert await cluster.operator.until(lambda: any(each.leads for each in lost))
+    return survivor, lost
+
+
+async def assert_all_serve(hosts) -> None:
+    for each in hosts:
+        assert (await request(each, "PUT", "/v1/kv/still", b"1")).status == 200, each.name
+
+
+async def warnings(host) -> str:
+    """What ``doctor`` reads."""
+    return (await request(host, "GET", "/v1/operator/raft/configuration")).headers.get("x-pyconsul-warnings", "")
+
+
+@pytest.mark.parametrize("founding", [pytest.param("expect-3", marks=pytest.mark.gate), "expect-5"])
+def test_a_returning_majority_stops_and_its_client_agent_moves_to_the_recovered_cluster(founding: str) -> None:
+    async def scenario(cluster) -> None:
+        survivor, lost = await split(cluster)
+        (client,) = cluster.clients
+        await asyncio.sleep(LONG_SECONDS)
+        await request(survivor, "PUT", "/v1/kv/whose", b"recovered")
+        await request(client, "PUT", "/v1/agent/service/register", b'{"Name": "meanwhile"}')
+        cluster.cut_off([])
+
+        async def has_moved() -> bool:
+            return b"meanwhile" in (await request(survivor, "GET", "/v1/health/service/meanwhile?passing")).body
+
+        assert await cluster.operator.until(has_moved)
+        assert (await request(client, "GET", "/v1/kv/whose?raw")).body == b"recovered"
+        assert all(each.is_superseded and each.log is not survivor.log for each in lost)
+        assert not survivor.says(CLAIMED)
+
+    play(scenario, founding)
+
+
+def test_a_superseded_server_stops_although_its_full_disk_cannot_store_that() -> None:
+    async def scenario(cluster) -> None:
+        _, lost = await split(cluster)
+        follower = next(each for each in lost if not each.leads)
+        follower.disk_is_full = True
+        cluster.cut_off([])
+        assert await cluster.operator.until(lambda: all(each.is_superseded for each in lost))
+        assert follower.says(NOT_STORED)
+
+    play(scenario)
+
+
+@pytest.mark.gate
+def test_a_lone_server_that_was_left_out_rejoins_the_recovered_cluster() -> None:
+    async def scenario(cluster) -> None:
+        lone, dead, survivor = sorted(cluster.servers, key=lambda each: each.leads)
+        dead.kill(power=True)
+        cluster.cut_off([lone])
+        await recover_alone(cluster, survivor)
+        cluster.cut_off([])
+        assert await cluster.operator.until(lambda: lone.node_id in survivor.core.voters)
+        await assert_all_serve([lone])
+
+    play(scenario)
+
+
+@pytest.mark.gate
+def test_the_recovery_of_a_removed_server_stops_nobody_and_all_servers_name_it() -> None:
+    async def scenario(cluster) -> None:
+        removed, *others = cluster.servers
+        removed.kill()
+        assert await cluster.operator.until(lambda: all(len(each.core.voters) == 2 for each in others))
+        await recover_alone(cluster, removed)
+        await asyncio.sleep(LONG_SECONDS)
+        await assert_all_serve(cluster.servers)
+        for each in cluster.servers:
+            assert each.says(f"{removed.name} {NAMES_RECOVERY}") and NAMES_RECOVERY in await warnings(each)
+        removed.kill()
+        await asyncio.sleep(15.0)
+        assert not await warnings(others[0])
+
+    play(scenario, cleans_up=True)
+
+
+@pytest.mark.parametrize(
+    ("of_leader", "has_same_name"),
+    [pytest.param(True, False, marks=pytest.mark.gate), (True, True), (False, False), (False, True)],
+)
+def test_the_recovery_of_a_copy_stops_nobody_even_after_the_original_has_died(of_leader, has_same_name) -> None:
+    async def scenario(cluster) -> None:
+        original, *others = sorted(cluster.servers, key=lambda each: each.leads != of_leader)
+        clone = Host(cluster, "copy")
+        clone.node_id, clone.log, clone.retry_join = original.node_id, original.log, original.retry_join
+        clone.node_name = original.node_name if has_same_name else clone.name
+        clone.files = copy.deepcopy(original.files, {id(original): clone})
+        clone.files.kill()
+        await recover_alone(cluster, clone)
+        await asyncio.sleep(30.0)
+        await assert_all_serve([original, *others])
+        original.kill(power=True)
+        await asyncio.sleep(2 * LONG_SECONDS)
+        await assert_all_serve(others)
+
+    play(scenario)
+
+
+def test_a_voter_that_bootstraps_on_an_empty_disk_stops_nobody_and_is_not_called_a_recovery() -> None:
+    async def scenario(cluster) -> None:
+        wiped = cluster.servers[0]
+        wiped.wipe(keeps_id=True)
+        wiped.founding, wiped.retry_join = BOOTSTRAP, []
+        wiped.start()
+        await asyncio.sleep(LONG_SECONDS)
+        await assert_all_serve(cluster.servers)
+        assert wiped.says(CLAIMED) and not any(each.says(NAMES_RECOVERY) for each in cluster.servers)
+
+    play(scenario)
+
+
+@pytest.mark.gate
+def test_a_follower_does_not_stop_on_its_leaders_word_alone() -> None:
+    async def scenario(cluster) -> None:
+        follower, accused, leader = sorted(cluster.servers, key=lambda each: each.leads)
+        client = leader.agent.consensus.pool.client(follower.address)
+        await leader._in_process(client.invoke(CHECK_RECOVERY, accused.node_id))
+        await asyncio.sleep(15.0)
+        await assert_all_serve(cluster.servers)
+
+    play(scenario)
