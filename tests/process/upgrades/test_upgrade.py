@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from pyconsul.formats import FORMAT, format_of
-from tests.kit.processes import PYCONSUL, AgentProcess, Cluster, Response, wait_for
+from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, Cluster, Response, acl_flags, new_token, wait_for
 from tests.process.upgrades.client_programs import Programs
 from tests.process.upgrades.forwarded_requests import Everything
-from tests.releases.released import Release, each_release_and_last_in_gate
+from tests.releases.released import RELEASES, Release, each_release_and_last_in_gate
 from tests.support import history
 from tests.support.load import IMMORTAL, last_reads, under_load
 
@@ -142,6 +142,25 @@ def test_a_rolling_upgrade_keeps_the_cluster_serving(tmp_path: Path, release: Re
     book.save(tmp_path / "history.jsonl")
     print(history.judge(history.load(tmp_path / "history.jsonl")), f"{programs.counter.number} changes were watched")
     assert errors == [], "\n".join(errors)
+
+
+def test_tokens_are_enforced_at_every_agent_during_a_rolling_upgrade_and_its_rollback(tmp_path: Path) -> None:
+    program = RELEASES[-1].program(tmp_path / "release")
+    with Cluster(tmp_path, extra=[*PATIENT, *acl_flags()], failover=True, token=MANAGEMENT) as cluster:
+        upgrade = Upgrade(cluster, program)
+        steps = [(agent, command) for command in (PYCONSUL, program) for agent in upgrade.agents]
+        for number, (replaced, command) in enumerate(steps):
+            replaced.command = [*command, "agent"]
+            replaced.restart()
+            upgrade.wait_until_healthy()
+            if replaced in cluster.followers():
+                upgrade.let_lead(replaced)
+            token = new_token(replaced, f"step{number}", f'key_prefix "{number}/" {{ policy = "write" }}')
+            for agent in upgrade.agents:
+                assert agent.request("PUT", f"/v1/kv/{number}/{agent.name}?cas=0&token={token}").json() is True
+                assert agent.request("PUT", f"/v1/kv/forbidden?token={token}").status == 403
+        assert len(upgrade.client.request("GET", "/v1/kv/?keys").json()) == len(steps) * len(upgrade.agents)
+    cluster.assert_no_tracebacks()
 
 
 @each_release_and_last_in_gate
