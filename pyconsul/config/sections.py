@@ -953,14 +953,14 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
         "unreachable. `allow` permits the requests of any such token, even a made-up one, `deny` refuses them, and "
         "`extend-cache` keeps using expired cache entries and denies other tokens. At a client agent, requests "
         "without a token then get `acl.default_policy`, unless the anonymous token is cached. `async-cache` is like "
-        "`extend-cache`, but never makes a request wait for the refresh of an expired entry.",
+        "`extend-cache`, but never makes a request wait for the refresh of a token that was valid.",
     )
     token_ttl_seconds: float = setting(
         "acl.token_ttl",
         "30s",
         "How long a client agent caches a resolved ACL token, as does a server of a secondary datacenter without "
         "token replication. Lower values revoke sooner and send more requests to the servers. With 0, the token is "
-        "resolved again for every request.",
+        "resolved again for every request. A token that was not found is looked up again after half a second.",
     )
     policy_ttl_seconds: float = setting(
         "acl.policy_ttl",

@@ -22,6 +22,7 @@ from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks
 from pyconsul.system.clock import Clock
 from pyconsul.system.failures import call_each, error_for_caller, reported_as
+from pyconsul.system.log import pairs
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.system.tasks import Tasks
 from pyconsul.telemetry.metrics import Metrics, SampledTimer
@@ -36,6 +37,10 @@ GRACE_SECONDS = 30.0
 """For this long after that, requests with a cached token do not wait for the refresh either."""
 RECHECK_SECONDS = 1.0
 """Meanwhile, a request with a token that the down policy has denied waits this long to learn if the outage is over."""
+REJECTED_INTERVAL_SECONDS = 0.5
+"""A token that the servers have rejected is looked up again this often: replication or a restore may bring it."""
+REJECTED_WAIT_SECONDS = 0.25
+"""Requests wait this long for such a lookup, and then get the cached rejection, so an outage hardly delays them."""
 UNRESOLVED = "unknown"
 """The accessor ID of tokens that no server has resolved."""
 ANONYMOUS_ALLOWED = (
@@ -100,13 +105,16 @@ def _rules_of(resolved: ResolvedToken) -> TokenRules:
 
 
 class _CacheEntry(msgspec.Struct):
-    """``resolved`` None: the token was not found, or the servers rejected it with the message ``refusal``.
+    """The cached result of a token's lookup, which expires at ``until``.
 
+    ``resolved`` None: the servers have rejected the token, as not found or with the message ``refusal``.
+    ``checked_at``: when the entry was stored, or when the latest lookup since then began.
     ``grace_until``: until then, requests use the expired entry while it is refreshed.
     """
 
     resolved: ResolvedToken | None
     until: float
+    checked_at: float
     grace_until: float = 0.0
     refusal: str = ""
 
@@ -171,7 +179,12 @@ class RemoteResolver:
         entry, now = self._cache.get(secret), self._clock.monotonic()
         if entry is not None and entry.is_by_down_policy and self._down_policy != "allow":  # the servers may be back
             self._misses.total += 1
-            return partial(self._recheck if now < entry.until + GRACE_SECONDS else self._refresh, secret)
+            if now < entry.until + GRACE_SECONDS:
+                return partial(self._recheck, secret, RECHECK_SECONDS)
+            return partial(self._refresh, secret)
+        if entry is not None and entry.resolved is None and self._is_recheck_due(secret, entry, now):
+            self._misses.total += 1
+            return partial(self._recheck, secret, REJECTED_WAIT_SECONDS)
         if entry is not None and now < entry.until:
             self._hits.total += 1
             if self._hit_times.due():
@@ -183,19 +196,30 @@ class RemoteResolver:
             return None
         return partial(self._refresh, secret)
 
+    def _is_recheck_due(self, secret: str, rejection: _CacheEntry, now: float) -> bool:
+        """Whether a request waits briefly for a lookup before it gets a cached rejection."""
+        if now >= rejection.until and self._down_policy != "async-cache":
+            return False  # the rejection has expired, so the request waits for the whole lookup
+        age = now - rejection.checked_at
+        return age < REJECTED_WAIT_SECONDS if secret in self._pending else age >= REJECTED_INTERVAL_SECONDS
+
     def _refresh(self, secret: str, done: OnTokenFetched) -> None:
         waiting = self._pending.setdefault(secret, [])
         waiting.append(done)
         if len(waiting) == 1:
+            if secret in self._cache:
+                self._cache[secret].checked_at = self._clock.monotonic()
             self._tasks.start(self._fetch(secret))
 
-    def _recheck(self, secret: str, done: OnTokenFetched) -> None:
+    def _recheck(self, secret: str, wait_seconds: float, done: OnTokenFetched) -> None:
+        """Refreshes a cache entry, and calls back when that is done or ``wait_seconds`` have passed."""
+
         def finish(error: PyconsulError | None) -> None:
             if timers:
                 timers.pop().cancel()
                 done(error)
 
-        timers = [asyncio.get_running_loop().call_later(RECHECK_SECONDS, finish, None)]
+        timers = [asyncio.get_running_loop().call_later(wait_seconds, finish, None)]
         self._refresh(secret, finish)
 
     async def _fetch(self, secret: str) -> None:
@@ -208,10 +232,14 @@ class RemoteResolver:
             resolved = ResolvedToken(found.accessor, authorizer, found.expires) if found.accessor else None
             self._store(secret, resolved, self._ttl_seconds)
         except PyconsulError as failure:
-            if not isinstance(failure, CallerError) or isinstance(failure, NoServersError):
-                self._apply_down_policy(secret)
-            elif failure.status == 403:
+            entry = self._cache.get(secret)
+            if isinstance(failure, CallerError) and failure.status == 403:
                 self._store(secret, None, self._ttl_seconds, refusal=str(failure))
+            elif entry is not None and entry.resolved is None and self._clock.monotonic() < entry.until:
+                # The rejection holds for its TTL. The down policy "allow" would admit a token known to be wrong.
+                log.debug("Cannot look up a rejected token again", extra=pairs(error=failure))
+            elif not isinstance(failure, CallerError) or isinstance(failure, NoServersError):
+                self._apply_down_policy(secret)
             else:
                 error = detached(failure)
         except Exception as failure:
@@ -225,10 +253,10 @@ class RemoteResolver:
     ) -> None:
         if len(self._cache) >= CACHE_ENTRIES_MAX and secret not in self._cache:
             self._evict()
-        until = self._clock.monotonic() + seconds
-        entry = _CacheEntry(resolved, until, refusal=refusal)
+        now = self._clock.monotonic()
+        entry = _CacheEntry(resolved, until=now + seconds, checked_at=now, refusal=refusal)
         if entry.is_resolved:
-            entry.grace_until = until + grace_seconds
+            entry.grace_until = entry.until + grace_seconds
         self._cache[secret] = entry
 
     def _evict(self) -> None:

@@ -13,18 +13,22 @@ from pyconsul.rpc.forwarding.tokens import GRACE_SECONDS, RECHECK_SECONDS, RETRY
 from pyconsul.telemetry.metrics import Metrics
 from pyconsul.telemetry.names import ACL_CACHE_HIT, ACL_CACHE_MISS, ACL_RESOLVE
 from pyconsul.testing.clocks import SetClock
-from tests.kit.virtual_time import elapsed
+from tests.kit.virtual_time import elapsed, settle
 
 pytestmark = pytest.mark.access_control
 
 READS = TokenRules("some", [Rule("key", "a", False, "read")])
+NOT_FOUND = TokenRules("", [])
+DOWN_POLICIES = ["extend-cache", "async-cache", "deny", "allow"]
 
 
 class TokenSource:
-    """Answers with ``says``, or raises it."""
+    """Answers with ``says``, or raises it. While ``is_responsive`` is cleared, lookups hang."""
 
     def __init__(self) -> None:
         self.says: TokenRules | PyconsulError = READS
+        self.is_responsive = asyncio.Event()
+        self.is_responsive.set()
         self.asked = 0
         self.clock = SetClock()
         self.metrics = Metrics()
@@ -32,6 +36,7 @@ class TokenSource:
     async def ask(self, secret: str) -> TokenRules:
         self.asked += 1
         self.clock.now += 0.002
+        await self.is_responsive.wait()
         if isinstance(self.says, PyconsulError):
             raise self.says
         return self.says
@@ -50,6 +55,66 @@ async def resolved(tokens: RemoteResolver, secret: str = "secret") -> ResolvedTo
         if error is not None:
             raise error
     return tokens.resolve(secret)
+
+
+async def assert_rejected(tokens: RemoteResolver) -> None:
+    with pytest.raises(CallerError) as rejection:
+        await resolved(tokens)
+    assert rejection.value.status == 403
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("down_policy", DOWN_POLICIES)
+@pytest.mark.parametrize("rejection", [NOT_FOUND, LocalTokenError("dc1")])
+@pytest.mark.parametrize("pause_seconds", [0.9, 10, 100])
+async def test_a_rejected_token_is_accepted_within_a_second_of_the_servers(
+    down_policy: str, rejection: TokenRules | PyconsulError, pause_seconds: float
+) -> None:
+    server = TokenSource()
+    server.says = rejection
+    tokens = server.tokens(down_policy)
+    await assert_rejected(tokens)
+    server.says = READS
+    server.clock.now += pause_seconds
+    assert [each.accessor_id for each in await asyncio.gather(resolved(tokens), resolved(tokens))] == ["some"] * 2
+    assert server.asked == 2
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("down_policy", DOWN_POLICIES)
+@pytest.mark.parametrize("later", [NOT_FOUND, NoServersError(), NoLeaderError(), CallerError("rate limit", 429)])
+async def test_a_wrong_token_stays_rejected_for_its_ttl_with_two_lookups_a_second(
+    down_policy: str, later: TokenRules | PyconsulError
+) -> None:
+    server = TokenSource()
+    server.says = NOT_FOUND
+    tokens = server.tokens(down_policy)
+    await assert_rejected(tokens)
+    server.says = later
+    for _ in range(290):
+        server.clock.now += 0.1
+        await assert_rejected(tokens)
+    assert server.asked <= 60
+    assert elapsed() == 0
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("down_policy", DOWN_POLICIES)
+async def test_a_hanging_lookup_delays_the_rejection_of_a_wrong_token_only_briefly(down_policy: str) -> None:
+    server = TokenSource()
+    server.says = NOT_FOUND
+    tokens = server.tokens(down_policy)
+    await assert_rejected(tokens)
+    server.is_responsive.clear()
+    for _ in range(29):
+        server.clock.now += 1
+        await assert_rejected(tokens)
+    assert elapsed() < 0.3
+    server.says = READS
+    server.is_responsive.set()
+    await settle()
+    assert (await resolved(tokens)).accessor_id == "some"
+    assert server.asked == 2
 
 
 @pytest.mark.parametrize("down_policy", ["allow", "extend-cache", "async-cache"])
@@ -99,7 +164,7 @@ async def test_a_resolved_token_is_cached_for_its_ttl() -> None:
     assert first.allows("key:read", "a") and not first.allows("key:read", "b")
     number, total_ms = server.metrics.sample(ACL_RESOLVE).totals
     assert number == 2 and total_ms == pytest.approx(4.0)
-    server.says = TokenRules("", [])
+    server.says = NOT_FOUND
     server.clock.now += 29
     assert await resolved(tokens) is first and server.asked == 1
     assert (server.metrics.count(ACL_CACHE_HIT).total, server.metrics.count(ACL_CACHE_MISS).total) == (1, 2)
@@ -159,7 +224,7 @@ async def test_requests_wait_for_servers_that_are_away_only_once() -> None:
     server.clock.now += RETRY.first_seconds
     assert tokens.prefetch("new") is not None, "it may be good"
     assert tokens.prefetch("secret") is None and tokens.resolve("secret").allows("key:read", "a")
-    server.says = TokenRules("", [])
+    server.says = NOT_FOUND
     while server.asked < 4:
         await asyncio.sleep(0)
     with pytest.raises(UnknownTokenError):
@@ -189,7 +254,7 @@ async def test_old_rights_do_not_hold_for_requests_that_come_much_later() -> Non
     server.says = NoLeaderError()
     server.clock.now += 31
     await resolved(tokens)
-    server.says = TokenRules("", [])
+    server.says = NOT_FOUND
     server.clock.now += RETRY.first_seconds + GRACE_SECONDS
     with pytest.raises(UnknownTokenError):
         await resolved(tokens)
