@@ -184,14 +184,23 @@ class ConsulRpcClient:
         if self._finishing and not self._queued and not any(each.waiting for each in self._connections):
             self.close()
 
-    def close(self, reason: str = "closed") -> None:
-        """Closes now; pending calls fail with this reason."""
+    @property
+    def is_silent(self) -> bool:
+        """Whether the server has stopped answering pings."""
+        return any(connection.is_silent for connection in self._connections)
+
+    def drain(self, reason: str) -> None:
+        """Fails the gRPC streams and the calls that wait for a connection, with this reason. Other calls go on."""
         self.grpc.close(reason)
         if self._dialling is not None:
             self._dialling.cancel()
             self._dialling = None
         queued, self._queued = self._queued, {}
         call_each((done for _, done in queued.values()), RpcError(reason, sent=False))
+
+    def close(self, reason: str = "closed") -> None:
+        """Closes now; pending calls fail with this reason."""
+        self.drain(reason)
         connections, self._connection, self._exhausted = self._connections, None, []
         for connection in connections:
             connection.close(reason)
@@ -225,7 +234,7 @@ class ClientConnection(OutboundProtocol):
 
     def _keep_alive(self) -> None:
         """Finds a server that hangs. TCP does not: its kernel goes on acknowledging."""
-        if self._silent_intervals >= SILENT_INTERVALS:
+        if self.is_silent:
             self._on_silence()
         if self.closed:  # its last call has moved
             return
@@ -237,6 +246,10 @@ class ClientConnection(OutboundProtocol):
         if self._silent_intervals == 2:
             self._session.ping()
             self._flush_soon()
+
+    @property
+    def is_silent(self) -> bool:
+        return self._silent_intervals >= SILENT_INTERVALS
 
     @property
     def closed(self) -> bool:

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 import ssl
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
 from functools import partial
 from typing import Any, TypeVar
@@ -21,7 +21,7 @@ from pyconsul.errors import (
     RpcError,
     detached,
 )
-from pyconsul.gossip.member import ALIVE, LEFT
+from pyconsul.gossip.member import ALIVE, LEAVING, LEFT
 from pyconsul.net.connection import OutboundProtocol
 from pyconsul.net.dial import Dialer
 from pyconsul.peer_errors import FORWARDED_PREFIX, kind_of, remote_error
@@ -107,7 +107,7 @@ class WanRouter:
         self._logged_at: dict[str, float] = {}
         """When a failed call was last logged, by datacenter."""
 
-    def update(self, servers: Iterable[ServerInfo]) -> None:
+    def update(self, servers: Collection[ServerInfo]) -> None:
         """Takes the servers of all datacenters, in any status."""
         before = {name: len(servers) for name, servers in self._servers.items()}
         found: dict[str, list[ServerInfo]] = {}
@@ -123,8 +123,22 @@ class WanRouter:
         for name, alive in found.items():
             if len(alive) > before.get(name, 0):
                 self.on_server_added(name)
+        leaving = {server.rpc_address for server in servers if server.status in (LEAVING, LEFT)}
         for address in self._callers.keys() - addresses:
-            self._callers.pop(address).close(GONE)  # its pending calls fail over
+            if address in leaving and not self._callers[address].is_silent:  # force-leave marks dead servers as left
+                self._drain(address)
+            else:
+                self._callers.pop(address).close(GONE)  # its pending calls fail over
+
+    def _drain(self, address: str) -> None:
+        """Takes streams and repeatable calls away from a server that leaves, and lets it finish its writes.
+
+        The server answers for some more seconds, and no other one can tell whether those writes were applied. The
+        connection ends when the server exits or falls silent.
+        """
+        self._callers[address].drain(GONE)
+        for call in list(self.in_flight):
+            call.on_server_left(address)
 
     def datacenters(self) -> list[str]:
         """The known remote datacenters, reachable or not."""
@@ -159,7 +173,9 @@ class WanRouter:
     def _on_silence(self, server: ServerInfo) -> None:
         self.move_on(server)
         for call in list(self.in_flight):
-            call.leave(server.rpc_address)
+            call.on_server_silent(server.rpc_address)
+        if not self.is_alive(server) and server.rpc_address in self._callers:  # it has failed during its leave
+            self._callers.pop(server.rpc_address).close(GONE)
 
     async def reach(self, server: ServerInfo, make: Callable[[ssl.SSLContext | None, str], Conn]) -> Conn:
         """Dials a connection of another protocol than calls, which handles TLS itself. Raises RpcError."""
@@ -327,13 +343,23 @@ class RemoteCall:
         self._router.in_flight[self] = None
         self._send(self._argument)
 
-    def leave(self, address: str) -> None:
+    def on_server_silent(self, address: str) -> None:
         """Goes on to the next server if it waits for this one, and may be repeated."""
         caller, number = self._caller, self._number
-        waits = caller is not None and caller.address == address and self._done is not None and self._backoff is None
-        if waits and self._repeatable and self._try_next():
+        if self._repeatable and self._waits_for(address) and self._try_next():
             assert caller is not None
             caller.forget(number)
+
+    def on_server_left(self, address: str) -> None:
+        """Stops waiting for this server if the call may be repeated: it goes on to the next one, or fails."""
+        if self._repeatable and self._waits_for(address):
+            assert self._caller is not None
+            self._caller.forget(self._number)
+            self._on_reply(RpcError(GONE, sent=True))
+
+    def _waits_for(self, address: str) -> bool:
+        caller = self._caller
+        return caller is not None and caller.address == address and self._done is not None and self._backoff is None
 
     def _send(self, argument: Any) -> None:
         server = self._servers.current

@@ -14,7 +14,7 @@ import pytest
 
 from pyconsul.codec.duration import SECOND
 from pyconsul.errors import CallerError, RpcError
-from pyconsul.gossip.member import FAILED
+from pyconsul.gossip.member import FAILED, LEAVING, LEFT
 from pyconsul.net.dial import Dialer
 from pyconsul.rpc.wire import client as caller
 from pyconsul.rpc.wire import router as module
@@ -27,6 +27,7 @@ from pyconsul.server.tags import ServerInfo
 from pyconsul.system.clock import seeded_random
 from pyconsul.system.retry import RetryPolicy
 from pyconsul.testing.local_backend import LocalBackend
+from tests.kit.virtual_time import elapsed
 from tests.support.consul_client import CallError, ConsulClient
 from tests.support.consul_port import Port, served_port
 from tests.unit.rpc.wire.wan_members import server
@@ -176,14 +177,15 @@ async def test_calls_that_wait_at_a_server_that_goes_are_asked_elsewhere(wan_rou
         assert (await read)["Entries"][0]["Value"] == "1"
 
 
-async def test_a_pending_call_fails_when_its_server_fails(wan_router: WanRouter, port: Port) -> None:
+@pytest.mark.parametrize("status", [FAILED, LEAVING, LEFT])
+async def test_a_blocking_query_fails_when_the_last_server_goes(wan_router: WanRouter, port: Port, status: int) -> None:
     index = (await wan_router.call("dc1", "KVS.Get", {"Key": "a"}))["Index"]
     watches = port.backend.consensus.store.watches
     before = len(watches)
     read = asyncio.create_task(wan_router.call("dc1", "KVS.Get", {"Key": "a", "MinQueryIndex": index}))
     while len(watches) == before:
         await asyncio.sleep(0)
-    wan_router.update([server(port.number, status=FAILED)])
+    wan_router.update([server(port.number, status=status)])
     with pytest.raises(RpcError, match="in datacenter dc1: the server has failed or left"):
         await read
 
@@ -311,6 +313,75 @@ async def test_reads_leave_a_silent_server_and_writes_stay(wan_router: WanRouter
         await write
     assert lost.value.sent
     assert not len(port.backend.consensus.store.kv.under(b""))
+
+
+def begin_write(wan_router: WanRouter) -> asyncio.Future[Any]:
+    """Begins a call that must not be repeated. The future gets its result or its error."""
+    outcome = asyncio.get_running_loop().create_future()
+    wan_router.begin("dc1", "KVS.Apply", {**entry("a"), "Datacenter": "dc1"}, outcome.set_result, repeatable=False)
+    return outcome
+
+
+def report_status(wan_router: WanRouter, info: ServerInfo | None, status: int, *alive: ServerInfo) -> None:
+    """Updates the router as gossip does after a server's status has changed."""
+    assert info is not None
+    wan_router.update([server(info.port, status=status), *alive])
+
+
+@pytest.mark.parametrize("statuses", [[LEFT], [LEAVING, LEFT]])
+async def test_a_leaving_server_finishes_its_writes(wan_router: WanRouter, port: Port, statuses: list[int]) -> None:
+    await wan_router.call("dc1", "Status.Leader", {})
+    write = begin_write(wan_router)
+    for status in statuses:
+        wan_router.update([server(port.number, status=status)])
+    assert await write is True
+
+
+async def test_an_unsent_write_avoids_a_leaving_server(wan_router: WanRouter, port: Port) -> None:
+    async with served_port() as other:
+        write = begin_write(wan_router)
+        wan_router.update([server(port.number, status=LEFT), server(other.number)])
+        assert await write is True
+        assert [len(each.backend.consensus.store.kv.under(b"")) for each in (port, other)] == [0, 1]
+
+
+@pytest.mark.virtual_time
+async def test_a_server_that_hangs_after_its_leave_loses_reads_at_once_and_writes_when_it_is_silent(
+    wan_router: WanRouter, port: Port
+) -> None:
+    async with first_server(wan_router, port, None):
+        write = begin_write(wan_router)
+        read = asyncio.create_task(wan_router.call("dc1", "KVS.Get", {"Key": "a"}))
+        assert not (await asyncio.wait([write, read], timeout=1))[0]
+        report_status(wan_router, wan_router.servers("dc1").current, LEFT, server(port.number))
+        assert (await read)["Entries"] is None
+        assert elapsed() < 1.5 and not write.done()
+        assert str(await write).endswith("the server has failed or left")
+        assert elapsed() < 4.5
+
+
+@pytest.mark.virtual_time
+async def test_a_stream_ends_at_once_when_its_server_leaves(wan_router: WanRouter, port: Port) -> None:
+    async with first_server(wan_router, port, None):
+        chunk = asyncio.ensure_future(anext(wan_router.stream("dc1", b"/", b"")))
+        assert not (await asyncio.wait([chunk], timeout=1))[0]
+        report_status(wan_router, wan_router.servers("dc1").current, LEFT)
+        with pytest.raises(CallerError, match="No path to datacenter"):
+            await chunk
+        assert elapsed() < 1.5
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("status", "silent_seconds"), [(FAILED, 1), (LEAVING, 5), (LEFT, 5)])
+async def test_writes_at_a_dead_server_fail_as_soon_as_gossip_reports_it(
+    wan_router: WanRouter, port: Port, status: int, silent_seconds: float
+) -> None:
+    """After ``force-leave``, or a crash during its leave, gossip reports a dead server as leaving or left."""
+    async with first_server(wan_router, port, None):
+        dead, write = wan_router.servers("dc1").current, begin_write(wan_router)
+        assert not (await asyncio.wait([write], timeout=silent_seconds))[0]
+        report_status(wan_router, dead, status, server(port.number))
+        assert str(write.result()).endswith("the server has failed or left")
 
 
 @pytest.mark.parametrize("began", [False, True])
