@@ -26,7 +26,6 @@ from pyconsul.local.persistence import LocalFiles
 from pyconsul.local.services import reject_orphan_checks
 from pyconsul.local.shared_check_ids import checks_in_files, shared_id_warnings
 from pyconsul.logs.agent_log import facility_of
-from pyconsul.state.own_data import is_unconfirmed, what_is_at_stake
 
 NEEDS_FLAG = (
     "These files have script checks and do not allow them: the agent starts only with -enable-local-script-checks or "
@@ -75,9 +74,4 @@ def check_all(config: RuntimeConfig) -> list[str]:
     warnings = [*config.warnings, *plans_of(config.watches)[1], *shared_id_warnings(checks_in_files(services, checks))]
     if has_scripts and not config.enable_local_script_checks:
         warnings.append(NEEDS_FLAG)
-    if config.server and is_unconfirmed(config):
-        warnings.append(
-            f'primary_datacenter = "{config.primary_datacenter}" is not in force on data of a version before 0.2.0, '
-            f"which ignored it. {what_is_at_stake(config)}"
-        )
     return warnings

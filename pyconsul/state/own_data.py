@@ -77,19 +77,12 @@ def _has_replicated_acls(store: Store) -> bool:
     return not acl.bootstrap_index and len(acl.policies) > 0 and len(acl.tokens) != 1
 
 
-def what_is_at_stake(config: DatacenterSettings) -> str:
-    """For the operator: what the setting would do, and the two options."""
+def not_in_force(config: DatacenterSettings) -> str:
+    """The warning while ``keeps_own_data``: what the setting would do, and the operator's two options."""
     primary = config.primary_datacenter
     return (
+        f'primary_datacenter = "{primary}" is not in force, because {config.datacenter} has data of its own. '
         f"As a secondary datacenter, {config.datacenter} loses its config entries, intentions, policies, roles, global "
         f"tokens and root certificate: those of {primary} replace them. To keep them, remove primary_datacenter (or "
         f"acl_datacenter) on all servers. To follow {primary}, set primary_datacenter_confirmed = true on all servers"
-    )
-
-
-def not_in_force(config: DatacenterSettings) -> str:
-    """The warning while ``keeps_own_data``."""
-    return (
-        f'primary_datacenter = "{config.primary_datacenter}" is not in force, because {config.datacenter} has data of '
-        f"its own. {what_is_at_stake(config)}"
     )

@@ -61,19 +61,9 @@ def test_the_stored_state_decides_whether_the_primary_datacenter_is_in_force(com
         assert primary_of(agent_config(datacenter="dc2"), store) == ""
 
 
-@pytest.mark.parametrize(
-    ("settings", "warns"),
-    [
-        ({"primary_datacenter": "dc1"}, True),
-        ({"acl_datacenter": "dc1"}, True),
-        ({"primary_datacenter": "dc1", "primary_datacenter_confirmed": True}, False),
-        ({"primary_datacenter": "dc1", "server": False}, False),
-        ({"primary_datacenter": "dc2"}, False),
-    ],
-)
-def test_validate_tells_what_is_at_stake(settings, warns, tmp_path):
-    config = agent_config(**{"datacenter": "dc2", "server": True, "data_dir": str(tmp_path), **settings})
-    assert any("dc2 loses its config entries" in warning for warning in check_all(config)) == warns
+def test_validate_does_not_warn_at_a_server_of_a_secondary_datacenter(tmp_path):
+    config = agent_config(datacenter="dc2", primary_datacenter="dc1", server=True, data_dir=str(tmp_path))
+    assert not any("primary_datacenter" in warning for warning in check_all(config))
 
 
 async def test_acl_bootstrap_is_refused_while_the_primary_datacenter_is_unconfirmed():
