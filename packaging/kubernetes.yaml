@@ -17,7 +17,8 @@ data:
     leave_on_terminate = false
     autopilot { min_quorum = 3 }
 
-    # 64 MiB, a sixteenth of the memory limit below: a leak is refused before it kills all servers. Raise both together.
+    # 64 MiB, a sixteenth of the memory limit below: a leak of keys is refused before it kills all servers.
+    # Small service instances can exhaust the memory before they reach the quota. Raise both limits together.
     limits { quota_bytes = 67108864 }
 ---
 # Servers find each other by this name. None is ready before they have, so it also lists those that are not.
