@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -22,7 +23,8 @@ from pyconsul.model.acl import AclRecord, Policy, Role, Token
 from pyconsul.model.common import time_from_msgpack
 from pyconsul.server.backend import ConsensusApi
 from pyconsul.server.secondary.primary import TRANSFER_SECONDS, Primary
-from pyconsul.state.acl import POLICIES, ROLES, TOKENS, AclTables
+from pyconsul.server.secondary.replicator import ROUND_SECONDS
+from pyconsul.state.acl import ACL, POLICIES, ROLES, TOKENS, AclTables
 from pyconsul.state.archive.legacy_tokens import POLICY_PREFIX, policy_id, policy_with, read_token
 from pyconsul.state.fsm.commands import AclDelete, AclSet
 from pyconsul.system.log import pairs
@@ -34,6 +36,8 @@ READ_AHEAD = 2
 WRITE_BATCH = 32
 """Leaves room for other writes."""
 DELETE_BATCH = 1000
+LINKS_WAIT_SECONDS = 2 * ROUND_SECONDS
+"""How long a round waits in all for the policies and roles that its records link. The next revocation waits as long."""
 
 HIDDEN = "<hidden>"
 """The redacted secret that tokens without ``acl:write`` get."""
@@ -170,13 +174,14 @@ class AclRound:
     async def _copy(self, wanted: Sequence[Any]) -> None:
         """Fetches the next batches while it writes one, so that the link and the disk work at the same time."""
         fetches: deque[asyncio.Task[Sequence[dict[str, Any]]]] = deque()
+        links_deadline = asyncio.get_running_loop().time() + LINKS_WAIT_SECONDS
         try:
             for at in range(0, len(wanted), READ_BATCH):
                 fetches.append(asyncio.create_task(self._fetch(wanted[at : at + READ_BATCH])))
                 if len(fetches) > READ_AHEAD:
-                    await self._write(await fetches.popleft())
+                    await self._write(await fetches.popleft(), links_deadline)
             while fetches:
-                await self._write(await fetches.popleft())
+                await self._write(await fetches.popleft(), links_deadline)
         finally:
             for fetch in fetches:
                 fetch.cancel()
@@ -192,7 +197,7 @@ class AclRound:
             raise CallerError("the replication token may not see the secrets of tokens: it needs acl:write", 500)
         return records
 
-    async def _write(self, listed: Sequence[dict[str, Any]]) -> None:
+    async def _write(self, listed: Sequence[dict[str, Any]], links_deadline: float) -> None:
         kind = self._kind
         read = asyncio.get_running_loop().run_in_executor
         records = await read(None, lambda: [kind.read(record) for record in listed])  # parses rules
@@ -201,6 +206,7 @@ class AclRound:
                 if policy.id not in self._acl.policies:
                     await self._consensus.write(AclSet(policy))
             records = [record for record in records if not self._has_token(record)]
+        await self._wait_for_links(records, links_deadline)
         while records:
             free = list(islice((record for record in records if self._conflicting(record) is None), WRITE_BATCH))
             if free:
@@ -209,6 +215,27 @@ class AclRound:
                     records.remove(record)
             else:  # a cycle of renames
                 await self._delete([self._conflicting(records[0])])
+
+    async def _wait_for_links(self, records: Sequence[Policy | Role | Token], deadline: float) -> None:
+        """Waits until the policies and roles that these records link are replicated, or until the deadline.
+
+        Each kind has its own rounds, so a token could overtake its policy. Client agents would then cache the token
+        without those permissions for ``acl.token_ttl``.
+        """
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline):
+                while not all(map(self._has_links_of, records)):
+                    changed = asyncio.Event()
+                    watch = self._consensus.store.watches.table(ACL, changed.set)
+                    try:
+                        await changed.wait()
+                    finally:
+                        watch.cancel()
+
+    def _has_links_of(self, record: Policy | Role | Token) -> bool:
+        policies = [] if isinstance(record, Policy) else record.policies
+        roles = record.roles if isinstance(record, Token) else []
+        return all(id_ in self._acl.policies for id_ in policies) and all(id_ in self._acl.roles for id_ in roles)
 
     def _has_token(self, token: Any) -> bool:
         old = self._acl.tokens.get(token.secret)

@@ -36,6 +36,7 @@ from pyconsul.telemetry.metrics import Metrics
 from pyconsul.testing.local_backend import LocalConsensus
 from pyconsul.testing.memory_server import MovableClock
 from tests.kit.memory import MANAGEMENT
+from tests.kit.virtual_time import elapsed
 from tests.support.paths import ROOT
 from tests.unit.rpc.federation.two_datacenters import LOGGER, PrimaryInMemory, Secondary, there
 
@@ -67,6 +68,35 @@ async def test_policies_roles_and_global_tokens_are_replicated(there: PrimaryInM
     tokens = [token for token in acl.tokens.values() if not token.local]
     assert said([token for token in here.acl.tokens.values() if token.secret != "own"]) == said(tokens)
     assert len(tokens) == 3 and "own" in here.acl.tokens
+
+
+@pytest.mark.access_control
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("links", [{"policies": ["p"]}, {"roles": ["r"]}])
+async def test_a_token_does_not_overtake_its_policy_or_role(there: PrimaryInMemory, links: dict[str, Any]) -> None:
+    here = Secondary(there)
+    here.consensus.apply(AclSet(Token("revoked", "revoked")))
+    for record in (Policy("p", "p"), Role("r", "r", policies=["p"]), Token("t", "secret", **links)):
+        there.backend.consensus.apply(AclSet(record))
+    early = asyncio.gather(here.follow(TOKEN), here.follow(ROLE))
+    await asyncio.wait([early], timeout=1)
+    assert "secret" not in here.acl.tokens and "revoked" not in here.acl.tokens
+    await here.follow(POLICY)
+    await early
+    assert "secret" in here.acl.tokens and elapsed() < 1.1
+
+
+@pytest.mark.access_control
+@pytest.mark.virtual_time
+async def test_tokens_are_replicated_although_their_policy_never_arrives(
+    there: PrimaryInMemory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyconsul.server.secondary.acl_replication.READ_BATCH", 1)
+    here = Secondary(there)
+    for record in (Policy("p", "p"), *(Token(name, name, policies=["p"]) for name in "abc")):
+        there.backend.consensus.apply(AclSet(record))
+    await here.follow(TOKEN)
+    assert all(name in here.acl.tokens for name in "abc") and elapsed() < 2.1
 
 
 async def test_only_what_changed_is_read_again(there: PrimaryInMemory) -> None:
