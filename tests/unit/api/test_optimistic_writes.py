@@ -13,6 +13,7 @@ from pyconsul.net.rpc import UNKNOWN, RpcFailure
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import ReadMode
 from pyconsul.server.consensus_rpc import ConsensusHandlers
+from pyconsul.server.optimistic_calls import ENTRIES_MAX
 from pyconsul.state import locks
 from pyconsul.state.fsm import commands
 from pyconsul.system.time_slices import TimeSlices
@@ -349,12 +350,14 @@ async def test_a_write_that_the_former_leader_has_not_appended_goes_to_the_next_
     assert (len(calls), cluster.logged(b"app/1")) == (2, 0 if verb == "renew" else 2)
 
 
-@pytest.mark.parametrize("verb", ["put", "create"])
-async def test_a_write_that_the_former_leader_has_appended_is_not_repeated(cluster, verb):
+@pytest.mark.parametrize(("verb", "entries_before"), [("put", 0), ("create", 0), ("put", ENTRIES_MAX)])
+async def test_a_write_that_the_former_leader_has_appended_is_not_repeated(cluster, verb, entries_before):
+    """A write behind the entries that the follower searches must not count as lost: it would be applied twice."""
     request = PUT if verb == "put" else ("PUT", "/v1/session/create", '{"Node": "n3", "Name": "app/1"}')
     await asyncio.sleep(LAG_SECONDS)
     with intercepted(cluster) as calls:
         sent = await cluster.begin(request)
+    await asyncio.gather(*(cluster.leader.consensus.write(commands.KVSet(b"a", b"")) for _ in range(entries_before)))
     for send, _ in calls:
         send(lambda *reply: None)
     await asyncio.sleep(LAG_SECONDS)

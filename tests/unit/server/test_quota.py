@@ -33,6 +33,7 @@ from pyconsul.state.fsm.commands import (
     KVSet,
     KVUnlock,
     Register,
+    RestoreEnd,
     RestorePiece,
     ServiceOp,
     SessionCreate,
@@ -208,6 +209,17 @@ async def test_changes_of_the_leader_let_a_leak_of_instances_grow_by_little(clus
         assert leader.raft.core.term > term
         grown += await leak(leader, instance, f"term-{number}")
     assert 0 < grown < STATE_BYTES / 10
+
+
+async def test_a_restore_at_the_limit_gives_a_leak_no_room_of_the_former_catalog(cluster, set_disks, monkeypatch):
+    """If the ceilings outlived the restore, instances could grow to their former size beside the restored keys."""
+    leader = await at_the_limit(cluster, set_disks, DEDICATED)
+    monkeypatch.setattr(quota.Quota, "_restore_fits", lambda *_: True)
+    key = msgspec.structs.replace(leader.consensus.store.kv.get(b"leak"), value=bytes(STATE_BYTES * 12 // 10))
+    [rows] = encode_rows([key])
+    assert await leader.consensus.write(RestorePiece("id", 0, KEYS, rows))
+    assert await leader.consensus.write(RestoreEnd("id", 1, key.modify_index, key.modify_index))
+    assert 0 < await leak(leader, instance) < STATE_BYTES / 3
 
 
 async def test_a_burst_of_instances_gets_no_more_room_than_a_slow_leak(cluster: Cluster, set_disks: SetDisks) -> None:
