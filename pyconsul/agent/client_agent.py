@@ -44,7 +44,7 @@ from pyconsul.server.backend import CaApi, ConsensusApi, resolve_token
 from pyconsul.server.membership import server_of
 from pyconsul.server.rpc_methods import RpcPool
 from pyconsul.server.tags import client_tags
-from pyconsul.state.fsm.commands import Command, Deregister, Register
+from pyconsul.state.fsm.commands import Command, Register
 from pyconsul.system.log import pairs
 from pyconsul.system.pem import use_pem
 from pyconsul.system.retry import RetryPolicy
@@ -109,8 +109,6 @@ class ClientAgent(MemberAgent):
         agent token, unless a configuration file gives another one.
         """
         tokens = self.tokens.now
-        if isinstance(command, Register | Deregister) and self.local.state.overriding_secret:
-            return self.local.state.overriding_secret
         if not isinstance(command, Register):
             return tokens.own
         given = given_secret(self.local.state, command)
@@ -125,6 +123,7 @@ class ClientAgent(MemberAgent):
 
     async def _start_core(self) -> None:
         self._started.append(self._stop_core)
+        self.local.sync.write = self._consensus.write_as
         self._configure_tls(self.config)
         self._configured(self.config)
 

@@ -69,6 +69,7 @@ class AntiEntropy:
     check's deadline has moved before ``sleeps_until``, the time at which its waiter wakes anyway.
     ``rivals()``: host:port of other agents with this node name. ``read()`` makes a default read, and returns
     where it was made. ``may_write(secret, name)``: whether a token may write a service; None where writes need none.
+    ``write(command, secret)`` writes to the catalog with this token; if ``secret`` is empty, with the command's own.
     ``holds_name()``: whether the servers' gossip has this agent's address for its name; None without gossip.
     ``is_leaving()``: whether it has announced its leave. The leader then removes its node, which a write would revive.
 
@@ -90,6 +91,7 @@ class AntiEntropy:
         self.cluster_size: Callable[[], int] = lambda: 1
         self.rivals: Callable[[], Sequence[str]] = tuple
         self.read: Callable[[], Awaitable[ConsensusApi]] = self._read_default
+        self.write: Callable[[Register | Deregister, str], Awaitable[bool]] = self._write_without_token
         self.may_write: Callable[[str, str], Awaitable[bool]] | None = None
         self.holds_name: Callable[[], Awaitable[bool]] | None = None
         self.is_leaving: Callable[[], bool] = lambda: False
@@ -326,6 +328,10 @@ class AntiEntropy:
         await consensus.read(ReadMode.DEFAULT)
         return consensus
 
+    async def _write_without_token(self, command: Register | Deregister, secret: str) -> bool:
+        """The ``write`` of a server, which needs no token for its own services and checks."""
+        return await self._consensus().write(command)
+
     async def _decide_owner(self, catalog: Catalog) -> bool:
         """Returns whether the node is this agent's. If it still has a former ID, it is written before all else."""
         node, rivals = self._node(), self.rivals()
@@ -347,12 +353,15 @@ class AntiEntropy:
             self._logger.error("Syncing node info failed, so no service or check is synced", extra=pairs(error=why))
         self._is_owner, self.status.conflict = False, why
 
-    async def _write(self, command: Register | Deregister, plan: SyncPlan) -> bool:
-        """Returns False if the node is refused. Raises PyconsulError for what is worth a retry."""
+    async def _write(self, command: Register | Deregister, plan: SyncPlan, operator_secret: str = "") -> bool:
+        """Writes one change to the catalog, with the operator's token if one is given, and records the outcome.
+
+        Returns False if the node is refused. Raises PyconsulError for what is worth a retry.
+        """
         subject = subject_of(command)
         self.status.waiting_since = self._clock.monotonic()
         try:
-            await self._consensus().write(command)
+            await self.write(command, operator_secret)
         except PyconsulError as error:
             if isinstance(command, Deregister) and isinstance(error, NotFoundError):
                 self.status.accepted(subject)  # it was removed with its service, or never existed
@@ -366,7 +375,7 @@ class AntiEntropy:
                 return False
             else:
                 self._refused(command, error)
-                if _is_denied(error) and not self._state.overriding_secret:
+                if _is_denied(error) and not operator_secret:
                     await self._write_as_operator(command, plan)
         else:
             self._takes_over &= subject[0] != "node"
@@ -387,12 +396,8 @@ class AntiEntropy:
             command = Register(self._node(), None, [state.checks[check_id].record], skip_node_update=True)
         else:
             return
-        if check_id in state.operator_secrets and not plan.is_outdated(command):
-            state.overriding_secret = state.operator_secrets[check_id]
-            try:
-                await self._write(command, plan)
-            finally:
-                state.overriding_secret = ""
+        if (secret := state.operator_secrets.get(check_id)) and not plan.is_outdated(command):
+            await self._write(command, plan, secret)
 
     def _refused(self, command: Register | Deregister, error: PyconsulError) -> None:
         """The change is retried after the next full sync: it must not block the others."""

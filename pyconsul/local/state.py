@@ -62,8 +62,6 @@ class LocalState:
         """
         self.operator_secrets: dict[str, str] = {}
         """Secrets of the tokens that began or ended the maintenance of services, by check ID. They are not stored."""
-        self.overriding_secret = ""
-        """One of those, while a write that the servers have refused is repeated with it."""
         self.discards_output = False
         """``discard_check_output``: from now on, checks have no output."""
         self.dirty_node = False

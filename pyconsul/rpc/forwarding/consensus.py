@@ -65,6 +65,9 @@ class ClientConsensus:
     def submit(
         self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"", only_if: object = None
     ) -> None:
+        self._send(command, "", done)
+
+    def _send(self, command: Command[R], secret: str, done: Callable[[R | PyconsulError], None]) -> None:
         def decoded(result: bytes | PyconsulError) -> None:
             if isinstance(result, PyconsulError):
                 done(result)
@@ -74,12 +77,16 @@ class ClientConsensus:
             except DecodeError as error:
                 done(error)
 
-        argument = self._secret_for(command), commands.encode(command)
+        argument = secret or self._secret_for(command), commands.encode(command)
         is_sync = isinstance(command, commands.Register | commands.Deregister)
         call_server(self._rpc, CLIENT_APPLY, argument, decoded, is_urgent=is_sync)
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
         return await result_of(lambda done: self.submit(command, done))
+
+    async def write_as(self, command: Command[R], secret: str) -> R:
+        """Like ``write``, with this token. If ``secret`` is empty, ``secret_for`` chooses the token."""
+        return await result_of(lambda done: self._send(command, secret, done))
 
     def renew_now(self, session_id: str) -> Session | None:
         return None
