@@ -7,7 +7,7 @@ from functools import partial
 from pyconsul.agent.rpc_tls import configure_incoming_tls, trust_agent_roots
 from pyconsul.api.app import App
 from pyconsul.api.feed.publisher import Publisher
-from pyconsul.api.optimistic import precondition_holds
+from pyconsul.api.precondition import precondition_holds
 from pyconsul.config.runtime_config import RuntimeConfig
 from pyconsul.config.tls_context import ca_certificates
 from pyconsul.dns.backend import DnsBackend

@@ -28,6 +28,7 @@ from pyconsul.model.server_health import HealthReport
 from pyconsul.model.session import Session
 from pyconsul.model.verification import Verification
 from pyconsul.server.spiffe import SERVICE, Host
+from pyconsul.state.fsm import commands as c
 from pyconsul.state.fsm.commands import Command, R
 from pyconsul.state.store import Store
 from pyconsul.system.time_slices import TimeSlices
@@ -68,6 +69,13 @@ class Precondition(msgspec.Struct, gc=False):
     secret: str
     index: int
     may_have_held: bool = False
+
+
+DECIDED_BY_TOKEN = frozenset({c.KVSet, c.KVCas, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree, c.SessionCreate})
+"""The commands whose authorization depends on the token alone: neither guard nor handler reads any other state.
+
+Their ``Precondition`` holds if the token's permissions are unchanged. api/precondition.py has the rules for the others.
+"""
 
 
 class RaftPeer(msgspec.Struct, frozen=True):

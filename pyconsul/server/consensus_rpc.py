@@ -9,6 +9,7 @@ from typing import Any
 from pyconsul.errors import CallerError, DecodeError, NotLeaderError, PreconditionError
 from pyconsul.net.rpc import UNKNOWN, Reply, RpcFailure, RpcServer
 from pyconsul.server import rpc_methods
+from pyconsul.server.backend import DECIDED_BY_TOKEN
 from pyconsul.server.command_checks import KEY_WRITES, check_command
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
@@ -16,8 +17,6 @@ from pyconsul.server.rpc_methods import ConditionalArgument
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
-
-_BY_KEY_ALONE = KEY_WRITES - {commands.KVLock}
 
 
 class ConsensusHandlers:
@@ -27,7 +26,10 @@ class ConsensusHandlers:
         self._consensus = consensus
         self._expiry = expiry
         self._last_held: tuple[object, ...] = ()
-        """Of the last precondition that has held. Further writes of keys in its batch need no check of their own."""
+        """The last precondition that has held, with this server's term and commit index at that time.
+
+        While these are the same, a command in ``DECIDED_BY_TOKEN`` needs no check of its own.
+        """
 
     def register(self, server: RpcServer) -> None:
         server.register(rpc_methods.APPLY, self._on_apply)
@@ -61,7 +63,7 @@ class ConsensusHandlers:
         # The verdict depends on nothing else. A leader that was deposed meanwhile cannot commit the write.
         core = consensus.raft.core
         basis = only_if.secret, only_if.index, only_if.default_policy, only_if.term, core.term, core.log.commit
-        if basis == self._last_held and type(command) in _BY_KEY_ALONE:
+        if basis == self._last_held and type(command) in DECIDED_BY_TOKEN:
             consensus.propose_for(command, data, done)
             return
 

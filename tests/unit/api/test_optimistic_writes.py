@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from pyconsul.api import optimistic
+from pyconsul.api import precondition
 from pyconsul.errors import RpcError
 from pyconsul.net.rpc import UNKNOWN, RpcFailure
 from pyconsul.server import rpc_methods
@@ -404,7 +404,7 @@ def the_followers_view_of_the_token_is_enough(cluster):
 
 
 def the_followers_view_of_the_session_is_enough(cluster):
-    cluster.patch.setattr(optimistic, "_BY_TOKEN_ALONE", {commands.SessionDestroy})
+    cluster.patch.setattr(precondition, "DECIDED_BY_TOKEN", {commands.SessionDestroy})
 
 
 def a_new_leader_knows_the_state(cluster):

@@ -14,30 +14,34 @@ from pyconsul.api.keys.txn_limits import limit_errors
 from pyconsul.api.keys.txn_permissions import acl_errors
 from pyconsul.errors import PyconsulError
 from pyconsul.model.txn import NodeOp
-from pyconsul.server.backend import ConsensusApi
+from pyconsul.server.backend import DECIDED_BY_TOKEN, ConsensusApi
 from pyconsul.state.fsm import commands as c
 from pyconsul.state.store import Store
 from pyconsul.state.txn import is_plain
-
-_BY_TOKEN_ALONE = frozenset({c.KVSet, c.KVCas, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree, c.SessionCreate})
 
 
 def precondition_holds(
     consensus: ConsensusApi, resolver: Resolver, secret: str, index: int, command: c.Command[Any]
 ) -> bool:
-    """``index``: of the follower's state. This server's must have all acknowledged writes."""
+    """Whether a command that a follower has authorized by its state at ``index`` is still allowed.
+
+    This server's state must have all acknowledged writes.
+    """
     store = consensus.store
     try:
         access = resolver.resolve(secret)
         if access.index is None or access.index > index or store.first_index > index:
             return False
-        return type(command) in _BY_TOKEN_ALONE or _state_allows(store, access, command)
+        return type(command) in DECIDED_BY_TOKEN or _state_allows(store, access, command)
     except PyconsulError:  # the follower finds it too, and reports it
         return False
 
 
 def _state_allows(store: Store, access: ResolvedToken, command: c.Command[Any]) -> bool:
-    """May raise the refusal instead."""
+    """Repeats the checks of the state that the command's guard and handler make. May raise their refusal.
+
+    A command that is not listed is never allowed, so the follower catches up before it writes it.
+    """
     match command:
         case c.KVLock():
             return not store.locks.refusal(command.key, command.session)
