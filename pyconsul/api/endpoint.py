@@ -18,7 +18,7 @@ from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
 from pyconsul.api.caller import Caller
 from pyconsul.api.errors import error_response
-from pyconsul.api.forwarding import ALWAYS_SERVED, OPTIMISTIC, ORDINARY, Forwarding
+from pyconsul.api.forwarding import ALWAYS_SERVED, ORDINARY, Forwarding
 from pyconsul.api.guards import ResourceName, guard_for
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
@@ -391,7 +391,6 @@ class KeyWrite(Write):
     """A write that also validates the read options, as Consul does."""
 
     consistency = True
-    forwarding = OPTIMISTIC
 
     def mode(self, call: Call) -> ReadMode | None:
         return ReadMode.DEFAULT

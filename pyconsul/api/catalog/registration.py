@@ -70,8 +70,6 @@ _OF_NODE = {field.attribute for field in NODE}
 class CatalogWrite(Endpoint):
     """A write whose datacenter is named in the body, not in the query."""
 
-    forwarding = OPTIMISTIC
-
     def datacenter(self, call: Call) -> str:
         name: str = call.fields.get("datacenter", "")
         return name
@@ -175,6 +173,7 @@ ROUTES = (
             response_schema=DONE,
             body=Body(Reader(REGISTRATION, go="RegisterRequest"), "Node"),
             guard=by_handler,
+            forwarding=OPTIMISTIC,
         ),
     ),
     Route(
@@ -186,6 +185,7 @@ ROUTES = (
             response_schema=DONE,
             body=Body(Reader(DEREGISTRATION), "Node"),
             guard=by_handler,
+            forwarding=OPTIMISTIC,
         ),
     ),
 )

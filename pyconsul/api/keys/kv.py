@@ -11,6 +11,7 @@ from pyconsul.api.call import Call
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import BYTES, KeyWrite, Read, Route
 from pyconsul.api.errors import RAFT_PREFIX, error_response
+from pyconsul.api.forwarding import OPTIMISTIC
 from pyconsul.api.guards import argument
 from pyconsul.api.keys.audit import BY_KEY, audit_header
 from pyconsul.api.keys.kv_lists import ENTRY_FORMS, KeyNamesQuery, PrefixQuery, encode_list
@@ -262,9 +263,24 @@ ROUTES = (
             statuses={404: "There is no such key"},
             text=True,
         ),
-        PUT=KeyWrite(put, "Writes a key", "key:write", "flags cas acquire release", DONE, BYTES, resource=argument),
+        PUT=KeyWrite(
+            put,
+            "Writes a key",
+            "key:write",
+            "flags cas acquire release",
+            DONE,
+            BYTES,
+            resource=argument,
+            forwarding=OPTIMISTIC,
+        ),
         DELETE=KeyWrite(
-            delete, "Removes a key, or all with a prefix", "key:write", "recurse cas", DONE, guard=may_change
+            delete,
+            "Removes a key, or all with a prefix",
+            "key:write",
+            "recurse cas",
+            DONE,
+            guard=may_change,
+            forwarding=OPTIMISTIC,
         ),
     ),
 )

@@ -17,6 +17,7 @@ from pyconsul.api.catalog.as_json import check_of, node_of, service_of, with_val
 from pyconsul.api.context import Api
 from pyconsul.api.endpoint import Route, Write
 from pyconsul.api.errors import RAFT_PREFIX, error_response
+from pyconsul.api.forwarding import OPTIMISTIC
 from pyconsul.api.guards import by_handler
 from pyconsul.api.keys.audit import BY_TXN, audit_header
 from pyconsul.api.keys.txn_limits import limit_errors
@@ -326,7 +327,7 @@ _ERROR = {"type": "object", "properties": {"OpIndex": NUMBER, "What": TEXT}}
 
 class TxnEndpoint(Write):
     def is_optimistic(self, call: Call) -> bool:
-        return not is_read(call.fields["operations"])
+        return self.forwarding.optimistic and not is_read(call.fields["operations"])
 
     def admit(self, call: Call, limit: str) -> None:
         super().admit(call, READ if is_read(call.fields["operations"]) else limit)
@@ -349,6 +350,7 @@ ROUTES = (
             guard=by_handler,
             namespaced=False,
             statuses={409: "An operation failed, nothing was changed; the body tells which and why"},
+            forwarding=OPTIMISTIC,
         ),
     ),
 )
