@@ -15,7 +15,7 @@ PyconsulError
 ├── RetryError             temporary; retry, on this server or another
 │   ├── NoLeaderError
 │   ├── NotLeaderError
-│   ├── PreconditionError
+│   ├── NotAppliedError
 │   ├── LeadershipLostError
 │   ├── OverloadedError
 │   ├── NotYetError        a server is too old for it
@@ -173,8 +173,11 @@ class NotLeaderError(RetryError):
         super().__init__(text)
 
 
-class PreconditionError(RetryError):
-    """An optimistic write was not carried out. The follower has to catch up, and to authorize it again."""
+class NotAppliedError(RetryError):
+    """An optimistic write was not applied and never will be: its precondition has failed, or it has reached no leader.
+
+    The follower catches up, authorizes it again and repeats it. After no other error may it do so.
+    """
 
     def __init__(self, text: str = "the write was authorized by an outdated state") -> None:
         super().__init__(text)

@@ -163,25 +163,6 @@ class BeforeHandler(Deferred):
         return self._followed is None
 
 
-class OptimisticAnswer(Deferred):
-    """The response of ``attempt`` if the leader may have carried out its write, and else that of ``pessimistic()``."""
-
-    __slots__ = ("_call", "_pessimistic")
-
-    def __init__(self, call: Call, attempt: Deferred, pessimistic: Callable[[], Deferred]) -> None:
-        Deferred.__init__(self)
-        self._call, self._pessimistic, self._followed = call, pessimistic, attempt
-        attempt.then(self._attempted)
-
-    def _attempted(self, response: Response) -> None:
-        precondition, self._call.precondition, self._followed = self._call.precondition, None, None
-        self.follow(response if precondition and precondition.may_have_held else self._pessimistic())
-
-    @property
-    def is_unstarted(self) -> bool:
-        return self._followed is not None and self._followed.is_unstarted
-
-
 def respond_after(
     prepare: AsyncStep, time_slices: TimeSlices, respond: Callable[[Any], Answer], error_info: ResponseInfo = NO_INFO,
     kind: type[Deferred] = Deferred,
@@ -244,6 +225,12 @@ async def buffered(response: Response) -> Response:
             await next_step()
     body = await asyncio.to_thread(b"".join, chunks)
     return Response(response.status, body, response.head, response.is_json, response.info)
+
+
+def respond_in_task(call: Call, coroutine: Coroutine[Any, Any, Answer]) -> Deferred:
+    """``in_task`` for a handler, or for the rest of one. The task's CPU time is charged to the call."""
+    call.caller.time_slices.end()  # the task starts in the next iteration of the event loop
+    return in_task(call.charged(coroutine))
 
 
 def in_task(coroutine: Coroutine[Any, Any, Answer]) -> Deferred:

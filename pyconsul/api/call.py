@@ -109,7 +109,7 @@ class Call(msgspec.Struct, eq=False):
     """Another server took part in the call, which changes the text of errors."""
     body_format: BodyFormat = JSON
     precondition: Precondition | None = None
-    """Of its write, while it is authorized by a state that may be outdated."""
+    """Set during an optimistic attempt (optimistic.py). The handler must send it along with its write."""
 
     # The request
 

@@ -12,7 +12,7 @@ from inspect import iscoroutinefunction
 from typing import Any, Union, cast
 
 from pyconsul.acl.rules import UNNAMED
-from pyconsul.api.blocking import BeforeHandler, OptimisticAnswer, in_task, respond_after
+from pyconsul.api.blocking import BeforeHandler, respond_after, respond_in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.body_format import JSON, BodyFormat
 from pyconsul.api.call import EMPTY_MAP, AccessRules, Call, Guard
@@ -20,6 +20,7 @@ from pyconsul.api.caller import Caller
 from pyconsul.api.errors import error_response
 from pyconsul.api.forwarding import ALWAYS_SERVED, ORDINARY, Forwarding
 from pyconsul.api.guards import ResourceName, guard_for
+from pyconsul.api.optimistic import OptimisticAnswer
 from pyconsul.api.params import read_options, reject_tenancy
 from pyconsul.api.query import DEFAULT_OPTIONS, NO_QUERY, Query, ReadOptions
 from pyconsul.api.record_filter import RecordFilter
@@ -28,11 +29,12 @@ from pyconsul.api.state_query import FAILED_READ, StateQuery, run_query
 from pyconsul.codec.fields import Schema
 from pyconsul.codec.filters import Filters
 from pyconsul.codec.utf8 import to_text
-from pyconsul.errors import CallerError, DecodeError, PyconsulError
+from pyconsul.errors import CallerError, DecodeError
 from pyconsul.model.top import KEY, NODE, SERVICE
 from pyconsul.net.http.request import Request
-from pyconsul.net.http.response import Answer, Deferred, Response, text_response
+from pyconsul.net.http.response import Answer, Response, text_response
 from pyconsul.server.backend import ReadMode
+from pyconsul.system.invariant import invariant
 
 Handler = Callable[[Call], Answer]
 AsyncHandler = Callable[[Call], Coroutine[Any, Any, Answer]]
@@ -152,6 +154,8 @@ class Endpoint(AccessRules):
         self.statuses = statuses or {}
         self.text = text
         self.forwarding = forwarding or self.forwarding
+        if self.forwarding.optimistic:
+            invariant(not iscoroutinefunction(handler), "an optimistic handler must make its checks before it returns")
         self._check = check
         self._filters = filters
         self._namespaced = permission.startswith(NAMESPACED) if namespaced is None else namespaced
@@ -161,12 +165,7 @@ class Endpoint(AccessRules):
         if not iscoroutinefunction(handler):
             return cast(Handler, handler)
         begin = cast(AsyncHandler, handler)
-
-        def respond(call: Call) -> Answer:
-            call.caller.time_slices.end()  # the task starts in the next iteration of the event loop
-            return in_task(call.charged(begin(call)))
-
-        return respond
+        return lambda call: respond_in_task(call, begin(call))
 
     # The two entry points
 
@@ -278,27 +277,13 @@ class Endpoint(AccessRules):
         prepare = call.caller.prepare_token_resolution(call.token, mode)
         if prepare is None:
             return self._authorize_and_respond(call)
-        pessimistic = partial(
+        once_prepared = partial(
             respond_after, prepare, call.caller.time_slices, lambda _: self._authorize_and_respond(call),
             self.error_info, BeforeHandler,
         )  # fmt: skip
-        if mode is ReadMode.DEFAULT and self.is_optimistic(call) and (answer := self._respond_optimistically(call)):
-            return OptimisticAnswer(call, answer, pessimistic)
-        call.precondition = None
-        return pessimistic()
-
-    def _respond_optimistically(self, call: Call) -> Deferred | None:
-        """Runs guard and handler on the state as it is. None if they start no write: a refusal may be outdated."""
-        api = call.api
-        call.precondition = None if api.is_primary_unknown else api.consensus.precondition(call.effective_token)
-        if call.precondition is None:
-            return None
-        try:
-            self.authorize(call)
-            answer = None if call.access.index is None else self.respond(call)  # the token is not from the state
-        except PyconsulError:
-            return None
-        return answer if isinstance(answer, Deferred) else None
+        if mode is ReadMode.DEFAULT and self.is_optimistic(call) and not call.api.is_primary_unknown:
+            return OptimisticAnswer(call, self.respond, once_prepared)
+        return once_prepared()
 
     def is_optimistic(self, call: Call) -> bool:
         return self.forwarding.optimistic

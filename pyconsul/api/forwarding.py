@@ -12,7 +12,10 @@ class Forwarding(msgspec.Struct, frozen=True, kw_only=True):
     """It may be sent again although a server may have executed it. GET and HEAD need not declare that."""
 
     optimistic: bool = False
-    """A follower does not catch up before it authorizes it. The leader checks its one write again (optimistic.py)."""
+    """A follower authorizes the request without catching up, and the leader checks its one write again (optimistic.py).
+
+    The handler must make all its checks before it returns: a deferred response is taken for the result of the write.
+    """
 
     may_wait_long: bool = False
     """It takes as long as the state is large, so it has no timeout. Blocking queries need not declare that."""

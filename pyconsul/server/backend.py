@@ -59,16 +59,14 @@ class ReadMeta(msgspec.Struct, frozen=True, gc=False):
     forwarded: bool
 
 
-class Precondition(msgspec.Struct, gc=False):
-    """Of an optimistic write: a follower has authorized it by its state at ``index``, without catching up first.
+class Precondition(msgspec.Struct, frozen=True, gc=False):
+    """What an optimistic write relies on: the token ``secret`` allowed it in the follower's state at ``index``.
 
-    The leader carries it out only if its own state leads to the same decision. While ``may_have_held`` is False, it has
-    certainly not done so, and whatever the follower has concluded is void.
+    That state may be outdated. So the leader applies the write only if its own state leads to the same decision.
     """
 
     secret: str
     index: int
-    may_have_held: bool = False
 
 
 DECIDED_BY_TOKEN = frozenset({c.KVSet, c.KVCas, c.KVUnlock, c.KVDelete, c.KVDeleteCas, c.KVDeleteTree, c.SessionCreate})
@@ -205,17 +203,20 @@ class ConsensusApi(Protocol):
         """
 
     def precondition(self, secret: str) -> Precondition | None:
-        """For a write that is authorized by ``store`` as it is now. None: wait for ``read`` instead."""
+        """The precondition for a write that ``store`` authorizes as it is now. None: wait for ``read`` instead."""
 
     def submit(
         self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"",
-        only_if: Precondition | None = None,
+        precondition: Precondition | None = None, /,
     ) -> None:  # fmt: skip
         """Replicates a command. ``by``: its author, for the key history (``model.history.Author`` in msgpack).
 
         ``done`` is called exactly once on the event loop, never before this call returns. It gets the result
         (state/fsm/commands.py), an ApplyError or a RetryError. The error's ``forwarded`` is True if another server
         raised it.
+
+        A write with a ``precondition`` is sent at most once, and never held. NotAppliedError means that it may be
+        repeated. After RpcError or LeadershipLostError, its outcome is unknown.
         """
 
     async def write(self, command: Command[R], by: bytes = b"") -> R:
@@ -227,7 +228,7 @@ class ConsensusApi(Protocol):
     def renew_now(self, session_id: str) -> Session | None:
         """Like ``renew_session``, but returns at once. None: call ``renew_session``, which may go to the leader."""
 
-    async def renew_session(self, session_id: str, only_if: Precondition | None = None) -> Session | None:
+    async def renew_session(self, session_id: str, precondition: Precondition | None = None, /) -> Session | None:
         """Restarts the session's TTL. Returns None for an unknown session. Raises RetryError, or ApplyError (bad
         ID).
         """

@@ -17,9 +17,9 @@ from pyconsul.errors import (
     CallerError,
     LeaderRateLimitError,
     NoLeaderError,
+    NotAppliedError,
     NotLeaderError,
     NotYetError,
-    PreconditionError,
     PyconsulError,
     RpcError,
     detached,
@@ -188,7 +188,10 @@ class Consensus:
         return self._clock.monotonic() - self.raft.last_contact
 
     def precondition(self, secret: str) -> Precondition | None:
-        """None also while the leader is silent: if this server is cut off, it would not learn the write's outcome."""
+        """The precondition for an optimistic write; None unless this is a healthy follower whose leader checks them.
+
+        The leader must not be silent either: if this server is cut off, it would not learn the write's outcome.
+        """
         raft = self.raft
         if (
             raft.core.role is LEADER
@@ -202,16 +205,16 @@ class Consensus:
 
     def submit(
         self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"",
-        only_if: Precondition | None = None,
+        precondition: Precondition | None = None,
     ) -> None:  # fmt: skip
         data = self._encoded(command, by)
         if type(command) not in KEY_WRITES:
             try:
                 command = as_logged(data)
             except CallerError as error:
-                self._loop.call_soon(done, error)
+                self._loop.call_soon(done, _own_refusal(error, precondition))
                 return
-        _Write(self, command, data, done, only_if).route()
+        _Write(self, command, data, done, precondition).route()
 
     def _encoded(self, command: Command[Any], by: bytes) -> bytes:
         """The encoded command, with an audit header if the key history or the status history needs one."""
@@ -236,30 +239,28 @@ class Consensus:
     def renew_now(self, session_id: str) -> Session | None:
         return self._expiry.renew(session_id) if self.raft.lease_is_valid else None
 
-    async def renew_session(self, session_id: str, only_if: Precondition | None = None) -> Session | None:
-        if only_if is not None:
-            return await self._renew_if(session_id, only_if)
+    async def renew_session(self, session_id: str, precondition: Precondition | None = None) -> Session | None:
+        if precondition is not None:
+            return await self._renew_if(session_id, precondition)
 
         async def here() -> Session | None:
             return await result_of(lambda done: self.renew_here(session_id, done))
 
         return await self.at_leader(rpc_methods.RENEW_SESSION, session_id.encode(), here)
 
-    async def _renew_if(self, session_id: str, only_if: Precondition) -> Session | None:
-        """Raises PreconditionError for any failure: a renewal can be repeated."""
+    async def _renew_if(self, session_id: str, precondition: Precondition) -> Session | None:
+        """Renews a session optimistically. Raises NotAppliedError for any failure: a second renewal does no harm."""
         method, address = rpc_methods.RENEW_SESSION_IF, self.leader_address()
 
         def begin(done: Callable[[bytes | PyconsulError], None]) -> None:
             self.optimistic_calls.call(
-                self.pool.client(address), method, only_if, session_id.encode(),
-                lambda failure, result: done(result if failure is None else PreconditionError()),
+                self.pool.client(address), method, precondition, session_id.encode(),
+                lambda failure, result: done(result if failure is None else NotAppliedError()),
             )  # fmt: skip
 
         if not address:
-            raise PreconditionError
-        session = method.read_result(await result_of(begin))
-        only_if.may_have_held = True
-        return session
+            raise NotAppliedError
+        return method.read_result(await result_of(begin))
 
     def renew_here(self, session_id: str, done: Callable[[Session | PyconsulError | None], None]) -> None:
         """Renews a session at this server. Fails with NotLeaderError if it is not the leader.
@@ -391,6 +392,14 @@ class Consensus:
         return peers, core.configuration_index
 
 
+def _own_refusal(error: PyconsulError, precondition: Precondition | None) -> PyconsulError:
+    """The result of a write that this server refuses to send.
+
+    An optimistic write is authorized again first, so that a revoked token gets status 403 instead of ``error``.
+    """
+    return error if precondition is None else NotAppliedError()
+
+
 class _Reads:
     """Reads of one mode that share the next round. A plain list of callbacks, because there can be very many."""
 
@@ -447,15 +456,15 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
     _command: Command[R]
     _data: bytes
     _done: Callable[[R | PyconsulError], None]
-    _only_if: Precondition | None
+    _precondition: Precondition | None
     _deadline: float = 0.0
     """Set when it is first held."""
     _refusals: int = 0
 
     def route(self) -> None:
         consensus = self._consensus
-        raft, only_if = consensus.raft, self._only_if
-        if raft.core.role is LEADER and only_if is None:
+        raft, precondition = consensus.raft, self._precondition
+        if raft.core.role is LEADER and precondition is None:
             consensus.propose(self._command, self._data, self._proposed)
             return
         address = consensus.leader_address()
@@ -467,15 +476,16 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
             try:
                 data = with_header_of(consensus.format_gate.encode_for(raft.core.leader_id, self._command), data)
             except NotYetError as error:
-                asyncio.get_running_loop().call_soon(self._done, error)
+                asyncio.get_running_loop().call_soon(self._done, _own_refusal(error, precondition))
                 return
         client = consensus.pool.client(address, len(data))
-        if only_if is None:
+        if precondition is None:
             client.call(rpc_methods.APPLY, data, self._forwarded)
         else:
-            only_if.may_have_held = True
             is_verbatim = type(self._command) in KEY_WRITES
-            consensus.optimistic_calls.call(client, rpc_methods.APPLY_IF, only_if, data, self._forwarded, is_verbatim)
+            consensus.optimistic_calls.call(
+                client, rpc_methods.APPLY_IF, precondition, data, self._forwarded, is_verbatim
+            )
 
     def _proposed(self, result: R | PyconsulError) -> None:
         """Called with the result if this server is the leader."""
@@ -494,7 +504,7 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
                 self._hold()
         else:
             error = rpc_methods.error_of(failure)
-            if isinstance(error, NotLeaderError | NoLeaderError | PreconditionError):
+            if isinstance(error, NotLeaderError | NoLeaderError | NotAppliedError):
                 self._hold()
             elif isinstance(error, LeaderRateLimitError):
                 self._refusals += 1
@@ -503,10 +513,9 @@ class _Write(msgspec.Struct, Generic[R], eq=False):
                 self._done(error)
 
     def _hold(self, expired: Callable[[], None] | None = None, refusals: int = 0) -> None:
-        """For a write that has certainly not been carried out."""
-        if self._only_if is not None:
-            self._only_if.may_have_held = False
-            asyncio.get_running_loop().call_soon(self._done, PreconditionError())
+        """Holds a write that was certainly not applied, to route it again. An optimistic one ends instead."""
+        if self._precondition is not None:
+            asyncio.get_running_loop().call_soon(self._done, NotAppliedError())
             return
         if self._deadline == 0.0:
             self._deadline = self._consensus.held_requests.deadline()

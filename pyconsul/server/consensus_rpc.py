@@ -6,14 +6,14 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyconsul.errors import CallerError, DecodeError, NotLeaderError, PreconditionError
+from pyconsul.errors import CallerError, DecodeError, NotAppliedError, NotLeaderError
 from pyconsul.net.rpc import UNKNOWN, Reply, RpcFailure, RpcServer
 from pyconsul.server import rpc_methods
 from pyconsul.server.backend import DECIDED_BY_TOKEN
 from pyconsul.server.command_checks import KEY_WRITES, check_command
 from pyconsul.server.consensus import Consensus
 from pyconsul.server.leadership.expiry import Expiry
-from pyconsul.server.rpc_methods import ConditionalArgument
+from pyconsul.server.rpc_methods import PreconditionArgument
 from pyconsul.server.rpc_replies import send_reply
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.audit_header import with_header_of
@@ -42,53 +42,42 @@ class ConsensusHandlers:
         server.register(rpc_methods.RAFT_CONFIGURATION, self._on_raft_configuration)
         server.register_for_clients(rpc_methods.SERVER_HEALTH, self._on_health)
 
-    def _on_apply(self, argument: bytes, reply: Reply, only_if: ConditionalArgument | None = None) -> None:
+    def _on_apply(self, argument: bytes, reply: Reply) -> None:
+        if (decoded := _decode_or_refuse(argument, reply)) is not None:
+            self._consensus.propose_for(*decoded, partial(send_reply, reply))
+
+    def _on_apply_if(self, argument: PreconditionArgument, reply: Reply) -> None:
+        """Proposes an optimistic write if its precondition holds."""
+        if (decoded := _decode_or_refuse(argument.data, reply)) is None:
+            return
+        command, data = decoded
         consensus, done = self._consensus, partial(send_reply, reply)
-        try:
-            command = commands.decode(argument)
-        except (DecodeError, RecursionError):
-            done(CallerError("the leader has an older version, which does not know this command", 500))
-            return
-        if type(command) not in KEY_WRITES:
-            try:
-                check_command(command)
-            except CallerError as error:
-                done(error)
-                return
-        # An older server that is not a Raft peer may encode it in another layout.
-        data = with_header_of(commands.encode(command), argument) if command.tells_release else argument
-        if only_if is None:
-            consensus.propose_for(command, data, done)
-            return
         # The verdict depends on nothing else. A leader that was deposed meanwhile cannot commit the write.
         core = consensus.raft.core
-        basis = only_if.secret, only_if.index, only_if.default_policy, only_if.term, core.term, core.log.commit
-        if basis == self._last_held and type(command) in DECIDED_BY_TOKEN:
+        inputs = argument.secret, argument.index, argument.default_policy, argument.term, core.term, core.log.commit
+        if inputs == self._last_held and type(command) in DECIDED_BY_TOKEN:
             consensus.propose_for(command, data, done)
             return
 
         def propose() -> None:
-            if self._holds(only_if, command):
-                self._last_held = basis
+            if self._holds(argument, command):
+                self._last_held = inputs
                 consensus.propose_for(command, data, done)
             else:
-                done(PreconditionError())
+                done(NotAppliedError())
 
-        self._when_current(only_if, reply, propose)
+        self._when_current(argument, reply, propose)
 
-    def _on_apply_if(self, argument: ConditionalArgument, reply: Reply) -> None:
-        self._on_apply(argument.data, reply, argument)
-
-    def _on_renew_if(self, argument: ConditionalArgument, reply: Reply) -> None:
+    def _on_renew_if(self, argument: PreconditionArgument, reply: Reply) -> None:
         session_id = argument.data.decode(errors="replace")
 
         def renew() -> None:
             holds = self._holds(argument, commands.SessionDestroy(session_id))  # it needs the same permission
-            send_reply(reply, self._expiry.renew(session_id) if holds else PreconditionError())
+            send_reply(reply, self._expiry.renew(session_id) if holds else NotAppliedError())
 
         self._when_current(argument, reply, renew)
 
-    def _when_current(self, argument: ConditionalArgument, reply: Reply, then: Callable[[], None]) -> None:
+    def _when_current(self, argument: PreconditionArgument, reply: Reply, then: Callable[[], None]) -> None:
         """Calls ``then`` when this server is confirmed as the leader, and has applied all acknowledged writes."""
         consensus = self._consensus
         if argument.default_policy != consensus.optimistic_calls.default_policy:
@@ -96,7 +85,7 @@ class ConsensusHandlers:
         else:
             consensus.raft.confirm_leadership(lambda leads: then() if leads else send_reply(reply, NotLeaderError()))
 
-    def _holds(self, argument: ConditionalArgument, command: commands.Command[Any]) -> bool:
+    def _holds(self, argument: PreconditionArgument, command: commands.Command[Any]) -> bool:
         consensus = self._consensus
         is_in_time = argument.term == consensus.raft.core.term
         return is_in_time and consensus.precondition_holds(argument.secret, argument.index, command)
@@ -118,6 +107,23 @@ class ConsensusHandlers:
 
     def _on_raft_configuration(self, argument: None, reply: Reply) -> None:
         _send_if(reply, self._consensus.is_leader, self._consensus.raft_rows)
+
+
+def _decode_or_refuse(data: bytes, reply: Reply) -> tuple[commands.Command[Any], bytes] | None:
+    """Returns a forwarded command and its bytes for the log. If it is invalid, replies with the error instead."""
+    try:
+        command = commands.decode(data)
+    except (DecodeError, RecursionError):
+        send_reply(reply, CallerError("the leader has an older version, which does not know this command", 500))
+        return None
+    if type(command) not in KEY_WRITES:
+        try:
+            check_command(command)
+        except CallerError as error:
+            send_reply(reply, error)
+            return None
+    # An older server that is not a Raft peer may encode it in another layout.
+    return command, with_header_of(commands.encode(command), data) if command.tells_release else data
 
 
 def _send_if(reply: Reply, may_serve: bool, result: Callable[[], object]) -> None:

@@ -21,7 +21,7 @@ from pyconsul.raft.messages import Entry
 from pyconsul.server.backend import Precondition
 from pyconsul.server.health import ServerHealth
 from pyconsul.server.replication.raft_loop import RaftLoop
-from pyconsul.server.rpc_methods import ConditionalArgument
+from pyconsul.server.rpc_methods import PreconditionArgument
 from pyconsul.state.fsm.audit_header import without_header
 
 ENTRIES_MAX = 256
@@ -32,7 +32,7 @@ class _Call(msgspec.Struct, eq=False):
     """Its entry would follow the index ``after``. ``is_verbatim``: the leader logs ``data`` as it is."""
 
     client: RpcClient
-    method: Method[ConditionalArgument, Any]
+    method: Method[PreconditionArgument, Any]
     data: bytes
     is_verbatim: bool
     term: int
@@ -70,14 +70,14 @@ class OptimisticCalls:
         return any(not call.method.repeatable for call in self._in_flight)
 
     def call(
-        self, client: RpcClient, method: Method[ConditionalArgument, Any], only_if: Precondition, data: bytes,
+        self, client: RpcClient, method: Method[PreconditionArgument, Any], precondition: Precondition, data: bytes,
         done: OnRpcResult, is_verbatim: bool = False,
     ) -> None:  # fmt: skip
         """Like ``RpcClient.call``. A write that is lost fails as one that was not sent."""
         term, log = self._raft.core.term, self._raft.core.log
         call = _Call(client, method, data, is_verbatim, term, log.last_index if log.last_term == term else log.commit)
         self._in_flight[call] = done
-        argument = ConditionalArgument(only_if.secret, only_if.index, self.default_policy, term, data)
+        argument = PreconditionArgument(precondition.secret, precondition.index, self.default_policy, term, data)
         call.number = client.call(method, argument, partial(self._replied, call))
 
     def _replied(self, call: _Call, failure: RpcFailure | RpcError | None, result: bytes) -> None:

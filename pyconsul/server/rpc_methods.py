@@ -14,10 +14,10 @@ from pyconsul.errors import (
     CallerError,
     LeadershipLostError,
     NoLeaderError,
+    NotAppliedError,
     NotLeaderError,
     NotYetError,
     OverloadedError,
-    PreconditionError,
     PyconsulError,
     RpcError,
 )
@@ -45,7 +45,7 @@ class RemovePeerRequest(msgspec.Struct, array_like=True, frozen=True):
     address: str
 
 
-class ConditionalArgument(msgspec.Struct, array_like=True, gc=False):
+class PreconditionArgument(msgspec.Struct, array_like=True, gc=False):
     """A ``Precondition``, the follower's default ACL policy, the leader's term, and the plain method's argument."""
 
     secret: str
@@ -61,9 +61,9 @@ APPLY = Method[bytes, bytes]("apply", FORMAT_1)
 RENEW_SESSION = Method[bytes, Session | None]("session.renew", FORMAT_1, repeatable=True)
 """Argument: the session's id."""
 
-APPLY_IF = Method[ConditionalArgument, bytes]("apply-if", FORMAT_7)
-RENEW_SESSION_IF = Method[ConditionalArgument, Session | None]("session.renew-if", FORMAT_7, repeatable=True)
-"""The two above, for optimistic writes. They may fail with PreconditionError."""
+APPLY_IF = Method[PreconditionArgument, bytes]("apply-if", FORMAT_7)
+RENEW_SESSION_IF = Method[PreconditionArgument, Session | None]("session.renew-if", FORMAT_7, repeatable=True)
+"""The two above, for optimistic writes. They may fail with NotAppliedError."""
 
 STATUS_PEERS = Method[None, list[str]]("status.peers", FORMAT_1)
 """Result: the RPC addresses of the server's Raft peers, [] before bootstrap."""
@@ -140,7 +140,7 @@ _KINDS: dict[str, type[PyconsulError]] = {
     "leadership-lost": LeadershipLostError,
     "overloaded": OverloadedError,
     "not-yet": NotYetError,
-    "precondition": PreconditionError,
+    "precondition": NotAppliedError,
 }
 _KIND_OF = {error: kind for kind, error in _KINDS.items()}
 

@@ -129,7 +129,7 @@ class LocalConsensus:
         return meta
 
     def precondition(self, secret: str) -> None:
-        """Only a follower writes optimistically."""
+        """Only a follower writes optimistically. ``only_if`` below is the released name of the precondition."""
 
     def submit(
         self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"", only_if: object = None

@@ -72,7 +72,7 @@ def test_a_deposed_leader_refuses_a_forwarded_renewal(cluster: Scripted, is_opti
     old, new = depose_by_a_pause(cluster)
     call: tuple[Any, Any] = rpc_methods.RENEW_SESSION, SESSION_ID.encode()
     if is_optimistic:
-        call = rpc_methods.RENEW_SESSION_IF, rpc_methods.ConditionalArgument("", 0, "", old.raft.core.term, call[1])
+        call = rpc_methods.RENEW_SESSION_IF, rpc_methods.PreconditionArgument("", 0, "", old.raft.core.term, call[1])
     old.server.consensus.precondition_holds = lambda *arguments: True
     renewal = new.process.loop.create_task(new.server.consensus._call(old.address, *call))
     cluster.wait(0.1)

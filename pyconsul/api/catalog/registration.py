@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from pyconsul.api.blocking import respond_in_task
 from pyconsul.api.bodies import Body, limit_repeated_name
 from pyconsul.api.call import UNCHECKED, Call
 from pyconsul.api.catalog.as_json import (
@@ -25,14 +26,14 @@ from pyconsul.api.keys.txn_limits import limit_errors
 from pyconsul.api.schemas import DONE
 from pyconsul.codec.fields import ANY, FLAG, TEXT, Field, Reader, nested
 from pyconsul.codec.fields import list_of as fields_of_each
-from pyconsul.errors import CallerError, PreconditionError, PyconsulError
+from pyconsul.errors import CallerError, NotAppliedError, PyconsulError
 from pyconsul.local.shared_check_ids import shared_id_warnings
 from pyconsul.mesh.service_kinds import kind_errors, sidecar_of
 from pyconsul.model.catalog import CHECK, NODE, REGISTERED_NODE, SERVICE, Check
 from pyconsul.model.common import NAMESPACE, READ_ONLY_INDEXES
 from pyconsul.model.txn import NodeOp
 from pyconsul.model.unsupported import service_warnings
-from pyconsul.net.http.response import TRUE, Response
+from pyconsul.net.http.response import TRUE, Answer, Response
 from pyconsul.server.backend import ReadMode
 from pyconsul.state.catalog import is_same
 from pyconsul.state.fsm.commands import Command, Deregister, Register
@@ -75,7 +76,7 @@ class CatalogWrite(Endpoint):
         return name
 
 
-async def register(call: Call) -> Response:
+def register(call: Call) -> Answer:
     limit_repeated_name(call.fields.get("node", ""), len(call.fields.get("checks", ())))
     try:
         command = registration_of(call.api, call.fields)
@@ -86,6 +87,10 @@ async def register(call: Call) -> Response:
     too_much = limit_errors(call.api.consensus.store, [NodeOp("set", command.node)])  # it may rename a large node
     if too_much:
         raise call.caller.from_leader(CallerError(too_much[0].what, 500))
+    return respond_in_task(call, _register(call, command))
+
+
+async def _register(call: Call, command: Register) -> Response:
     catalog = call.api.consensus.store.catalog
     warnings = shared_id_warnings(command.checks, lambda check_id: [catalog.check(command.node.node, check_id)])
     response = TRUE if await _changes_nothing(call, command) else await write(call, command)
@@ -116,12 +121,12 @@ async def _changes_nothing(call: Call, command: Register) -> bool:
     if not is_stored():
         return False
     if call.precondition is not None:
-        raise PreconditionError  # no write would let the leader confirm it
+        raise NotAppliedError  # no write would let the leader confirm it
     await call.read(ReadMode.CONSISTENT)  # this server may not have applied a change yet
     return is_stored()
 
 
-async def deregister(call: Call) -> Response:
+def deregister(call: Call) -> Answer:
     given = call.fields
     if not given.get("node"):
         raise call.caller.from_leader(CallerError("Must provide node", 500))
@@ -130,7 +135,7 @@ async def deregister(call: Call) -> Response:
     command = Deregister(given["node"], given.get("service_id", ""), given.get("check_id", ""))
     if call.access is not UNCHECKED:
         may_deregister(call.access, call.api.consensus.store.catalog, command)
-    return await write(call, command)
+    return respond_in_task(call, write(call, command))
 
 
 async def write(call: Call, command: Command[bool]) -> Response:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyconsul.api.blocking import Wake, WatchHandle, in_task
+from pyconsul.api.blocking import Wake, WatchHandle, in_task, respond_in_task
 from pyconsul.api.bodies import Body
 from pyconsul.api.call import Call
 from pyconsul.api.chunked_json import chunked_response, encode_readable
@@ -125,7 +125,11 @@ def _renewed(call: Call, began: float, session: Session | None) -> Response:
     return json_response([serialize_session(session)])
 
 
-async def destroy(call: Call) -> Response:
+def destroy(call: Call) -> Answer:
+    return respond_in_task(call, _destroy(call))
+
+
+async def _destroy(call: Call) -> Response:
     try:
         await call.write(SessionDestroy(call.argument_text), audit_header(call, BY_SESSION))
     except PyconsulError as error:
@@ -133,12 +137,16 @@ async def destroy(call: Call) -> Response:
     return TRUE
 
 
-async def create(call: Call) -> Response:
+def create(call: Call) -> Answer:
     session = session_of(call, call.fields)
     try:
         _check(session, int(call.api.config.session_ttl_min_seconds * SECOND))
     except CallerError as error:
         raise call.caller.from_leader(error)  # noqa: B904 - the same error
+    return respond_in_task(call, _create(call, session))
+
+
+async def _create(call: Call, session: Session) -> Response:
     try:
         session_id = await call.write(SessionCreate(session))
     except PyconsulError as error:

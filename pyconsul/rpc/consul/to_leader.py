@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from pyconsul.api.blocking import OptimisticAnswer
+from pyconsul.api.optimistic import OptimisticAnswer
 from pyconsul.errors import DecodeError, RpcError
 from pyconsul.net.dial import Dialer
 from pyconsul.net.http.response import Deferred

@@ -13,6 +13,7 @@ import msgspec
 from pyconsul.acl.resolver import ResolvedToken, Resolver
 from pyconsul.api.acl_filter import acl_filtered
 from pyconsul.api.catalog.permissions import may_deregister, may_register
+from pyconsul.api.optimistic import write_optimistically
 from pyconsul.api.warnings import WarnOnce
 from pyconsul.codec.go_json import DEPTH_MAX
 from pyconsul.errors import PermissionDeniedError, PyconsulError
@@ -21,11 +22,14 @@ from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token, result_of
+from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm import commands
 from pyconsul.state.fsm.commands import AnyCommand, Deregister, KVLock, Register
+
+ClientCommand = Register | Deregister | KVLock
+"""The commands that client agents send. KVLock stores the output of a remote execution."""
 
 
 class CatalogSlice(msgspec.Struct, array_like=True):
@@ -58,29 +62,37 @@ class AntiEntropyHandlers:
     def on_apply(self, argument: tuple[str, bytes], reply: Reply) -> None:
         secret, data = argument
         command = commands.decode(data)
-        if not isinstance(command, Register | Deregister | KVLock) or is_too_deep(command):
+        if not isinstance(command, ClientCommand) or is_too_deep(command):
             send_reply(reply, PermissionDeniedError())  # client agents never send it
         elif self._resolver is None:
             self._warn_of(command)
             self._consensus.submit(command, partial(send_reply, reply))
         else:
-            self._replies.start(self._apply_if_allowed(self._resolver, secret, command), reply)
+            self._apply_if_allowed(self._resolver, secret, command, reply)
 
-    async def _apply_if_allowed(
-        self, resolver: Resolver, secret: str, command: Register | Deregister | KVLock
-    ) -> object:
+    def _apply_if_allowed(self, resolver: Resolver, secret: str, command: ClientCommand, reply: Reply) -> None:
         consensus = self._consensus
-        if (only_if := consensus.precondition(secret)) is not None:
-            try:
-                access = resolver.resolve(secret)
-                authorize_write(access, consensus.store.catalog, command)
-                if access.index is not None:
-                    result: bool = await result_of(lambda done: consensus.submit(command, done, b"", only_if))
-                    self._warn_of(command)
-                    return result
-            except PyconsulError:
-                if only_if.may_have_held:
-                    raise
+
+        def authorize() -> ResolvedToken:
+            access = resolver.resolve(secret)
+            authorize_write(access, consensus.store.catalog, command)
+            return access
+
+        def done(result: bool | PyconsulError) -> None:
+            if not isinstance(result, PyconsulError):
+                self._warn_of(command)
+            send_reply(reply, result)
+
+        write_optimistically(
+            consensus.precondition(secret),
+            authorize,
+            submit=lambda precondition, attempted: consensus.submit(command, attempted, b"", precondition),
+            done=done,
+            fall_back=lambda: self._replies.start(self._catch_up_and_apply(resolver, secret, command), reply),
+        )
+
+    async def _catch_up_and_apply(self, resolver: Resolver, secret: str, command: ClientCommand) -> bool:
+        consensus = self._consensus
         await consensus.read(ReadMode.DEFAULT)
         authorize_write(await resolve_token(resolver, secret), consensus.store.catalog, command)
         self._warn_of(command)
@@ -123,7 +135,7 @@ def is_too_deep(command: AnyCommand) -> bool:
     return True
 
 
-def authorize_write(access: ResolvedToken, catalog: Catalog, command: Register | Deregister | KVLock) -> None:
+def authorize_write(access: ResolvedToken, catalog: Catalog, command: ClientCommand) -> None:
     """Raises CallerError (403) unless the token permits the command."""
     if isinstance(command, Register):
         may_register(access, catalog, command)

@@ -63,7 +63,11 @@ class ClientConsensus:
         """Only a follower writes optimistically."""
 
     def submit(
-        self, command: Command[R], done: Callable[[R | PyconsulError], None], by: bytes = b"", only_if: object = None
+        self,
+        command: Command[R],
+        done: Callable[[R | PyconsulError], None],
+        by: bytes = b"",
+        precondition: object = None,
     ) -> None:
         self._send(command, "", done)
 
@@ -91,7 +95,7 @@ class ClientConsensus:
     def renew_now(self, session_id: str) -> Session | None:
         return None
 
-    async def renew_session(self, session_id: str, only_if: object = None) -> Session | None:
+    async def renew_session(self, session_id: str, precondition: object = None) -> Session | None:
         raise CallerError("sessions are renewed by servers", 500)
 
     async def announce_restore(self, id_: str, state_bytes: int, log_bytes: int) -> None:

@@ -14,11 +14,11 @@ from typing import Protocol
 
 import msgspec
 
-from pyconsul.api.blocking import OptimisticAnswer
 from pyconsul.api.caller import Caller
 from pyconsul.api.endpoint import Endpoint
 from pyconsul.api.errors import error_response
 from pyconsul.api.keys.kv import DeferredRead
+from pyconsul.api.optimistic import OptimisticAnswer
 from pyconsul.api.query import Query, with_less_wait
 from pyconsul.codec.duration import SECOND, parse_duration
 from pyconsul.dns.backend import DnsBackend, DnsRequest, OnLookup

@@ -8,10 +8,12 @@ from functools import partial
 import pytest
 
 from pyconsul.api import precondition
-from pyconsul.errors import RpcError
+from pyconsul.api.endpoint import Write
+from pyconsul.api.forwarding import OPTIMISTIC
+from pyconsul.errors import InvariantError, NotAppliedError, RpcError
 from pyconsul.net.rpc import UNKNOWN, RpcFailure
-from pyconsul.server import rpc_methods
-from pyconsul.server.backend import ReadMode
+from pyconsul.server import command_checks, rpc_methods
+from pyconsul.server.backend import ReadMode, result_of
 from pyconsul.server.consensus_rpc import ConsensusHandlers
 from pyconsul.server.optimistic_calls import ENTRIES_MAX
 from pyconsul.state import locks
@@ -207,6 +209,34 @@ async def replaced_service(cluster):
         assert cluster.leader.consensus.store.catalog.service("far", "one").service == "db"
 
 
+async def service_that_the_follower_would_refuse(cluster):
+    """The handler's own refusal is outdated: the ID now belongs to a service that the token may write."""
+    for target, body in (
+        ("/v1/catalog/register", registration("web")),
+        ("/v1/catalog/deregister", {"Node": "far", "ServiceID": "one"}),
+    ):
+        await cluster.root("PUT", "/v1/catalog/register", registration("db"))
+
+        async def change(target=target, body=body):
+            await cluster.root("PUT", "/v1/catalog/register", registration("web"))
+            return "PUT", target, json.dumps(body)
+
+        assert await cluster.statuses_after(change) == {200}, target
+
+
+async def deleted_token_with_an_invalid_request(cluster):
+    """The handler refuses the first request, and ``submit`` the second, for its size. The token's error comes first."""
+    cluster.patch.setattr(command_checks, "COMMAND_BYTES_MAX", 1000)
+    for fields in ({"TTL": "1ms"}, {"Name": "x" * 1000}):
+        token = await cluster.root("PUT", "/v1/acl/token", {"Roles": [{"Name": "writer"}]})
+
+        async def change(token=token, fields=fields):
+            await cluster.root("DELETE", f"/v1/acl/token/{token['AccessorID']}")
+            return "PUT", "/v1/session/create", json.dumps({"Node": "n3", **fields})
+
+        assert await cluster.statuses_after(change, token["SecretID"]) == {403}, fields
+
+
 async def unchanged_registration(cluster):
     """It needs no log entry, so no leader checks it."""
     request = "PUT", "/v1/catalog/register", json.dumps(registration("web"))
@@ -262,6 +292,7 @@ SCENARIOS = [
     deleted_token, narrowed_permissions, restore_with_other_permissions, new_token, widened_policy, unknown_session,
     replaced_service, unchanged_registration, revoked_token_of_a_service, session_at_its_limit_of_keys,
     new_leader_that_has_not_applied_the_revocation, deleted_token_between_two_writes,
+    service_that_the_follower_would_refuse, deleted_token_with_an_invalid_request,
 ]  # fmt: skip
 
 
@@ -397,6 +428,24 @@ async def test_a_write_waits_instead_of_going_to_a_silent_leader(cluster):
     assert consensus.precondition(TOKEN) is not None
     consensus.raft.last_contact -= 1
     assert consensus.precondition(TOKEN) is None
+
+
+async def test_the_leader_applies_no_command_optimistically_that_has_no_rule(cluster):
+    await asyncio.sleep(LAG_SECONDS)
+    consensus = cluster.follower.consensus
+    with pytest.raises(NotAppliedError):
+        await result_of(
+            lambda done: consensus.submit(commands.TombstoneReap(1), done, b"", consensus.precondition(ROOT))
+        )
+
+
+async def test_a_coroutine_cannot_be_the_handler_of_an_optimistic_endpoint():
+    """Its refusal, which may be outdated, would be taken for the result of the write."""
+
+    async def handler(call): ...
+
+    with pytest.raises(InvariantError, match="before it returns"):
+        Write(handler, "Writes", "operator:write", forwarding=OPTIMISTIC)
 
 
 def the_followers_view_of_the_token_is_enough(cluster):

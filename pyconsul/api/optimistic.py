@@ -1,0 +1,85 @@
+"""The follower's half of an optimistic write: it authorizes the write by the state that it has, without catching up.
+
+That saves a round trip. precondition.py is the leader's half. docs/design/clients.md, "Writes at a follower".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from pyconsul.acl.resolver import ResolvedToken
+from pyconsul.api.call import Call
+from pyconsul.errors import NotAppliedError, PyconsulError
+from pyconsul.net.http.response import Answer, Deferred, Response
+from pyconsul.server.backend import Precondition
+
+T = TypeVar("T")
+
+
+def write_optimistically(
+    precondition: Precondition | None,
+    authorize: Callable[[], ResolvedToken],
+    submit: Callable[[Precondition, Callable[[T | NotAppliedError], None]], None],
+    done: Callable[[T], None],
+    fall_back: Callable[[], object],
+) -> None:
+    """Attempts a write under the precondition, and then calls either ``done`` with its result or ``fall_back``.
+
+    ``authorize`` checks the token against this server's state. ``submit`` starts the write, and passes the result to
+    its callback. Both refuse by raising PyconsulError, before anything is sent.
+
+    ``fall_back`` has to catch up with the leader, authorize the write again, and repeat it. So it is called only if the
+    write is certainly not applied. An error that leaves the outcome unknown goes to ``done``, like any other result.
+    """
+
+    def attempted(result: T | NotAppliedError) -> None:
+        if isinstance(result, NotAppliedError):
+            fall_back()
+        else:
+            done(result)
+
+    try:
+        # A token without an index was resolved by the primary datacenter, so the leader cannot tell if it has changed.
+        if precondition is not None and authorize().index is not None:
+            submit(precondition, attempted)
+            return
+    except PyconsulError:
+        pass  # the refusal may be outdated; if it is not, the fallback reports it
+    fall_back()
+
+
+class OptimisticAnswer(Deferred):
+    """The response to a call of an optimistic endpoint: runs its guard and handler through ``write_optimistically``.
+
+    ``fallback()`` catches up, and runs both again.
+    """
+
+    __slots__ = ("_call", "_fallback", "_handler")
+
+    def __init__(self, call: Call, handler: Callable[[Call], Answer], fallback: Callable[[], Deferred]) -> None:
+        Deferred.__init__(self)
+        self._call, self._handler, self._fallback = call, handler, fallback
+        precondition = call.api.consensus.precondition(call.effective_token)
+        write_optimistically(precondition, self._authorize, self._submit, self.resolve, self._fall_back)
+
+    def _authorize(self) -> ResolvedToken:
+        call = self._call
+        call.access_rules.authorize(call)
+        return call.access
+
+    def _submit(self, precondition: Precondition, done: Callable[[Response | NotAppliedError], None]) -> None:
+        self._call.precondition = precondition
+        answer = self._handler(self._call)
+        if isinstance(answer, Response):
+            raise NotAppliedError  # the handler has started no write, so no leader would confirm its response
+        self._followed = answer
+        answer.then(lambda response: done(NotAppliedError() if response.error is NotAppliedError else response))
+
+    def _fall_back(self) -> None:
+        self._call.precondition = None
+        self.follow(self._fallback())
+
+    @property
+    def is_unstarted(self) -> bool:
+        return self._followed is not None and self._followed.is_unstarted
