@@ -119,6 +119,8 @@ class AntiEntropy:
         self._doubt_until = self._paused_until = -math.inf
         self._is_postponed = False
         """Whether a partial sync was requested before ``_paused_until``."""
+        self._registrations = 0
+        """How many registrations the catalog has accepted. After each of them, it had the node."""
         self._node_logged = False
         self._node_until = clock.monotonic() + NODE_SECONDS
 
@@ -180,6 +182,7 @@ class AntiEntropy:
 
     async def sync_full(self) -> bool:
         """A full sync: compares everything with the catalog and corrects it. Returns False if it must be retried."""
+        registrations_before = self._registrations
         try:
             reader = await self._read()
         except PyconsulError as error:
@@ -199,7 +202,7 @@ class AntiEntropy:
         if not is_all and not self.status.is_failing:
             self.schedule_full_sync()
         if not self._node_logged:
-            self._log_node(reader.store.catalog, was_listed)
+            self._look_for_node(reader.store.catalog, was_listed, 0 < registrations_before < self._registrations)
         return True
 
     def problem(self) -> str:
@@ -378,6 +381,7 @@ class AntiEntropy:
                 if _is_denied(error) and not operator_secret:
                     await self._write_as_operator(command, plan)
         else:
+            self._registrations += isinstance(command, Register)
             self._takes_over &= subject[0] != "node"
             self.status.accepted(subject)
             plan.accepted(command)
@@ -424,17 +428,20 @@ class AntiEntropy:
     def _is_listed(self, catalog: Catalog) -> bool:
         return catalog.node(self._node().node) is not None
 
-    def _log_node(self, catalog: Catalog, was_listed: bool) -> None:
-        """Logs once that the catalog has this node. The leader registers it as soon as gossip knows it.
+    def _look_for_node(self, catalog: Catalog, was_listed: bool, must_exist: bool) -> None:
+        """Logs once that the catalog has this node. While the node is still expected, schedules another full sync.
 
-        It does so without the agent's metadata, so a node that was not listed at the comparison needs another one.
+        The leader registers the node as soon as gossip knows it, but without the agent's metadata. So a node that was
+        not listed at the comparison needs another one.
+
+        ``must_exist``: registrations were accepted both before and after the read. A node that was not listed is then
+        hidden from the agent's token, and each further sync would only write all services again.
         """
-        if not was_listed:
-            if self._is_listed(catalog) or self._clock.monotonic() < self._node_until:
-                self.schedule_full_sync()
-            return
-        self._node_logged = True
-        self._logger.info("Synced node info")
+        if was_listed:
+            self._node_logged = True
+            self._logger.info("Synced node info")
+        elif self._is_listed(catalog) or (not must_exist and self._clock.monotonic() < self._node_until):
+            self.schedule_full_sync()
 
     def _log(self, command: Register | Deregister) -> None:
         """Logs what was written to the catalog."""

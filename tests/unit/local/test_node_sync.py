@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import logging
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
-from pyconsul.errors import NoLeaderError
+from pyconsul.errors import NoLeaderError, PermissionDeniedError
 from pyconsul.local.anti_entropy import NODE_SECONDS, STAGGER_SECONDS
 from pyconsul.local.catalog_diff import mark_differences, mark_synced
 from pyconsul.local.services import LocalServices
@@ -186,3 +187,41 @@ async def test_a_node_that_the_leader_registers_during_a_sync_gets_its_metadata_
     clock.passed += STAGGER_SECONDS
     assert await agent.local.sync.sync_full_if_due()
     assert replicated.shown() == NODE
+
+
+async def with_hidden_node(replicated: Replicated, clock: WallClock) -> Agent:
+    """An agent with the service ``web``, whose token may not read its node: ACLs filter all of it from each read."""
+    agent = Agent(replicated, clock)
+    agent.local.sync.read = AsyncMock(return_value=Replicated())
+    await agent.local.configure([(Service("here", "web", "web"), [])], [])
+    return agent
+
+
+async def sync_for(agent: Agent, clock: WallClock, seconds: float) -> None:
+    for _ in range(int(seconds)):
+        clock.passed += 1
+        await agent.local.sync.sync_full_if_due()
+
+
+async def test_an_agent_that_may_not_read_its_node_stops_rewriting_its_services() -> None:
+    replicated, clock = Replicated(NODE), WallClock()
+    await sync_for(await with_hidden_node(replicated, clock), clock, NODE_SECONDS - 10)
+    assert len(replicated.written) == 2
+
+
+@pytest.mark.parametrize("was_registered", [False, True], ids=["first start", "removed after the first write"])
+async def test_a_service_that_is_refused_for_lack_of_its_node_is_written_within_seconds_of_it(
+    was_registered: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A service's token may not create the node. So a refusal does not show that the node is hidden."""
+    replicated, clock = Replicated(NODE), WallClock()
+    agent = await with_hidden_node(replicated, clock)
+    if was_registered:
+        assert await agent.local.sync.sync_changes()
+    replicated.apply(Deregister("here"))
+    with monkeypatch.context() as without_node:
+        without_node.setattr(replicated, "write", AsyncMock(side_effect=PermissionDeniedError))
+        await sync_for(agent, clock, 20)
+    replicated.apply(Register(NODE))
+    await sync_for(agent, clock, STAGGER_SECONDS)
+    assert replicated.store.catalog.service("here", "web") is not None
