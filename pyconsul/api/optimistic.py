@@ -22,7 +22,7 @@ def write_optimistically(
     authorize: Callable[[], ResolvedToken],
     submit: Callable[[Precondition, Callable[[T | NotAppliedError], None]], None],
     done: Callable[[T], None],
-    fall_back: Callable[[], object],
+    fall_back: Callable[[], None],
 ) -> None:
     """Attempts a write under the precondition, and then calls either ``done`` with its result or ``fall_back``.
 

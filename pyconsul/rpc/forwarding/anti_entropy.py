@@ -5,6 +5,7 @@ The network coordinate needs no method: a client agent sends it as a forwarded H
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -22,7 +23,7 @@ from pyconsul.model.catalog import Check, Node, Service
 from pyconsul.model.unsupported import service_warnings
 from pyconsul.net.method import Method
 from pyconsul.net.rpc import Reply, RpcServer
-from pyconsul.server.backend import ConsensusApi, ReadMode, resolve_token
+from pyconsul.server.backend import ConsensusApi, Precondition, ReadMode, resolve_token
 from pyconsul.server.rpc_replies import ReplyTasks, send_reply
 from pyconsul.state.catalog import Catalog
 from pyconsul.state.fsm import commands
@@ -78,18 +79,18 @@ class AntiEntropyHandlers:
             authorize_write(access, consensus.store.catalog, command)
             return access
 
+        def submit(precondition: Precondition, attempted: Callable[[bool | PyconsulError], None]) -> None:
+            consensus.submit(command, attempted, b"", precondition)
+
         def done(result: bool | PyconsulError) -> None:
             if not isinstance(result, PyconsulError):
                 self._warn_of(command)
             send_reply(reply, result)
 
-        write_optimistically(
-            consensus.precondition(secret),
-            authorize,
-            submit=lambda precondition, attempted: consensus.submit(command, attempted, b"", precondition),
-            done=done,
-            fall_back=lambda: self._replies.start(self._catch_up_and_apply(resolver, secret, command), reply),
-        )
+        def fall_back() -> None:
+            self._replies.start(self._catch_up_and_apply(resolver, secret, command), reply)
+
+        write_optimistically(consensus.precondition(secret), authorize, submit, done, fall_back)
 
     async def _catch_up_and_apply(self, resolver: Resolver, secret: str, command: ClientCommand) -> bool:
         consensus = self._consensus

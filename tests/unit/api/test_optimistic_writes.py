@@ -10,7 +10,7 @@ import pytest
 from pyconsul.api import precondition
 from pyconsul.api.endpoint import Write
 from pyconsul.api.forwarding import OPTIMISTIC
-from pyconsul.errors import InvariantError, NotAppliedError, RpcError
+from pyconsul.errors import InvariantError, NotAppliedError, PyconsulError, RpcError
 from pyconsul.net.rpc import UNKNOWN, RpcFailure
 from pyconsul.server import command_checks, rpc_methods
 from pyconsul.server.backend import ReadMode, result_of
@@ -396,6 +396,18 @@ async def test_a_write_that_the_former_leader_has_appended_is_not_repeated(clust
     for _, done in calls:
         done(RpcError("EOF", sent=True), b"")
     assert ([status for status, _ in await sent], cluster.logged(b"app/1")) == ([500, 500], 2)
+
+
+async def test_a_follower_does_not_repeat_a_client_agents_own_write_whose_reply_is_lost(cluster):
+    await asyncio.sleep(LAG_SECONDS)
+    with intercepted(cluster) as calls:
+        write = asyncio.create_task(cluster.deployment.agent.consensus.write(commands.Deregister("n3", "app/1")))
+        await until(lambda: calls, "the optimistic call")
+    [(send, done)] = calls
+    send(lambda *reply: done(RpcError("EOF", sent=True), b""))
+    with pytest.raises(PyconsulError, match="EOF"):
+        await write
+    assert cluster.logged(b"app/1") == 1
 
 
 @pytest.mark.parametrize("default_policy", ["", "allow"], ids=["no ACLs", "allow"])
