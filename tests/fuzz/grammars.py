@@ -272,7 +272,8 @@ NO_GRAMMAR = {
         agent.auto_join.kubeconfig agent.auto_join.lookup api.cache.cached_connect api.catalog.health_stream
         api.limits api.request_settings client.streams codec.ip config.addresses docker.numberset docker.records
         docker.scan local.persistence net.outbound.aws pyconsul_cli.container.accounts docker_network.installation
-        docker_network.saved_state raft.config rpc.consul.signing state.fsm.commands state.fsm.state_stream""",
+        docker_network.saved_state raft.config rpc.consul.signing server.consensus_rpc state.fsm.commands
+        state.fsm.state_stream""",
     "reads a name, a few tags or a command line": """
         codec.go_flags config.tls dns.names logs.log_lines pyconsul_cli.container.apk server.tags""",
     "reads what pyconsul has written": """
