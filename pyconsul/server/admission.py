@@ -14,7 +14,7 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.on_vote import CANDIDACY_TIMEOUTS
 from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, is_recovered_since, may_lead
+from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, is_far_behind, is_recovered_since, may_lead
 from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage, settled_lineage
 from pyconsul.server.membership import is_outsider, outsiders
 from pyconsul.server.rpc_methods import LINEAGE
@@ -46,6 +46,10 @@ CLAIMED = (
     "A server of another cluster counts this one as a member: this one may have bootstrapped after it had lost its "
     "log. Each keeps its own data, so first decide which is right. Stop each server with the wrong data, move its "
     "whole data directory away, and start it with retry_join and without -bootstrap"
+)
+LEFT_OUT = (
+    "A server that was left out of this server's recovery with peers.json is still running, and is ignored. See "
+    "'If the lost servers return' in docs/reference/recovery.md"
 )
 
 
@@ -138,6 +142,10 @@ class Admission:
         seconds = VERDICT_SECONDS
         if own is None or other is None:
             seconds = RETRY.delay()
+        elif not own.origin and is_far_behind(other, self._raft.core.term):
+            # This server was just recovered, and its log does not show that yet. A reply would give the new term to
+            # the old cluster, which could then undo the recovery.
+            self._log(LEFT_OUT, server.name, other=server.name)
         elif may_lead(other, own):
             self._may_follow[server.id] = True
             seconds = FOLLOW_TICKS * self._raft.tick_seconds

@@ -201,8 +201,9 @@ class ConsensusServer:
         raft.peers.may_follow = admission.may_follow
         file = SupersededFile(self._storage.path, self._storage.files)
         self.recovery_watch = RecoveryWatch(
-            config.node_name, raft, connections, file, self._known_servers, clock, tasks, logger
+            config.node_name, raft, connections, file, self._gossip_servers, clock, tasks, logger
         )
+        self.recovery_watch.on_service = self._service_changed
         for part in (admission, self.recovery_watch):
             part.register(connections.rpc)
         return admission
@@ -239,7 +240,7 @@ class ConsensusServer:
         self._tasks.supervise("format probes", self.consensus.format_gate.watch, self._logger)
         self._tasks.supervise("health reports", self._peer_health.watch, self._logger)
         self._tasks.supervise("search for a recovered voter", self.recovery_watch.watch_voters, self._logger)
-        self._tasks.supervise("search for a second cluster", self.recovery_watch.watch_outsiders, self._logger)
+        self._tasks.supervise("search for a second cluster", self.recovery_watch.watch_for_split, self._logger)
         self._tasks.supervise("timeline", lambda: finish_recovery(self.consensus, self._logger), self._logger)
 
     def configure(self, config: ServerConfig) -> None:
@@ -327,7 +328,7 @@ class ConsensusServer:
                 self._paused_ttls = core.term, self._expiry.session_times()
             self.duties.end()
         self._leader_changes.changed(soft.leader)
-        self.recovery_watch.check_silent_voters()
+        self.recovery_watch.check_voters()
         self.consensus.format_gate.refresh()
         if soft.role is RaftRole.LEADER and self.config.names_primary and is_founding(core):
             self.consensus.submit_here(
@@ -337,7 +338,7 @@ class ConsensusServer:
         self.consensus.held_requests.wake()
 
     def _service_changed(self) -> None:
-        """A quarantine has begun or ended. The leader's duties must not act on a wrong state."""
+        """This server has gone out of service, or is back. The leader's duties must not act on a wrong state."""
         if not self.raft.out_of_service:
             self._applied()
         elif self._expiry.active:
@@ -431,4 +432,7 @@ class ConsensusServer:
 
     def _known_servers(self) -> dict[str, ServerInfo]:
         """The servers that gossip knows, by their IDs."""
-        return by_id(self.membership.servers() if self.membership is not None else (), self.raft.core.configuration)
+        return by_id(self._gossip_servers(), self.raft.core.configuration)
+
+    def _gossip_servers(self) -> list[ServerInfo]:
+        return self.membership.servers() if self.membership is not None else []

@@ -40,9 +40,14 @@ def _have_same_origin(one: Lineage, other: Lineage) -> bool:
     return bool(one.origin) and one.origin == other.origin
 
 
+def is_far_behind(server: Lineage, term: int) -> bool:
+    """Whether as many terms as a recovery skips lie between its log and ``term``. Older releases tell no term."""
+    return 0 < server.last_term <= term - TERM_GAP
+
+
 def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
     """Whether ``later`` has both signs of a recovery that ``earlier`` has missed: a gap in terms, and a new origin."""
-    return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
+    return is_far_behind(earlier, later.last_term) and not _have_same_origin(later, earlier)
 
 
 def is_superseded(own: Lineage, other: Lineage) -> bool:

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import closing
 
 from pyconsul.errors import RpcError, StorageError
+from pyconsul.gossip.member import ALIVE
 from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.messages import Server
 from pyconsul.server.connections import Connections
 from pyconsul.server.lineage import Lineage, are_split_by_recovery, is_superseded
 from pyconsul.server.lineage_rpc import ASK_SECONDS_MAX, ask_lineage, own_lineage
-from pyconsul.server.membership import outsiders
+from pyconsul.server.membership import is_outsider
 from pyconsul.server.replication.raft_loop import RaftLoop
 from pyconsul.server.rpc_methods import CHECK_RECOVERY, LINEAGE
 from pyconsul.server.rpc_replies import send_reply
@@ -28,7 +29,7 @@ from pyconsul.system.log import pairs
 from pyconsul.system.tasks import Tasks
 
 VOTERS_SECONDS = 1.0
-OUTSIDERS_SECONDS = 5.0
+SPLIT_SECONDS = 5.0
 LOG_SECONDS = 60.0
 WRITE_SECONDS_MAX = 30.0
 """A superseded server whose disk hangs exits without its file after this long."""
@@ -45,17 +46,18 @@ SPLIT = (
 
 
 class RecoveryWatch:
-    """Asks silent voters, and servers outside the configuration, for their lineage.
+    """Asks silent members, and servers outside the configuration, for their lineage.
 
-    ``servers()``: those that gossip knows, by their IDs.
+    ``servers()``: those that gossip knows. ``on_service()`` is called when this server goes out of service.
     ``warnings``: for ``doctor``, while a second cluster runs on the other side of a recovery.
     """
 
     def __init__(
         self, node_name: str, raft: RaftLoop, connections: Connections, file: SupersededFile,
-        servers: Callable[[], Mapping[str, ServerInfo]], clock: Clock, tasks: Tasks, logger: logging.Logger,
+        servers: Callable[[], list[ServerInfo]], clock: Clock, tasks: Tasks, logger: logging.Logger,
     ) -> None:  # fmt: skip
         self.warnings: list[str] = []
+        self.on_service: Callable[[], None] = lambda: None
         self._node_name = node_name
         self._raft = raft
         self._connections = connections
@@ -65,6 +67,8 @@ class RecoveryWatch:
         self._tasks = tasks
         self._logger = logger
         self._asking: set[Server] = set()
+        self._reported: set[str] = set()
+        """The IDs of the voters that a leader has reported as recovered, and that have not answered here yet."""
         self._is_stopping = False
 
     def register(self, server: RpcServer) -> None:
@@ -73,35 +77,38 @@ class RecoveryWatch:
     # Giving way
 
     async def watch_voters(self) -> None:
-        """Repeats ``check_silent_voters`` until it is cancelled."""
+        """Repeats ``check_voters`` until it is cancelled."""
         while True:
             await asyncio.sleep(VOTERS_SECONDS)
-            self.check_silent_voters()
+            self.check_voters()
 
-    def check_silent_voters(self) -> None:
-        """At a leader, asks each voter that has not answered it yet, or not lately, whether it was recovered."""
+    def check_voters(self) -> None:
+        """Asks voters whether they were recovered: at a leader the silent ones, at a follower the reported ones."""
+        suspects = {*self._silent_members(), *self._reported}
+        for server in self._raft.core.configuration.servers:
+            if server.voter and server.id in suspects and server not in self._asking:
+                self._asking.add(server)
+                self._tasks.start(self._check(server))
+
+    def _silent_members(self) -> Iterator[str]:
+        """The IDs of the servers that have not answered this leader yet, or not lately. A follower knows of none."""
         core = self._raft.core
-        for server in core.configuration.servers if self._raft.is_leader else ():
-            peer = core.peers.get(server.id)
-            if server.voter and peer is not None and not (peer.match and core.is_in_contact(peer)):
-                self._start_check(server)
+        return (id_ for id_, peer in core.peers.items() if not (peer.match and core.is_in_contact(peer)))
 
     def _on_check(self, voter_id: str, reply: Reply) -> None:
         """The leader is superseded by this voter. A follower stops only if it gets the same evidence itself."""
-        for server in self._raft.core.configuration.servers:
-            if server.id == voter_id:
-                self._start_check(server)
+        if voter_id in self._raft.core.voters:
+            self._reported.add(voter_id)
+            self.check_voters()
         send_reply(reply, None)
-
-    def _start_check(self, voter: Server) -> None:
-        if voter not in self._asking:
-            self._asking.add(voter)
-            self._tasks.start(self._check(voter))
 
     async def _check(self, voter: Server) -> None:
         other = await self._ask(voter.id, voter.address)
         self._asking.remove(voter)
-        if other is not None and is_superseded(own_lineage(self._raft), other) and not self._is_stopping:
+        if other is None:
+            return
+        self._reported.discard(voter.id)
+        if is_superseded(own_lineage(self._raft), other) and not self._is_stopping:
             await self._give_way(voter)
 
     async def _give_way(self, voter: Server) -> None:
@@ -109,6 +116,7 @@ class RecoveryWatch:
         raft, self._is_stopping = self._raft, True
         followers = [each for each in raft.core.configuration.servers if each.id in raft.core.peers and each != voter]
         raft.take_out_of_service(OUT_OF_SERVICE)
+        self.on_service()
         await asyncio.gather(self._store(voter), *(self._tell(each, voter) for each in followers))
         raft.fail(self._file.error(voter.address))
 
@@ -128,11 +136,11 @@ class RecoveryWatch:
 
     # Warning
 
-    async def watch_outsiders(self) -> None:
+    async def watch_for_split(self) -> None:
         """Keeps ``warnings`` current, and logs them once a minute, until it is cancelled."""
         log_at = self._clock.monotonic()
         while True:
-            await asyncio.sleep(OUTSIDERS_SECONDS)
+            await asyncio.sleep(SPLIT_SECONDS)
             warning = await self._find_split()
             self.warnings = [warning] if warning else []
             if warning and self._clock.monotonic() >= log_at:
@@ -140,10 +148,8 @@ class RecoveryWatch:
                 self._logger.error("%s", warning)
 
     async def _find_split(self) -> str:
-        """The warning if this server and an outsider each have a leader, with a recovery between them. Else empty."""
-        core = self._raft.core
-        servers = outsiders(self._servers(), core.configuration, core.id) if core.leader_id else []
-        servers = [each for each in servers if (each.format or 0) >= LINEAGE.since]  # older ones tell no term
+        """The warning if this server and another each have a leader, with a recovery between them. Else empty."""
+        servers = [each for each in self._servers() if self._may_have_other_leader(each)]
         answers = await asyncio.gather(*(self._ask(each.id, each.rpc_address) for each in servers))
         own = own_lineage(self._raft)
         for server, other in zip(servers, answers, strict=True):
@@ -153,6 +159,13 @@ class RecoveryWatch:
                 return SPLIT.format(recovered=self._node_name, left_out=server.name)
             return SPLIT.format(recovered=server.name, left_out=self._node_name)
         return ""
+
+    def _may_have_other_leader(self, server: ServerInfo) -> bool:
+        """Whether it runs, and is not known to follow this server's leader. Releases before 0.6.0 cannot tell."""
+        core = self._raft.core
+        if not core.leader_id or server.status != ALIVE or (server.format or 0) < LINEAGE.since:
+            return False
+        return is_outsider(server, core.configuration, core.id) or server.id in self._silent_members()
 
     async def _ask(self, server_id: str, address: str) -> Lineage | None:
         """Asks over a new connection: after a partition, TCP's backoff can keep an old one silent for minutes."""

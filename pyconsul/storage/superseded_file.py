@@ -32,8 +32,9 @@ class SupersededFile:
         return SupersededError(
             f"this server was left out when the server at {address} was recovered with peers.json. It stays stopped so "
             "that there are not two clusters. Its data is intact, and may have writes that the recovered cluster "
-            f"lacks. To keep the recovered cluster, move {self._path.parent} away, and start this server with "
-            "retry_join and without -bootstrap or -bootstrap-expect. To go back to the old cluster instead, stop all "
-            f"servers of the recovered one, and move their raft folders away; then delete {self._path} at each old "
-            "server, and start it. More: 'If the lost servers return' in docs/reference/recovery.md"
+            f"lacks. To keep the recovered cluster, stop this server's service, move {self._path.parent} away, and "
+            "start it with retry_join and without -bootstrap or -bootstrap-expect. To go back to the old cluster "
+            "instead, stop all servers of the recovered one, and move their raft folders away; then delete "
+            f"{self._path} at each old server, and start it. More: 'If the lost servers return' in "
+            "docs/reference/recovery.md"
         )

@@ -83,6 +83,51 @@ def test_a_returning_majority_stops_and_its_client_agent_moves_to_the_recovered_
     play(scenario, founding)
 
 
+@pytest.mark.gate
+def test_a_majority_that_returns_before_the_recovery_has_a_leader_gives_way_afterwards() -> None:
+    """The waiting survivor answered the old leader with its new term, which closed the gap between the two."""
+
+    async def scenario(cluster) -> None:
+        first, second, *lost = cluster.servers
+        for each in (first, second):
+            await each.stop()
+            each.write_peers([first, second])
+        first.start()
+        await asyncio.sleep(20.0)
+        second.start()
+        assert await cluster.operator.until(lambda: all(each.is_superseded for each in lost))
+        await assert_all_serve([first, second])
+
+    play(scenario, "expect-5")
+
+
+def test_a_follower_whose_link_returns_after_its_leaders_gives_way_too() -> None:
+    async def scenario(cluster) -> None:
+        survivor, lost = await split(cluster)
+        follower, leader = sorted(lost, key=lambda each: each.leads)
+        cluster.network.blocked = {(follower.name, survivor.name), (survivor.name, follower.name)}
+        assert await cluster.operator.until(lambda: leader.is_superseded)
+        await asyncio.sleep(LONG_SECONDS)
+        cluster.cut_off([])
+        assert await cluster.operator.until(lambda: follower.is_superseded)
+        assert follower.log is not survivor.log
+
+    play(scenario)
+
+
+def test_the_recovery_of_a_non_voter_stops_nobody_and_both_leaders_name_it() -> None:
+    async def scenario(cluster) -> None:
+        await asyncio.sleep(15.0)  # a new leader would promote it at once
+        leader, new = next(each for each in cluster.servers if each.leads), Host(cluster, "s4")
+        cluster.operator.start(new)
+        assert await cluster.operator.until(lambda: new.applied)
+        await recover_alone(cluster, new)
+        assert await cluster.operator.until(lambda: leader.says(NAMES_RECOVERY) and new.says(NAMES_RECOVERY))
+        await assert_all_serve(cluster.servers)
+
+    play(scenario, stabilization_seconds=10)
+
+
 def test_a_superseded_server_stops_although_its_full_disk_cannot_store_that() -> None:
     async def scenario(cluster) -> None:
         _, lost = await split(cluster)
@@ -142,6 +187,7 @@ def test_the_recovery_of_a_copy_stops_nobody_even_after_the_original_has_died(of
         await recover_alone(cluster, clone)
         await asyncio.sleep(30.0)
         await assert_all_serve([original, *others])
+        assert has_same_name or all(each.says(NAMES_RECOVERY) for each in others)
         original.kill(power=True)
         await asyncio.sleep(2 * LONG_SECONDS)
         await assert_all_serve(others)

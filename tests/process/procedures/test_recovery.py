@@ -122,7 +122,7 @@ def supersede_two_servers(cluster: Cluster, message: str) -> tuple[AgentProcess,
 def exported_keys(server: AgentProcess, raft_folder: Path) -> list[str]:
     """The keys in a folder that was moved away from this server, read as the manual says."""
     placeholders = {"<data-dir>": server.data_dir, "FOLDER": raft_folder, "127.0.0.1": server.address}
-    with Procedure(PAGE, "Read the data of a cluster that you gave up", raft_folder.parent, placeholders) as page:
+    with Procedure(PAGE, "Read the data of a stopped server", raft_folder.parent, placeholders) as page:
         page.placeholders["old-data"] = raft_folder.with_name("old-data")
         for words in ("mkdir", "cp -r", "cp <", "rm ", "echo"):
             page.run(words)
