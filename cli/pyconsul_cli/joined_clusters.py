@@ -22,7 +22,10 @@ MEMBERS, PEERS = "/v1/agent/members", "/v1/operator/raft/configuration"
 RECHECK_SECONDS = 3.0
 """A server that joins or leaves is in gossip, but not in Raft, for a moment."""
 SEPARATE = 'Follow "Separate two clusters" in docs/reference/recovery.md.'
-LAN_REMEDY = f"{SEPARATE} If there is no other cluster, the leader's log says why it adds no server."
+LAN_REMEDY = (
+    f'{SEPARATE} If a recovery with peers.json has made two clusters out of one, follow "If the lost servers return" '
+    "there instead. If there is no other cluster, the leader's log says why it adds no server."
+)
 OPEN_PORT = "Open it between all servers. If it is open, the leader's log says why it does not add this server."
 
 

@@ -14,7 +14,7 @@ from pyconsul.net.rpc import Reply, RpcServer
 from pyconsul.raft.on_vote import CANDIDACY_TIMEOUTS
 from pyconsul.server.config import ELECTION_TICKS, ServerConfig
 from pyconsul.server.consensus import Consensus
-from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, is_far_behind, is_recovered_since, may_lead
+from pyconsul.server.lineage import Lineage, can_elect, foreign_servers, is_recovered_since, may_lead
 from pyconsul.server.lineage_rpc import LineageAnswer, ask_lineage, settled_lineage
 from pyconsul.server.membership import is_outsider, outsiders
 from pyconsul.server.rpc_methods import LINEAGE
@@ -48,8 +48,8 @@ CLAIMED = (
     "whole data directory away, and start it with retry_join and without -bootstrap"
 )
 LEFT_OUT = (
-    "A server that was left out of this server's recovery with peers.json is still running, and is ignored. See "
-    "'If the lost servers return' in docs/reference/recovery.md"
+    "A server that was left out of the recovery with peers.json is running. It is not added to Raft, and while its "
+    "cluster can elect a leader, no new server is. Follow 'If the lost servers return' in docs/reference/recovery.md"
 )
 
 
@@ -142,10 +142,6 @@ class Admission:
         seconds = VERDICT_SECONDS
         if own is None or other is None:
             seconds = RETRY.delay()
-        elif not own.origin and is_far_behind(other, self._raft.core.term):
-            # This server was just recovered, and its log does not show that yet. A reply would give the new term to
-            # the old cluster, which could then undo the recovery.
-            self._log(LEFT_OUT, server.name, other=server.name)
         elif may_lead(other, own):
             self._may_follow[server.id] = True
             seconds = FOLLOW_TICKS * self._raft.tick_seconds
@@ -163,8 +159,10 @@ class Admission:
     def _log_foreign(self, own: Lineage, server: ServerInfo, other: Lineage) -> None:
         if server.bootstrap and self._config.bootstrap:
             self._log(TWO_CLUSTERS, server.name, other=server.name)
-        is_claimed = own.id in other.peers and not is_recovered_since(own, other)
-        self._log(CLAIMED if is_claimed else OTHER_CLUSTER, server.name, other=server.name)
+        message = OTHER_CLUSTER
+        if own.id in other.peers:
+            message = LEFT_OUT if is_recovered_since(own, other) else CLAIMED
+        self._log(message, server.name, other=server.name)
 
     def _log(self, message: str, name: str, **fields: object) -> None:
         now = self._clock.monotonic()

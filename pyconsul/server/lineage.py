@@ -21,6 +21,7 @@ class Lineage(msgspec.Struct, array_like=True, frozen=True):
     """What a server tells of its cluster. Servers are named by their IDs.
 
     ``origin``: that of its timeline (state/changes/timeline.py); empty if it has none, or is too old to tell.
+    ``last_term``: that of its last entry, or of its recovery if no entry has followed that; 0 if it is too old to tell.
     """
 
     id: str
@@ -40,14 +41,9 @@ def _have_same_origin(one: Lineage, other: Lineage) -> bool:
     return bool(one.origin) and one.origin == other.origin
 
 
-def is_far_behind(server: Lineage, term: int) -> bool:
-    """Whether as many terms as a recovery skips lie between its log and ``term``. Older releases tell no term."""
-    return 0 < server.last_term <= term - TERM_GAP
-
-
 def is_recovered_since(later: Lineage, earlier: Lineage) -> bool:
     """Whether ``later`` has both signs of a recovery that ``earlier`` has missed: a gap in terms, and a new origin."""
-    return is_far_behind(earlier, later.last_term) and not _have_same_origin(later, earlier)
+    return 0 < earlier.last_term <= later.last_term - TERM_GAP and not _have_same_origin(later, earlier)
 
 
 def is_superseded(own: Lineage, other: Lineage) -> bool:
@@ -77,6 +73,8 @@ def may_lead(leader: Lineage, follower: Lineage) -> bool:
     """Whether the two have the same log. Where origins cannot tell, a common peer is taken as the sign."""
     if _have_same_origin(leader, follower):
         return True
+    if is_recovered_since(follower, leader):
+        return False  # any reply would give the recovery's term to the old cluster, and so close the gap
     if leader.origin and follower.origin and not (is_recovered_since(leader, follower) or leader.may_have_lost_origin):
         return False
     return not set(leader.peers).isdisjoint(follower.peers)

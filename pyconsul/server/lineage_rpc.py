@@ -66,7 +66,8 @@ def own_lineage(raft: RaftLoop) -> Lineage:
     """This server's lineage. It may lack the origin while the server replays its log."""
     core, store = raft.core, raft.machine.store
     peers, voters, origin = [each.id for each in core.configuration.servers], list(core.voters), store.timeline.origin
-    return Lineage(core.id, peers, voters, core.leader_id, origin, core.last_term, store.may_have_lost_origin)
+    last_term = core.term if core.is_unconfirmed and not origin else core.last_term
+    return Lineage(core.id, peers, voters, core.leader_id, origin, last_term, store.may_have_lost_origin)
 
 
 def settled_lineage(raft: RaftLoop) -> Lineage | None:

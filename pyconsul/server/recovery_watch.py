@@ -107,9 +107,16 @@ class RecoveryWatch:
         self._asking.remove(voter)
         if other is None:
             return
+        all_will_stop = voter.id in self._reported or not self._has_older_follower(voter)
         self._reported.discard(voter.id)
-        if is_superseded(own_lineage(self._raft), other) and not self._is_stopping:
+        if is_superseded(own_lineage(self._raft), other) and all_will_stop and not self._is_stopping:
             await self._give_way(voter)
+
+    def _has_older_follower(self, voter: Server) -> bool:
+        """Whether a member other than this voter runs a release that cannot give way, and would lose its data."""
+        configuration = self._raft.core.configuration
+        followers = (each for each in self._servers() if configuration.has(each.id) and each.id != voter.id)
+        return any(each.status == ALIVE and (each.format or 0) < CHECK_RECOVERY.since for each in followers)
 
     async def _give_way(self, voter: Server) -> None:
         """Stops serving at once. Ends the server when the stop is on disk, and its followers have been told."""

@@ -35,6 +35,6 @@ class SupersededFile:
             f"lacks. To keep the recovered cluster, stop this server's service, move {self._path.parent} away, and "
             "start it with retry_join and without -bootstrap or -bootstrap-expect. To go back to the old cluster "
             "instead, stop all servers of the recovered one, and move their raft folders away; then delete "
-            f"{self._path} at each old server, and start it. More: 'If the lost servers return' in "
+            f"{self._path} at each old server, and start all servers. First read 'If the lost servers return' in "
             "docs/reference/recovery.md"
         )

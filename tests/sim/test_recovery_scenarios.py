@@ -7,12 +7,15 @@ import copy
 
 import pytest
 
+from pyconsul.formats import FORMAT_7, FORMAT_TAG
+from pyconsul.server import tags
 from pyconsul.server.admission import CLAIMED
 from pyconsul.server.recovery_watch import NOT_STORED
 from pyconsul.server.rpc_methods import CHECK_RECOVERY
 from tests.sim.agents.http import request
 from tests.sim.agents.operations.cluster import OperatorSimulation
 from tests.sim.agents.operations.hosts import BOOTSTRAP, Host
+from tests.sim.runtime import current_process
 
 pytestmark = [pytest.mark.slow, pytest.mark.consensus]
 
@@ -50,6 +53,16 @@ async def split(cluster) -> tuple[Host, list[Host]]:
     await recover_alone(cluster, survivor)
     assert await cluster.operator.until(lambda: any(each.leads for each in lost))
     return survivor, lost
+
+
+def copy_of(original: Host, has_same_name: bool = False) -> Host:
+    """Another host with a copy of this server's disk, and with its join addresses."""
+    clone = Host(original.cluster, f"copy-of-{original.name}")
+    clone.node_id, clone.log, clone.retry_join = original.node_id, original.log, original.retry_join
+    clone.node_name = original.node_name if has_same_name else clone.name
+    clone.files = copy.deepcopy(original.files, {id(original): clone})
+    clone.files.kill()
+    return clone
 
 
 async def assert_all_serve(hosts) -> None:
@@ -179,18 +192,48 @@ def test_the_recovery_of_a_removed_server_stops_nobody_and_all_servers_name_it()
 def test_the_recovery_of_a_copy_stops_nobody_even_after_the_original_has_died(of_leader, has_same_name) -> None:
     async def scenario(cluster) -> None:
         original, *others = sorted(cluster.servers, key=lambda each: each.leads != of_leader)
-        clone = Host(cluster, "copy")
-        clone.node_id, clone.log, clone.retry_join = original.node_id, original.log, original.retry_join
-        clone.node_name = original.node_name if has_same_name else clone.name
-        clone.files = copy.deepcopy(original.files, {id(original): clone})
-        clone.files.kill()
-        await recover_alone(cluster, clone)
+        await recover_alone(cluster, copy_of(original, has_same_name))
         await asyncio.sleep(30.0)
         await assert_all_serve([original, *others])
         assert has_same_name or all(each.says(NAMES_RECOVERY) for each in others)
         original.kill(power=True)
         await asyncio.sleep(2 * LONG_SECONDS)
         await assert_all_serve(others)
+
+    play(scenario)
+
+
+def test_a_recovered_copy_that_has_no_leader_yet_does_not_take_the_place_of_its_dead_original() -> None:
+    """Once its address was stored, its election would supersede the healthy cluster."""
+
+    async def scenario(cluster) -> None:
+        original, follower, leader = sorted(cluster.servers, key=lambda each: each.leads)
+        copies = [copy_of(original), copy_of(follower)]
+        original.kill(power=True)
+        copies[0].write_peers(copies)
+        copies[0].retry_join = [leader.host]
+        cluster.network.close_port(8300, {(copies[0].name, follower.name)})
+        copies[0].start()
+        await asyncio.sleep(LONG_SECONDS)
+        assert leader.knows(copies[0])
+        assert copies[0].address not in [each.address for each in leader.core.configuration.servers]
+
+    play(scenario)
+
+
+def test_a_majority_with_a_server_of_an_older_release_only_warns(monkeypatch) -> None:
+    """That server cannot be told to stop. It would be left alone, and the recovered leader would replace its data."""
+    own_tags, older = tags.own_tags, {FORMAT_TAG: str(FORMAT_7)}
+    monkeypatch.setattr(tags, "own_tags", lambda: own_tags() | (older if current_process().name == "s3" else {}))
+
+    async def scenario(cluster) -> None:
+        _, (newer, _) = await split(cluster)
+        await request(newer, "POST", f"/v1/operator/raft/transfer-leader?id={newer.node_id}")
+        assert await cluster.operator.until(lambda: newer.leads)
+        cluster.cut_off([])
+        await asyncio.sleep(LONG_SECONDS)
+        await assert_all_serve(cluster.servers)
+        assert newer.says(NAMES_RECOVERY)
 
     play(scenario)
 

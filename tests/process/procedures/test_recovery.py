@@ -142,6 +142,8 @@ def test_superseded_servers_stay_stopped_until_the_operator_keeps_either_cluster
         survivor, lost = supersede_two_servers(cluster, page.span("was left out"))
         client = cluster.clients[0]
         wait_for("the client agent uses the recovered cluster", lambda: client.kv_get("recovered"))
+        peers = page.run("list-peers", at=survivor)
+        assert [each for each in cluster.agents if f"{each.address}:" in peers] == [survivor]
         survivor.terminate()
         for server in lost:
             refused = run_command("agent", "-server", f"-bind={server.address}", f"-data-dir={server.data_dir}")

@@ -70,7 +70,8 @@ class Remedies:
         servers, logs, since = self._cluster.servers, self._cluster.history.logs, self._cluster.runtime.now
         said = [text for each in servers for text in each.says("data directory", since - RECENT_SECONDS)]
         leaders = [each for each in servers if each.leads]
-        if not leaders or not any("another cluster" in text or "Two nodes" in text for text in said):
+        is_split = any(each.says("If the lost servers return", since - RECENT_SECONDS) for each in servers)
+        if not leaders or not (is_split or any("another cluster" in text or "Two nodes" in text for text in said)):
             return False
         kept = max(leaders, key=lambda it: (sum(each.log is it.log for each in servers), -logs.index(it.log)))
         others = [each for each in servers if each.log is not None]
