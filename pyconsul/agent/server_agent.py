@@ -290,6 +290,7 @@ class ServerAgent(MemberAgent):
             [(one, other) for _, one, other in lan.name_conflicts()],
             server.raft.peers.silent_voters,
             server.bootstrap.silent,
+            server.bootstrap.knows_of_cluster,
         )
 
     async def _why_not_serving(self, node: str) -> str:

@@ -61,12 +61,16 @@ class Bootstrapper:
         self._querying = False
         self._conflict = ""
 
+    @property
+    def knows_of_cluster(self) -> bool:
+        """Whether this server has a log, or has stored the term of a leader or candidate. It then founds no cluster."""
+        return bool(self._raft.core.last_index or self._raft.core.term)
+
     async def should_bootstrap_alone(self, discover: Discover | None) -> bool:
         """Whether this server bootstraps alone: in bootstrap mode, with an empty data directory, if no cluster
         exists.
         """
-        core = self._raft.core
-        if not self._config.bootstrap or core.last_index or core.term:
+        if not self._config.bootstrap or self.knows_of_cluster:
             return False
         return not await self.cluster_exists(await discover() if discover else ())
 
@@ -127,8 +131,8 @@ class Bootstrapper:
         return [each for each in servers if each.datacenter == self._config.datacenter]
 
     def _decide(self) -> Decision | None:
-        if self._raft.core.last_index or self._raft.core.term:
-            self.expect = 0  # it has a log, or got a vote request: there is a cluster
+        if self.knows_of_cluster:
+            self.expect = 0
         return decide(self.expect, self._servers()) if self.expect else None
 
     def _bootstrap(self, configuration: Configuration) -> None:

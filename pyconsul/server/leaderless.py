@@ -23,6 +23,7 @@ FORMER_ID = (
     "restart it. This shows the IDs that Raft knows"
 )
 
+NO_FOUNDING = " A cluster has contacted it before, so it founds no new one unless its raft folder is moved away."
 JOIN = "Run this on each of them"
 LOCAL = "Only servers on the same machine reach {}: for others, start this one with another -bind."
 LOOPBACK = ("127.", "::1", "[::1]")
@@ -46,6 +47,7 @@ def explain(
     name_conflicts: Iterable[tuple[str, str]] = (),
     silent: Collection[str] = (),
     unconfirmed: Sequence[ServerInfo] = (),
+    knows_of_cluster: bool = False,
 ) -> Leaderless:
     """Explains why a server knows no leader.
 
@@ -55,6 +57,7 @@ def explain(
     - ``name_conflicts``: pairs of addresses whose agents have the same node name.
     - ``silent``: the IDs of the voters that do not respond to its requests for votes.
     - ``unconfirmed``: the alive servers that have not told it whether they have a cluster.
+    - ``knows_of_cluster``: as in ``Bootstrapper``.
     """
     if configuration.servers:
         return _without_quorum(configuration, servers, silent)
@@ -71,16 +74,18 @@ def explain(
         )
     if expect:
         return _before_bootstrap(servers, expect, join_address)
+    note = NO_FOUNDING if knows_of_cluster else ""
     if len(servers) > 1:
         return Leaderless(
-            f"The server at {join_address} waits until the others take it into their cluster, which has no leader.",
+            f"The server at {join_address} waits until the others take it into their cluster, which has no leader."
+            + note,
             "If they all say this, run pyconsul join here with the address of a server that has a cluster. Only if "
             'no server has data, start them with -bootstrap-expect ("Restore into a new cluster" in '
             "docs/reference/backups.md). Otherwise, ask one of them for the reason",
             "pyconsul doctor",
         )
     return Leaderless(
-        f"The server at {join_address} belongs to no cluster.",
+        f"The server at {join_address} belongs to no cluster.{note}",
         "Start it with -bootstrap if it is the first one, or let it join the others",
         "pyconsul join ADDRESS",
     )

@@ -181,3 +181,9 @@ def test_a_failed_server_is_still_awaited_and_in_bootstrap_mode_needs_force_leav
     assert "waits for 1 more" in str(explain(NEW, [server("a"), server("b"), server("c", 5, FAILED)], 3, HERE))
     founder = server("c", 0, FAILED, bootstrap=True)
     assert str(explain(NEW, [server("a"), founder], 3, HERE)).endswith("pyconsul force-leave c")
+
+
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_an_empty_server_that_has_stored_a_term_says_why_bootstrap_alone_would_not_help(names: str) -> None:
+    found = explain(NEW, [server(name) for name in names], 0, HERE, knows_of_cluster=True)
+    assert "founds no new one unless its raft folder is moved away" in str(found)

@@ -107,6 +107,8 @@ class Remedies:
         if not with_data and ("-bootstrap" in said or "waits for" in said):
             await asyncio.gather(*(each.stop() for each in servers))
             for each in servers:
+                if "raft folder is moved away" in advice.get(each, ""):
+                    each.wipe(keeps_id=True)
                 each.founding = expects(len(servers))
                 self._operator.start(each)
             return True

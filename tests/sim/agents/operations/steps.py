@@ -326,8 +326,10 @@ class Steps:
         await asyncio.sleep(GIVE_WAY_SECONDS)
         if not self._operator.has_erred:
             await self._check_meeting(lost, survivors)
+        rejoined = {peer.id for each in survivors if each.core for peer in each.core.configuration.servers}
         for each in lost:
-            each.wipe(keeps_id=True)
+            if each.node_id not in rejoined:
+                each.wipe(keeps_id=True)
             each.is_wanted, each.founding = True, expects(0)
         for each in lost:
             self._operator.start(each)
