@@ -95,7 +95,8 @@ class SwimNode:
 class Member(msgspec.Struct, frozen=True):
     """A member as Serf knows it. ``status_ltime``: Lamport time of the last intent that counted. ``leave_time``:
     monotonic seconds when it left or failed. ``announced_dead``: SWIM's dead message about it was its own, which a
-    member that crashes never sends."""
+    member that crashes never sends. ``tied_leave_ltime``: Lamport time of a leave intent that did not count, because
+    ``status_ltime`` had that value already."""
 
     name: str
     address: bytes
@@ -106,6 +107,7 @@ class Member(msgspec.Struct, frozen=True):
     status_ltime: int = 0
     leave_time: float = 0.0
     announced_dead: bool = False
+    tied_leave_ltime: int | None = None
 
     @property
     def address_text(self) -> str:

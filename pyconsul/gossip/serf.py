@@ -5,6 +5,10 @@ User events are in user_events.py, queries in queries.py.
 Intents say why a member disappears: one that is dead after a leave intent has left, and any other has failed. A join
 intent cancels a leave intent, which is how a member refutes it. The later Lamport time wins. Force-leave is a leave
 intent on behalf of another member; with prune, that member is also reaped.
+
+A push/pull has each member's latest Lamport time, but does not say that a member is leaving. So a leave intent that
+a push/pull has overtaken *ties* with the known time, and looks like an old one. Such an intent counts together with the
+member's own dead message, whichever of the two arrives first.
 """
 
 from __future__ import annotations
@@ -183,9 +187,11 @@ class Serf(SerfBase):
             self.context.log(LOGGER, logging.DEBUG, "serf: Refuting an older leave intent")
             self.join_intent()
             return False
-        # A push/pull may have brought this intent's Lamport time first, as that of a member that stays.
-        tie = member.status == FAILED and member.announced_dead and intent.ltime == member.status_ltime
-        if intent.ltime <= member.status_ltime and not tie:
+        if intent.ltime < member.status_ltime:
+            return False
+        if intent.ltime == member.status_ltime and not (member.status == FAILED and member.announced_dead):
+            if member.status == ALIVE:
+                self._change(member, tied_leave_ltime=intent.ltime)
             return False
         status = {ALIVE: LEAVING, FAILED: LEFT}.get(member.status, member.status)
         changed = self._change(member, status=status, status_ltime=intent.ltime)
@@ -280,8 +286,9 @@ class Serf(SerfBase):
         member = self.members.get(node.name)
         if member is None or member.status not in (ALIVE, LEAVING):
             return
-        status = LEFT if member.status == LEAVING else FAILED
         announced = node.state == STATE_LEFT
+        intended = member.status == LEAVING or (announced and member.tied_leave_ltime == member.status_ltime)
+        status = LEFT if intended else FAILED
         changed = self._change(member, status=status, leave_time=self.context.now, announced_dead=announced)
         if status == LEFT:
             self._record_gone(node.name)

@@ -146,20 +146,26 @@ def test_a_thousand_members_keep_to_the_formulas(loss: float) -> None:
     keeps_to_formulas(measure(1000, loss, seed=1, watched=5.0), 1000, loss, event_factor=30 if loss == 0.2 else 3)
 
 
-def test_a_leave_is_no_failure() -> None:
-    cluster = formed(5, seed=600, loss=0.05)
-    leaver = cluster.by_name["m3"]
+@pytest.mark.parametrize("push_pull_first", [False, True])
+@pytest.mark.parametrize("size", [2, 5])
+def test_a_leave_is_no_failure(size: int, push_pull_first: bool) -> None:
+    cluster = formed(size, seed=600)
+    cluster.run(2.0)
+    cluster.loss = 0.05
+    leaver = cluster.by_name["m1"]
     leaver.core.context.enter(cluster.now)
     leaver.core.serf.begin_leave()
+    if push_pull_first:  # it is sent at once, while the leave intent waits for the next round of gossip
+        cluster.join(leaver, cluster.by_name["m0"])
     cluster.run(2.0)
     leaver.core.context.enter(cluster.now)
     leaver.core.swim.leave()
     cluster.run(3.0)
-    cluster.crash("m3")
+    cluster.crash("m1")
     cluster.run(20.0)
     for host in cluster.alive_hosts():
-        assert host.core.serf.members["m3"].status_name == "left"
-        assert [event.kind for _, event in host.events if event.members and event.members[0].name == "m3"] == [
+        assert host.core.serf.members["m1"].status_name == "left"
+        assert [event.kind for _, event in host.events if event.members and event.members[0].name == "m1"] == [
             "member-join",
             "member-leave",
         ]

@@ -61,5 +61,5 @@ def test_peers_join_exchange_an_event_and_leave(peer: Callable[..., subprocess.P
     second.stdin.write("deploy v2\n")
     assert line_of(first, "message:") == "deploy v2"
     second.stdin.close()
-    assert line_of(first, "member-leave:") == "second"
+    assert line_of(first, "member-") == "leave: second"
     assert second.wait() == 0

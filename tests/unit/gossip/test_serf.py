@@ -126,11 +126,35 @@ def test_a_leave_intent_that_passed_us_by_is_refuted_when_states_are_exchanged(b
     assert {intent.ltime for intent in bench.sent_serf(JoinIntent)} <= {refutation.ltime}, "it is said once"
 
 
-def test_a_member_whose_leave_intent_was_overtaken_by_a_push_pull_does_not_stay_failed(bench: Bench) -> None:
-    """A push/pull has the Lamport time of a leaving member's intent, but does not say that it is leaving."""
+def test_a_leave_whose_intent_was_overtaken_by_a_push_pull_is_no_failure(bench: Bench) -> None:
+    """A push/pull has the Lamport time of a leaving member's intent, but does not say that it is leaving. If the intent
+    were then dropped as a duplicate, the member would fail, and in a pool of two nobody could correct that.
+    """
     bench.meet(1)
     merged(bench, SerfState(18, {"p1": 17}, (), 0, (), 0))
     bench.hear_serf(LeaveIntent(17, "p1"))
+    bench.hear(Dead(1, "p1", "p1"))
+    assert bench.member("p1").status == LEFT
+    assert list(bench.kinds())[-2:] == ["member-join", "member-leave"]
+
+
+@pytest.mark.parametrize(
+    ("join_ltime", "accuser"), [(17, "p2"), (18, "p1")], ids=["declared dead by another", "refuted since"]
+)
+def test_a_leave_intent_that_tied_does_not_turn_a_later_failure_into_a_leave(
+    bench: Bench, join_ltime: int, accuser: str
+) -> None:
+    bench.meet(1, 2)
+    merged(bench, SerfState(18, {"p1": 17}, (), 0, (), 0))
+    bench.hear_serf(LeaveIntent(17, "p1"))
+    bench.hear_serf(JoinIntent(join_ltime, "p1"))
+    bench.hear(Dead(1, "p1", accuser))
+    assert bench.member("p1").status == FAILED
+
+
+def test_a_member_whose_leave_intent_was_overtaken_and_lost_does_not_stay_failed(bench: Bench) -> None:
+    bench.meet(1)
+    merged(bench, SerfState(18, {"p1": 17}, (), 0, (), 0))
     bench.hear(Dead(1, "p1", "p1"))
     merged(bench, SerfState(18, {"p1": 16}, ("p1",), 0, (), 0))
     assert bench.member("p1").status == FAILED, "an earlier leave says nothing about this failure"
