@@ -162,6 +162,8 @@ class TestReservedBlocks:
         if done.returncode:
             pytest.skip(f"no ext4 on a loop device here: {done.stderr.strip()}")
         try:
+            if not Path("/sys/fs/ext4").is_dir():
+                pytest.skip("/sys is not mounted, so an agent cannot learn which reserved blocks it may use")
             free = Files().space(tmp_path / "disk").free
             assert fill(tmp_path / "disk").stat().st_size == pytest.approx(free, abs=1 << 20)
         finally:
