@@ -12,6 +12,8 @@ import pytest
 from pyconsul import testing
 from tests.kit.processes import AddressBlock
 
+pytestmark = pytest.mark.consensus
+
 CLEANS_UP = pytest.mark.skipif(not hasattr(os, "waitid"), reason="on macOS, daemons clean up only from Python 3.13 on")
 PRELUDE = """
 import asyncio, logging, os, signal, sys, threading, time, pyconsul
