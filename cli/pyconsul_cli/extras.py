@@ -29,4 +29,5 @@ def how_to_install(package: str) -> str:
     """The shell command that installs it into this program's environment."""
     if os.path.exists(os.path.join(sys.prefix, "pipx_metadata.json")):
         return f"pipx inject {os.path.basename(sys.prefix)} {package}"
-    return f"{sys.executable} -m pip install {package}"
+    python = f'"{sys.executable}"' if " " in sys.executable else sys.executable  # cmd.exe knows no single quotes
+    return f"{python} -m pip install {package}"

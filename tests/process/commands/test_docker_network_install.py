@@ -13,6 +13,7 @@ import pytest
 from pyconsul.docker_network import installation
 from pyconsul.docker_network.installation import changes_to_install
 from pyconsul_cli.commands import docker_network_install
+from pyconsul_cli.extras import how_to_install
 from tests.unit.cli.canned_agent import Run
 
 UNIT = "etc/systemd/system/pyconsul-docker-network.service"
@@ -170,7 +171,7 @@ def test_without_its_packages_nothing_is_installed_and_all_can_be_removed(run: R
 
     refused = without("install")
     assert (refused.returncode, refused.stdout) == (1, "")
-    assert refused.stderr == f"Missing: pyroute2. Run {sys.executable} -m pip install pyroute2\n"
+    assert refused.stderr == f"Missing: pyroute2. Run {how_to_install('pyroute2')}\n"
     run("docker-network", "install", f"-root={root}", "-yes")
     assert without("uninstall").returncode == 0
     assert not (root / UNIT).exists()

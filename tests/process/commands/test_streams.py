@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -14,6 +15,8 @@ import pytest
 from pyconsul_cli import child_process
 from pyconsul_cli.commands import watch
 from tests.unit.cli.canned_agent import CannedAgent, Run
+
+PROGRAM = shlex.join([sys.executable, "-m", "pyconsul_cli"])
 
 
 @pytest.mark.parametrize(
@@ -29,19 +32,19 @@ def test_a_command_handles_a_closed_or_full_standard_stream(
     agent: CannedAgent, redirected: str, expected: tuple[int, bytes, bytes]
 ) -> None:
     agent.says("GET /v1/kv/greeting", [{"Key": "greeting", "Value": "aGVsbG8="}])
-    assert shell(agent, f"$PYCONSUL kv get greeting {redirected}") == expected
+    assert shell(agent, f"{PROGRAM} kv get greeting {redirected}") == expected
 
 
 def test_a_file_is_complete_or_there_is_an_error(agent: CannedAgent, tmp_path: Path) -> None:
     agent.says("GET /v1/kv/", [{"Key": "big", "Value": "aGVsbG8=" * 100_000}])
-    export = f"ulimit -f 64; PYTHONUNBUFFERED=1 $PYCONSUL kv export > {tmp_path}/export"
+    export = f"ulimit -f 64; PYTHONUNBUFFERED=1 {PROGRAM} kv export > {tmp_path}/export"
     assert shell(agent, export) == (1, b"", b"Error: file too large\n")
 
 
 @pytest.mark.storage
 def test_no_part_of_a_snapshot_is_left_on_a_full_disk(agent: CannedAgent, tmp_path: Path) -> None:
     agent.says("GET /v1/snapshot", bytes(1_000_000))
-    code, _, error = shell(agent, f"cd {tmp_path}; ulimit -f 64; $PYCONSUL snapshot save a.snap")
+    code, _, error = shell(agent, f"cd {tmp_path}; ulimit -f 64; {PROGRAM} snapshot save a.snap")
     assert code == 1 and b"file too large" in error
     assert not list(tmp_path.iterdir())
 
@@ -53,7 +56,6 @@ def test_a_missing_output_folder_is_an_error(run: Run) -> None:
 
 def shell(agent: CannedAgent, script: str) -> tuple[int, bytes, bytes]:
     environ = {**os.environ, **agent.environ}
-    environ["PYCONSUL"] = f"{sys.executable} -m pyconsul_cli"
     done = subprocess.run(["/bin/sh", "-c", script], env=environ, capture_output=True, timeout=60, check=False)
     return done.returncode, done.stdout, done.stderr
 

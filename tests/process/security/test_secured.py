@@ -204,7 +204,7 @@ def assert_nobody_is_locked_out(operator: Operator) -> None:
 def certificates(operator: Operator) -> set[str]:
     """Those that the agents show for HTTPS."""
     script = "import ssl, sys; print(*(ssl.get_server_certificate((a, 8501)) for a in sys.argv[1:]), sep='|')"
-    return set(operator.succeed(f'{sys.executable} -c "{script}" {" ".join(netns.ADDRESSES)}').split("|"))
+    return set(operator.succeed(f'"{sys.executable}" -c "{script}" {" ".join(netns.ADDRESSES)}').split("|"))
 
 
 @pytest.mark.slow

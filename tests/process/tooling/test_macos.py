@@ -123,7 +123,7 @@ def test_an_embedded_server_serves_both_clients_and_a_lock(tmp_path: Path) -> No
 
 def test_the_fixture_works_and_tests_that_cannot_are_skipped(tmp_path: Path) -> None:
     (tmp_path / "test_own.py").write_text(OWN_TESTS)
-    pytest_flags = ["-rs", "-o", f"pythonpath={ROOT}", "-p", "tests.support.platforms"]
+    pytest_flags = ["-rs", "-o", f'pythonpath="{ROOT}"', "-p", "tests.support.platforms"]
     done = on_macos(tmp_path, sys.executable, "-m", "pytest", *pytest_flags)
     assert "1 passed, 2 skipped" in done.stdout, done
     assert "needs Linux" in done.stdout and "needs more loopback addresses" in done.stdout

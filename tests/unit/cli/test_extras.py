@@ -11,7 +11,10 @@ from pyconsul_cli.extras import how_to_install
 
 
 def test_the_install_hint_for_an_extra_fits_the_installation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert how_to_install("pyroute2") == f"{sys.executable} -m pip install pyroute2"
+    monkeypatch.setattr(sys, "executable", "/opt/venv/bin/python")
+    assert how_to_install("pyroute2") == "/opt/venv/bin/python -m pip install pyroute2"
+    monkeypatch.setattr(sys, "executable", "/opt/my tools/bin/python")
+    assert how_to_install("pyroute2") == '"/opt/my tools/bin/python" -m pip install pyroute2'
     environment = tmp_path / "pyconsul-server"  # as pipx makes it
     environment.mkdir()
     (environment / "pipx_metadata.json").touch()
