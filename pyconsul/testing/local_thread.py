@@ -29,6 +29,25 @@ class Running(NamedTuple):
     http: HttpServer
 
 
+def _finish_failed_close(context: dict[str, Any]) -> bool:
+    """Closes a connection whose ``shutdown`` has failed inside asyncio. Returns False after any other uncaught error.
+
+    Windows fails that call if the peer has reset the connection, and the proactor loop then leaves the socket open.
+    The selector loop is no way out: on Windows, it ends with an error at its 513th socket.
+    """
+    callback: Any = getattr(context.get("handle"), "_callback", None)
+    if getattr(callback, "__name__", "") != "_call_connection_lost":
+        return False
+    transport, error = callback.__self__, context["exception"]
+    sock = getattr(transport, "_sock", None)
+    if sock is None or error.__context__ is not None:  # the protocol's ``connection_lost`` has raised
+        return False
+    sock.close()
+    transport.set_protocol(asyncio.Protocol())  # the real one has been told
+    callback(None)  # it skips ``shutdown`` for a closed socket
+    return True
+
+
 @contextmanager
 def running_in_thread(
     settings: Settings | None = None,
@@ -56,6 +75,8 @@ def running_in_thread(
         loop, stop, ended = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
 
         def uncaught(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+            if _finish_failed_close(context):
+                return
             loop.default_exception_handler(context)
             if "handle" in context and not ended.is_set():
                 ended.set()

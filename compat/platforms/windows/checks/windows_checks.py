@@ -17,7 +17,7 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -190,6 +190,32 @@ def test_the_fixture_serves_all_reads_without_an_unexpected_error(consul_server,
                 connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
                 assert connection.recv(1), path
     assert [record.exc_info[1] for record in caplog.records if record.exc_info] == []
+
+
+@pytest.mark.slow  # the imitation has no proactor loop
+def test_the_fixture_survives_a_connection_that_cannot_be_shut_down(consul_server, monkeypatch, caplog):
+    """Windows fails ``shutdown`` if the peer has reset the connection. Wine does not, so the error is injected."""
+    failed = []
+
+    def shutdown(connection, how):
+        failed.append(connection)
+        raise ConnectionResetError
+
+    with monkeypatch.context() as patch:
+        patch.setattr(socket.socket, "shutdown", shutdown)
+        socket.create_connection(consul_server.address.split(":")).close()
+        wait_for(lambda: consul_server.failure or (failed and failed[0].fileno() < 0))
+    assert consul_server.failure is None and consul_server.client.kv.get("a") is None
+    assert caplog.records == []
+
+
+@pytest.mark.slow
+def test_the_fixture_holds_more_connections_than_the_512_of_a_selector_loop(consul_server):
+    with ExitStack() as held:
+        for _ in range(600):
+            connection = socket.create_connection(consul_server.address.split(":"), DEADLINE_SECONDS)
+            held.enter_context(connection).sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: a\r\n\r\n")
+            assert connection.recv(1000).startswith(b"HTTP/1.1 200")
 
 
 def test_the_fixture_runs_health_checks(consul_server, stopped_agent):
