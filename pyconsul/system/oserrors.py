@@ -10,7 +10,8 @@ SHEBANG_BYTES_MAX = 256
 """Linux reads this many bytes of a shebang line."""
 EXIT_NOT_FOUND = 127
 """The exit status of a shell that cannot find a program."""
-_SIGNAL_WORDS = {"SIGKILL": "killed", "SIGTERM": "terminated", "SIGINT": "interrupt"}
+EXIT_CANNOT_EXECUTE = 126
+"""The exit status of a shell that finds a program, but cannot start it."""
 _WINSOCK_TEXTS: dict[type[OSError], str] = {
     ConnectionRefusedError: "connection refused",
     ConnectionResetError: "connection reset by peer",
@@ -56,14 +57,16 @@ def go_error(operation: str, path: str, error: OSError) -> str:
 def exit_text(code: int, command: str = "") -> str:
     """``exit status 3``, ``signal: killed``; empty for success. ``code`` is subprocess's return code.
 
-    ``command``: the command line. Shells report a script with Windows line ends as not found.
+    ``command``: the command line. Shells report a script with Windows line ends as not found, or as not
+    executable: older versions of bash do that, such as the one of macOS.
     """
     if code == 0:
         return ""
-    program = command.split()[0] if code == EXIT_NOT_FOUND and command.split() else ""
-    if program and _first_line(program).startswith(b"#!") and _first_line(program).endswith(b"\r\n"):
+    program = command.split()[0] if command.split() else ""
+    is_not_started = code == EXIT_NOT_FOUND or (code == EXIT_CANNOT_EXECUTE and os.access(program, os.X_OK))
+    if is_not_started and _first_line(program).startswith(b"#!") and _first_line(program).endswith(b"\r\n"):
         return f"exit status {code}: {_crlf_hint(program)}"
     if code > 0:
         return f"exit status {code}"
-    number = signal.Signals(-code)
-    return f"signal: {_SIGNAL_WORDS.get(number.name, signal.strsignal(number) or number.name).lower()}"
+    text = signal.strsignal(-code) or f"signal {-code}"
+    return f"signal: {text.partition(':')[0].lower()}"  # macOS appends a colon and the number

@@ -286,15 +286,22 @@ async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> No
 
 def test_a_shell_that_cannot_start_a_script_from_windows(tmp_path: Path) -> None:
     script = tmp_path / "script"
-    for text, why in (
-        ("#!/bin/sh\r\nexit 0\r\n", f"exit status 127: the script has Windows line ends: sed -i 's/\\r$//' {script}"),
-        ("#!/bin/sh\nexit 127\n", "exit status 127"),
+    for text, mode, hint in (
+        ("#!/bin/sh\r\nexit 0\r\n", 0o755, f": the script has Windows line ends: sed -i 's/\\r$//' {script}"),
+        ("#!/bin/sh\r\nexit 0\r\n", 0o644, ""),
+        ("#!/bin/sh\nexit 126\n", 0o755, ""),
+        ("#!/bin/sh\nexit 127\n", 0o755, ""),
     ):
         script.write_bytes(text.encode())
-        script.chmod(0o755)
+        script.chmod(mode)
         command = f"{script} now"
         code = subprocess.run(["/bin/sh", "-c", command], stderr=subprocess.DEVNULL, check=False).returncode
-        assert exit_text(code, command) == why
+        assert exit_text(code, command) == f"exit status {code}{hint}"
+
+
+@pytest.mark.linux
+def test_a_program_that_a_signal_without_a_name_has_killed_is_reported() -> None:
+    assert exit_text(-(signal.SIGRTMIN + 1)).startswith("signal: ")
 
 
 async def test_a_timeout_keeps_what_was_printed() -> None:
