@@ -24,7 +24,8 @@ def nothing_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CONSUL", raising=False)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    (tmp_path / "go").symlink_to("/bin/false")
+    (tmp_path / "go").write_text("#!/bin/sh\nexit 1\n")
+    (tmp_path / "go").chmod(0o755)
 
 
 @pytest.mark.usefixtures("nothing_installed")

@@ -25,6 +25,7 @@ from pyconsul.system.pem import use_certificate
 from pyconsul_cli.certificates import create_ca
 
 
+@pytest.mark.linux  # the openssl of macOS is LibreSSL, which reads its options differently
 @pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not on this machine")
 @pytest.mark.parametrize("form", ["passphrase", "DER key", "DER certificate", "PKCS #12"])
 def test_openssl_makes_a_usable_file(form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

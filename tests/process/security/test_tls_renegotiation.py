@@ -13,6 +13,7 @@ from tests.support.https_port import Files, Start, files, https_port
 __all__ = ["files", "https_port"]
 
 
+@pytest.mark.linux  # it reads OpenSSL's output, and the openssl of macOS is LibreSSL
 async def test_tls_renegotiation_is_refused(https_port: Start, files: Files) -> None:
     """Renegotiation would cost the server far more than the client."""
     if shutil.which("openssl") is None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import socket
 
+from tests.support.refusing_port import refusing_port
 from tests.unit.cli.canned_agent import Run
 from tests.unit.client.scripted_stream import END, body, change, event, put, refusal, scripted_agent
 
@@ -65,9 +65,8 @@ def test_it_sends_the_timeline_that_it_is_given(run: Run) -> None:
 
 
 def test_it_fails_at_once_without_an_agent_that_streams(run: Run) -> None:
-    with socket.socket() as down:
-        down.bind(("127.0.0.1", 0))
-        code, out, err = run("kv", "follow", f"-http-addr=127.0.0.1:{down.getsockname()[1]}")
+    with refusing_port() as down:
+        code, out, err = run("kv", "follow", f"-http-addr=127.0.0.1:{down}")
     assert (code, out) == (1, "")
     assert err.startswith('Error querying Consul agent: Get "http://') and err.endswith("connection refused\n")
     with scripted_agent(refusal(404, b"")) as agent:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Iterator
 from typing import Any
 
@@ -12,6 +11,7 @@ from pyconsul.gossip.member import ALIVE, FAILED
 from pyconsul_cli import joined_clusters
 from pyconsul_cli.diagnostics import AgentProbe
 from pyconsul_cli.joined_clusters import MEMBERS, PEERS
+from tests.support.refusing_port import refusing_port
 from tests.unit.cli.canned_agent import CannedAgent, Run
 
 
@@ -37,10 +37,8 @@ def lone_server(closed: CannedAgent, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def unused_port() -> Iterator[int]:
-    """Bound, so that nobody else takes it, but not listening."""
-    with socket.socket() as bound:
-        bound.bind(("127.0.0.1", 0))
-        yield bound.getsockname()[1]
+    with refusing_port() as port:
+        yield port
 
 
 def test_a_server_in_both_pools_that_raft_lacks_is_reported_once(run: Run, agent: CannedAgent) -> None:

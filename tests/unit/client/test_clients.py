@@ -7,7 +7,6 @@ import copy
 import inspect
 import logging
 import queue
-import socket
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -32,6 +31,7 @@ from pyconsul.testing.local_backend import LocalBackend
 from pyconsul.testing.local_thread import running_local_server
 from pyconsul.testing.memory_server import server
 from tests.support.recipes import use_all_recipes
+from tests.support.refusing_port import refusing_port
 
 
 @pytest.fixture
@@ -432,18 +432,18 @@ async def test_an_address_that_cannot_work_is_an_error_of_the_client() -> None:
 
 
 async def test_an_unreachable_host_gives_a_timeout_or_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A firewall drops packets, as the system does for a port whose queue is full."""
-    with socket.create_server(("127.0.0.1", 0), backlog=0) as deaf, socket.create_connection(deaf.getsockname()):
-        monkeypatch.setattr("pyconsul.client.aio.CONNECT_S", 0.01)
-        async with pyconsul.AsyncClient(f"127.0.0.1:{deaf.getsockname()[1]}", timeout_s=300, retry_s=0) as client:
-            with pytest.raises(pyconsul.RequestError, match="timeout") as failed:
-                await client.kv.get("a")
+    """Behind a firewall that drops packets, connecting never ends."""
+    with refusing_port() as port:
+        with monkeypatch.context() as firewall:
+            firewall.setattr(asyncio.get_running_loop(), "sock_connect", lambda *_: asyncio.Event().wait())
+            firewall.setattr("pyconsul.client.aio.CONNECT_S", 0.01)
+            async with pyconsul.AsyncClient(f"127.0.0.1:{port}", timeout_s=300, retry_s=0) as client:
+                with pytest.raises(pyconsul.RequestError, match="timeout") as failed:
+                    await client.kv.get("a")
         assert not failed.value.sent
-        monkeypatch.undo()
-        nobody = f"127.0.0.1:{deaf.getsockname()[1]}"
-    async with pyconsul.AsyncClient(nobody, retry_s=0) as client:
-        with pytest.raises(pyconsul.RequestError, match="connection refused"):
-            await client.kv.get("a")
+        async with pyconsul.AsyncClient(f"127.0.0.1:{port}", retry_s=0) as client:
+            with pytest.raises(pyconsul.RequestError, match="connection refused"):
+                await client.kv.get("a")
 
 
 @pytest.mark.parametrize(("blocking", "twin"), [(Acl, AsyncAcl), (Kv, AsyncKv), (Services, AsyncServices)])

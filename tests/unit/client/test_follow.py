@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import signal
-import socket
 import tempfile
 import threading
 from collections.abc import Callable
@@ -24,6 +23,7 @@ from pyconsul.client.threads import run
 from pyconsul.client.transport import Call, Query, Stream
 from pyconsul.system.retry import RetryPolicy
 from pyconsul_cli.signals import on_end_signals
+from tests.support.refusing_port import refusing_port
 from tests.unit.client.scripted_responses import REFUSED, Script
 from tests.unit.client.scripted_stream import (
     END,
@@ -161,15 +161,14 @@ async def test_a_slow_consumer_does_not_trigger_the_idle_timeout(monkeypatch: py
 
 def test_a_stream_fails_over_to_other_agents(follow: Follow) -> None:
     with (
-        socket.socket() as down,
+        refusing_port() as down,
         tempfile.TemporaryDirectory() as folder,
         scripted_agent(body(change(1)) + END, Open(body(change(3)))) as own,
         scripted_agent(refusal(404, b"")) as older,
         scripted_agent(NO_LEADER) as cut_off,
         scripted_agent(body(change(2)) + END, socket_path=f"{folder}/s") as local,
     ):
-        down.bind(("127.0.0.1", 0))
-        others = [f"127.0.0.1:{down.getsockname()[1]}", older.address, cut_off.address, local.address]
+        others = [f"127.0.0.1:{down}", older.address, cut_off.address, local.address]
         assert [each.index for each in follow(own.address, 3, addresses=others)] == [1, 2, 3]
     assert (own.last_ids, older.last_ids, cut_off.last_ids, local.last_ids) == ([None, "2"], ["1"], ["1"], ["1"])
     assert local.requests[0][1]["x-consul-token"] == "secret"

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 
 import pytest
 
 from pyconsul.net.frames import RAFT_PROTOCOL
 from pyconsul.net.listener import Listener
+from tests.support.refusing_port import refusing_port
 from tests.unit.net.transports import LOGGER, transport
 
 pytestmark = pytest.mark.consensus
@@ -32,9 +32,8 @@ async def test_messages_arrive_and_a_lost_connection_is_reported() -> None:
 
 
 async def test_a_refused_connection_is_reported() -> None:
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    with refusing_port() as port:
+        address = f"127.0.0.1:{port}"
         sender, _, lost = transport()
         sender.send(address, b"in vain")
         assert await asyncio.wait_for(lost.get(), 10) == address

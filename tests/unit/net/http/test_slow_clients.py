@@ -87,6 +87,7 @@ async def test_body_of_a_blocking_query_counts_against_the_budget_while_the_quer
         await until(lambda: here.server.unfinished.bytes == 0, "the body is released")
 
 
+@pytest.mark.linux  # the response must exceed a new connection's receive window, which is larger on macOS
 @pytest.mark.parametrize(
     ("limits", "is_counted"), [({}, True), ({"http_max_conns_per_client": 300}, False)], ids=["default", "set limit"]
 )
