@@ -10,6 +10,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 import os
 import signal
@@ -60,11 +61,11 @@ POLL_SECONDS = 1.0
 STDERR = 2
 DEV_PREFIX = "pyconsul-dev-"
 START_HINTS = {
-    "address already in use": "another process listens there: stop it, or choose another address or port",
-    "cannot assign requested address": "this host has no such address: give one of its own (-bind, -client)",
-    "permission denied": "ports below 1024 and other users' files need privileges: choose others, or run as the owner",
+    errno.EADDRINUSE: "another process listens there: stop it, or choose another address or port",
+    errno.EADDRNOTAVAIL: "this host has no such address: give one of its own (-bind, -client)",
+    errno.EACCES: "ports below 1024 and other users' files need privileges: choose others, or run as the owner",
 }
-"""Remedies for errors of the operating system, by their text."""
+"""Remedies for errors of the operating system, by their number: each C library has its own texts."""
 
 DATA_DIR_HINT = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
 
@@ -308,7 +309,7 @@ class _Process:
         text = str(error)
         if isinstance(error, LockedError):
             text = f"Failed to start Consul server: {text}"
-        hint = next((advice for part, advice in START_HINTS.items() if part in text), None)
+        hint = next((advice for number, advice in START_HINTS.items() if os.strerror(number).lower() in text), None)
         fields = pairs(error=text) if hint is None else pairs(error=text, hint=hint)
         self._logger.error("Error starting agent", extra=fields)
 

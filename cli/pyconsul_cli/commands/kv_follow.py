@@ -50,7 +50,7 @@ def _on_closed_pipe(descriptor: int, callback: Callable[[], None]) -> None:
 
     def wait() -> None:
         poller = select.poll()
-        poller.register(descriptor, 0)  # errors are always reported
+        poller.register(descriptor, select.POLLHUP)  # without any event, macOS would not watch the pipe
         poller.poll()
         callback()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import socket
 import subprocess
 import sys
@@ -49,6 +50,14 @@ def test_address():
     with socket.socket() as listener:
         listener.bind(("127.0.0.77", 0))
 """
+SENSITIVE_TESTS = (
+    "compat/real_consul/test_consul_release.py::test_only_the_release_is_taken_from_the_path",
+    "tests/process/agents/test_check_script.py::test_a_shell_that_cannot_start_a_script_from_windows",
+    "tests/process/commands/test_signals.py",
+    "tests/unit/cli/test_follow.py::test_it_fails_at_once_without_an_agent_that_streams",
+    "tests/unit/client/test_clients.py::test_an_unreachable_host_gives_a_timeout_or_a_refusal",
+)
+"""Default tests that touch what differs on macOS: its programs, its shell, its texts for signals, and closed ports."""
 
 
 def free_ports(count: int) -> list[int]:
@@ -121,6 +130,27 @@ def test_an_embedded_server_serves_both_clients_and_a_lock(tmp_path: Path) -> No
     assert done.returncode == 0, done.stderr
 
 
+def test_kv_follow_ends_without_another_change_when_its_pipe_is_closed(served: Served) -> None:
+    command = [*PYCONSUL, "kv", "follow", f"-http-addr={HOST}:{served.port}", "unchanging/"]
+    with subprocess.Popen(command, env=imitated_macos.environment(), stdout=subprocess.PIPE) as follower:
+        try:
+            assert follower.stdout.readline().endswith(b" end-of-snapshot\n")
+            follower.stdout.close()
+            assert follower.wait(30) == 128 + signal.SIGPIPE
+        finally:
+            follower.kill()
+
+
+@pytest.mark.linux  # a real Mac may have this address
+@pytest.mark.parametrize("flag", ["-bind", "-client"])
+def test_an_agent_gives_a_hint_for_an_address_that_its_host_lacks(tmp_path: Path, flag: str) -> None:
+    ports = [f"-{name}-port={port}" for name, port in zip(("http", "server", "serf-lan"), free_ports(3), strict=True)]
+    unused = [f"-{name}-port=-1" for name in ("dns", "grpc", "serf-wan")]
+    done = on_macos(tmp_path, *PYCONSUL, "agent", "-dev", f"{flag}=127.0.0.77", *ports, *unused)
+    assert "can't assign requested address" in done.stdout, done
+    assert done.returncode == 1 and "this host has no such address" in done.stdout
+
+
 def test_the_fixture_works_and_tests_that_cannot_are_skipped(tmp_path: Path) -> None:
     (tmp_path / "test_own.py").write_text(OWN_TESTS)
     pytest_flags = ["-rs", "-o", f'pythonpath="{ROOT}"', "-p", "tests.support.platforms"]
@@ -145,6 +175,14 @@ def test_the_fixture_works_and_tests_that_cannot_are_skipped(tmp_path: Path) -> 
 def test_what_needs_more_addresses_tells_how_to_add_them(tmp_path: Path, arguments: list[str], command: str) -> None:
     done = on_macos(tmp_path, sys.executable, *arguments)
     assert done.returncode == 1 and command in done.stderr.splitlines()[-1], done
+
+
+@pytest.mark.gate
+@pytest.mark.linux  # a real Mac runs these tests directly
+def test_the_default_tests_that_are_sensitive_to_the_system_pass(tmp_path: Path) -> None:
+    pytest_flags = ["-p", "no:cacheprovider", f"--basetemp={tmp_path}"]
+    done = on_macos(ROOT, sys.executable, "-m", "pytest", *pytest_flags, *SENSITIVE_TESTS)
+    assert done.returncode == 0 and "skipped" not in done.stdout, done.stdout + done.stderr
 
 
 @pytest.mark.gate
