@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from contextlib import suppress
 
 SHEBANG_BYTES_MAX = 256
@@ -47,7 +48,8 @@ def _first_line(path: str) -> bytes:
 
 
 def _crlf_hint(program: str) -> str:
-    return f"the script has Windows line ends: sed -i 's/\\r$//' {program}"
+    editor = "perl -pi -e" if sys.platform == "darwin" else "sed -i"  # Apple's sed -i takes the next word as a suffix
+    return f"the script has Windows line ends: {editor} 's/\\r$//' {program}"
 
 
 def go_error(operation: str, path: str, error: OSError) -> str:

@@ -9,6 +9,7 @@ import logging
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,7 @@ from pyconsul.system.oserrors import exit_text
 from pyconsul.system.processes import living_members, start_child
 
 LONG_S = 60.0
+EDITOR = "perl -pi -e" if sys.platform == "darwin" else "sed -i"
 
 
 def shell_check(text: str, check_id: str = "", output_bytes_max: int = 0) -> CheckDefinition:
@@ -275,7 +277,7 @@ async def test_a_check_goes_on_when_files_run_short(monkeypatch: pytest.MonkeyPa
 async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> None:
     script = tmp_path / "script"
     for first, hint in (
-        (b"#!/bin/sh\r\nexit 0\r\n", f"the script has Windows line ends: sed -i 's/\\r$//' {script}"),
+        (b"#!/bin/sh\r\nexit 0\r\n", f"the script has Windows line ends: {EDITOR} 's/\\r$//' {script}"),
         (b"#!/no/such/shell\n", "its first line names a program that is not there: #!/no/such/shell"),
     ):
         script.write_bytes(first)
@@ -287,7 +289,7 @@ async def test_a_script_that_is_there_says_what_is_missing(tmp_path: Path) -> No
 def test_a_shell_that_cannot_start_a_script_from_windows(tmp_path: Path) -> None:
     script = tmp_path / "script"
     for text, mode, hint in (
-        ("#!/bin/sh\r\nexit 0\r\n", 0o755, f": the script has Windows line ends: sed -i 's/\\r$//' {script}"),
+        ("#!/bin/sh\r\nexit 0\r\n", 0o755, f": the script has Windows line ends: {EDITOR} 's/\\r$//' {script}"),
         ("#!/bin/sh\r\nexit 0\r\n", 0o644, ""),
         ("#!/bin/sh\nexit 126\n", 0o755, ""),
         ("#!/bin/sh\nexit 127\n", 0o755, ""),
