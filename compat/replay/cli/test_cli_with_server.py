@@ -89,6 +89,11 @@ class Stage:
             self.direct.put("w/b", b"2")
 
 
+def in_words_of_dash(stderr: str) -> str:
+    """In the recordings, ``/bin/sh`` is dash. On macOS it is bash, which has another text for a missing program."""
+    return re.sub(r"(?m)^/bin/sh: (?:line 1: )?(\S+): command not found$", r"/bin/sh: 1: \1: not found", stderr)
+
+
 def test_recordings_of_one_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     write_files(tmp_path)
@@ -108,7 +113,7 @@ def test_recordings_of_one_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             stage.prepare(recording)
             environ = {name: stage.here(value) for name, value in recording.env.items()}
             code, stdout, stderr = run_line(stage.argv(recording), recording.stdin, environ)
-            found = difference(recording, code, stage.there(stdout), stage.there(stderr))
+            found = difference(recording, code, stage.there(stdout), in_words_of_dash(stage.there(stderr)))
             if found and (recording.title in ONE_SERVER_EXCEPTIONS or lacking(recording)):
                 counts["excepted"] += 1
             elif found:

@@ -55,9 +55,10 @@ SENSITIVE_TESTS = (
     "tests/process/agents/test_check_script.py::test_a_shell_that_cannot_start_a_script_from_windows",
     "tests/process/commands/test_signals.py",
     "tests/unit/cli/test_follow.py::test_it_fails_at_once_without_an_agent_that_streams",
+    "tests/unit/cli/test_migrated_settings.py::test_defaults_are_not_printed",
     "tests/unit/client/test_clients.py::test_an_unreachable_host_gives_a_timeout_or_a_refusal",
 )
-"""Default tests that touch what differs on macOS: its programs, its shell, its texts for signals, and closed ports."""
+"""Default tests that touch what differs on macOS: programs, the shell, signals, closed ports and the limit of files."""
 
 
 def free_ports(count: int) -> list[int]:
