@@ -60,6 +60,7 @@ def test_the_examples_of_hypothesis_do_not_change_with_the_texts_in_the_source(t
     def examples(word):
         (tmp_path / "messages.py").write_text(f"MESSAGES = {[f'{word} {number}' for number in range(1000)]}")
         environment = {**os.environ, "TEST_SEED": "", "PYTHONPATH": str(ROOT)}
+        environment["HYPOTHESIS_STORAGE_DIRECTORY"] = str(ROOT / ".hypothesis")  # its Unicode tables take seconds
         return subprocess.check_output([sys.executable, "-B", "-c", EXAMPLES], cwd=tmp_path, env=environment)
 
     assert examples("before") == examples("after") != b""

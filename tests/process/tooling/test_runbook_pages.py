@@ -44,7 +44,6 @@ def quoted_messages(page: str) -> list[str]:
     return [" ".join(span.split()) for place in places for span in re.findall(r"`([^`]+)`", place)]
 
 
-@pytest.mark.gate
 @pytest.mark.parametrize("page", ["repair.md", "errors.md", "recovery.md", "operator.md"])
 def test_quoted_messages_exist_in_the_source(page: str, source_strings: str) -> None:
     messages = quoted_messages((REFERENCE / page).read_text(encoding="utf-8"))
