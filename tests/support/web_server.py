@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import http.server
 import socketserver
+import sys
+from typing import Any
 
 
 class WebServer(http.server.ThreadingHTTPServer):
@@ -12,3 +14,8 @@ class WebServer(http.server.ThreadingHTTPServer):
     def server_bind(self) -> None:
         socketserver.TCPServer.server_bind(self)
         self.server_name, self.server_port = self.server_address[:2]
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """Prints a handler's traceback, unless its client has just gone away, as tests let clients do."""
+        if not isinstance(sys.exception(), ConnectionError):
+            super().handle_error(request, client_address)

@@ -37,4 +37,4 @@ def deafen(transport: asyncio.Transport) -> None:
         try:
             same.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
         except PermissionError:
-            pytest.skip("this kernel lets only root attach a filter to a TCP socket")
+            pytest.skip("this process lacks the privilege to attach a filter to a TCP socket")
