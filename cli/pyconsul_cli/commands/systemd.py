@@ -16,6 +16,8 @@ HOMES = ("/home/", "/root/")
 def run(context: Context) -> int:
     from pathlib import Path
 
+    from pyconsul.codec.unit_file import command_line
+
     name = "consul" if context.flags.boolean("consul") else "pyconsul"
     unit = Path(__file__).parents[1].joinpath(f"{name}.service").read_text(encoding="utf-8")
     placeholder = f"/usr/bin/{name}"  # for the absolute path of the running program
@@ -32,9 +34,9 @@ def run(context: Context) -> int:
         context.err(
             f"Warning: this unit does not read {CONSUL_CONFIGURATION}. That of `pyconsul systemd -consul` does."
         )
-    unit = unit.replace(placeholder, " ".join(program))
+    unit = unit.replace(placeholder, command_line(program))
     if is_file:  # root unpacks it for the service's user
-        unit = unit.replace("ExecStart=", f"ExecStartPre=+{program[0]} version\nExecStart=", 1)
+        unit = unit.replace("ExecStart=", f"ExecStartPre=+{command_line(program)} version\nExecStart=", 1)
     context.out(unit)
     return 0
 

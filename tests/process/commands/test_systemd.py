@@ -54,3 +54,15 @@ def test_systemd_accepts_the_unit(run: Run, tmp_path: Path) -> None:
         ["systemd-analyze", "verify", file, units / "consul.service"], capture_output=True, text=True, check=False
     )
     assert (found.returncode, found.stdout, found.stderr) == (0, "", "")
+
+
+@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
+def test_systemd_finds_a_program_whose_path_has_a_space_and_a_percent_sign(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program, unit = tmp_path / "my 100%s tools", tmp_path / "pyconsul.service"
+    program.touch(0o700)
+    monkeypatch.setitem(sys._xoptions, "pyconsul", str(program))
+    unit.write_text(run("systemd")[1])
+    found = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=False)
+    assert found.returncode == 0, found.stderr
