@@ -10,7 +10,8 @@ _PLAIN = re.compile(r"[\w@+=:,./-]+").fullmatch
 
 def command_line(words: Sequence[str]) -> str:
     """The command line that runs exactly this argument list."""
-    return " ".join(map(_word, words))
+    program, *arguments = words  # systemd expands variables only in the arguments
+    return " ".join(map(_word, [program, *(argument.replace("$", "$$") for argument in arguments)]))
 
 
 def _word(word: str) -> str:
@@ -21,4 +22,4 @@ def _word(word: str) -> str:
     return f'"{text}"'
 
 
-_ESCAPED = {"\\": "\\\\", '"': '\\"', "%": "%%", "$": "$$"}
+_ESCAPED = {"\\": "\\\\", '"': '\\"', "%": "%%"}

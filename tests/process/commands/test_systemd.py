@@ -57,10 +57,10 @@ def test_systemd_accepts_the_unit(run: Run, tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
-def test_systemd_finds_a_program_whose_path_has_a_space_and_a_percent_sign(
+def test_systemd_finds_a_program_whose_path_has_special_characters(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program, unit = tmp_path / "my 100%s tools", tmp_path / "pyconsul.service"
+    program, unit = tmp_path / "my 100%s $tools", tmp_path / "pyconsul.service"
     program.touch(0o700)
     monkeypatch.setitem(sys._xoptions, "pyconsul", str(program))
     unit.write_text(run("systemd")[1])
