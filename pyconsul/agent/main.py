@@ -65,7 +65,7 @@ START_HINTS = {
     errno.EADDRNOTAVAIL: "this host has no such address: give one of its own (-bind, -client)",
     errno.EACCES: "ports below 1024 and other users' files need privileges: choose others, or run as the owner",
 }
-"""Remedies for errors of the operating system, by their number: each C library has its own texts."""
+"""Remedies for errors of the operating system, by errno. A message is searched for this C library's text of each."""
 
 DATA_DIR_HINT = "\tTo try things out: -dev. To keep the data: -data-dir DIRECTORY"
 

@@ -7,8 +7,8 @@ intent cancels a leave intent, which is how a member refutes it. The later Lampo
 intent on behalf of another member; with prune, that member is also reaped.
 
 A push/pull has each member's latest Lamport time, but does not say that a member is leaving. So a leave intent that
-a push/pull has overtaken *ties* with the known time, and looks like an old one. Such an intent counts together with the
-member's own dead message, whichever of the two arrives first.
+a push/pull has overtaken *ties* with the known time, and looks like an old one. Such an intent counts only if the
+member's own dead message arrives too, before or after it.
 """
 
 from __future__ import annotations

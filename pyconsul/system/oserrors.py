@@ -52,6 +52,15 @@ def _crlf_hint(program: str) -> str:
     return f"the script has Windows line ends: {editor} 's/\\r$//' {program}"
 
 
+def _failed_by_line_ends(program: str, code: int) -> bool:
+    """Whether a shell's exit status means that it could not start this script because of its Windows line ends."""
+    line = _first_line(program) if code in (EXIT_NOT_FOUND, EXIT_CANNOT_EXECUTE) else b""
+    if not (line.startswith(b"#!") and line.endswith(b"\r\n")):
+        return False
+    # Older versions of bash, such as that of macOS, exit with 126 if the carriage return ends the interpreter's name.
+    return code == EXIT_NOT_FOUND or (len(line[2:].split()) == 1 and os.access(program, os.X_OK))
+
+
 def go_error(operation: str, path: str, error: OSError) -> str:
     return f"{operation} {path}: {errno_text(error)}"
 
@@ -59,14 +68,12 @@ def go_error(operation: str, path: str, error: OSError) -> str:
 def exit_text(code: int, command: str = "") -> str:
     """``exit status 3``, ``signal: killed``; empty for success. ``code`` is subprocess's return code.
 
-    ``command``: the command line. Shells report a script with Windows line ends as not found, or as not
-    executable: older versions of bash do that, such as the one of macOS.
+    ``command``: the command line, for a hint if its script has Windows line ends.
     """
     if code == 0:
         return ""
     program = command.split()[0] if command.split() else ""
-    is_not_started = code == EXIT_NOT_FOUND or (code == EXIT_CANNOT_EXECUTE and os.access(program, os.X_OK))
-    if is_not_started and _first_line(program).startswith(b"#!") and _first_line(program).endswith(b"\r\n"):
+    if _failed_by_line_ends(program, code):
         return f"exit status {code}: {_crlf_hint(program)}"
     if code > 0:
         return f"exit status {code}"

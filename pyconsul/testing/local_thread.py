@@ -33,7 +33,7 @@ def _finish_failed_close(context: dict[str, Any]) -> bool:
     """Closes a connection whose ``shutdown`` has failed inside asyncio. Returns False after any other uncaught error.
 
     Windows fails that call if the peer has reset the connection, and the proactor loop then leaves the socket open.
-    The selector loop is no way out: on Windows, it ends with an error at its 513th socket.
+    The selector loop is no alternative: on Windows, it ends with an error at its 513th socket.
     """
     callback: Any = getattr(context.get("handle"), "_callback", None)
     if getattr(callback, "__name__", "") != "_call_connection_lost":
@@ -43,7 +43,7 @@ def _finish_failed_close(context: dict[str, Any]) -> bool:
     if sock is None or error.__context__ is not None:  # the protocol's ``connection_lost`` has raised
         return False
     sock.close()
-    transport.set_protocol(asyncio.Protocol())  # the real one has been told
+    transport.set_protocol(asyncio.Protocol())  # the real protocol's ``connection_lost`` has run already
     callback(None)  # it skips ``shutdown`` for a closed socket
     return True
 

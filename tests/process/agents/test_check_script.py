@@ -312,3 +312,10 @@ async def test_a_timeout_keeps_what_was_printed() -> None:
         if not output.endswith("running check"):
             break
     assert status == CRITICAL and output.endswith(") running check\n\nwaiting\n")
+
+
+def test_a_script_that_runs_despite_its_windows_line_ends_and_exits_with_126_gets_no_hint(tmp_path: Path) -> None:
+    script = tmp_path / "script"
+    script.write_bytes(b"#!/usr/bin/perl -w\r\nexit 126;\r\n")
+    script.chmod(0o700)
+    assert exit_text(126, str(script)) == "exit status 126"
