@@ -31,9 +31,7 @@ BENCHMARKS = {
     "verification": ("verification", "hashing the replicated state"),
     "longest-steps": ("longest_steps", "how long each request blocks the event loop of a large server"),
     "token-replication": ("token_replication", "replicating many ACL tokens to a second datacenter"),
-    "floods": ("floods", "what floods of requests cost consensus"),
     "gossip": ("gossip", "failure detection and events in simulated clusters"),
-    "overlay": ("overlay", "throughput of the network plugin, beside Docker's overlay driver"),
     "move-pause": ("move_pause", "the pause while agents are migrated from Consul"),
 }
 """The module and the subject of each. A module has ``run(arguments, results)``, and perhaps ``add_arguments(parser)``.

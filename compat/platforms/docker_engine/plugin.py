@@ -7,7 +7,7 @@ import json
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import permutations
 from pathlib import Path
@@ -16,7 +16,6 @@ from typing import IO
 from compat.platforms.docker_engine.engine import Engine, engines_on
 from tests.kit.processes import LOG_TAIL_LINES, wait_for, wait_for_log
 from tests.support import tutorial
-from tests.support.tutorial import Host
 
 NAME_SERVER = "169.254.53.53"
 CONFIG: dict[str, object] = {"dns": [NAME_SERVER], "live-restore": True}
@@ -215,13 +214,11 @@ def ping_by_name(hosts: Sequence[PluginHost]) -> None:
 
 
 @contextlib.contextmanager
-def plugin_hosts(
-    folder: Path, path: str, image: Path, config: Callable[[Host], Mapping[str, object]] = lambda host: CONFIG
-) -> Iterator[list[PluginHost]]:
+def plugin_hosts(folder: Path, path: str, image: Path) -> Iterator[list[PluginHost]]:
     """Three joined hosts with their engines running, and an image on each."""
     with (
         tutorial.hosts_in_namespaces(folder) as hosts,
-        engines_on(hosts, folder, path, config) as engines,
+        engines_on(hosts, folder, path, lambda host: CONFIG) as engines,
         contextlib.ExitStack() as stack,
     ):
         tutorial.start_and_join(hosts)

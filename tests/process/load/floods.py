@@ -1,18 +1,16 @@
-"""Floods of the worst work that clients may ask for, and what they cost the consensus of three servers."""
+"""Floods of the worst work that clients may ask for, and whether they cause elections among three servers."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import re
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from pyconsul.logs.loop_watchdog import MESSAGE
-from tests.kit.processes import CLOCK, HTTP_PORT, AgentProcess, Cluster, raft_stats
+from tests.kit.processes import HTTP_PORT, AgentProcess, Cluster, raft_stats
 
 LISTED = 80_000
 """Keys below list/, whose list has 20 MB."""
@@ -20,7 +18,8 @@ BODY_MAX = 524_288
 OPERATIONS_MAX = 64
 HEAD_MAX = 1_048_576
 READ_BYTES = 1_048_576
-SECONDS = 4.0
+RECOVERY_SECONDS = 1.5
+"""The pause between two floods, in which the leader finishes the requests that it has accepted."""
 SETTINGS = "limits { http_max_conns_per_client = 0 }"
 
 
@@ -90,7 +89,7 @@ class Flooding:
         self._address, self._flood = address, flood
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._run, daemon=True)
-        self.read_bytes = self.sent_bytes = 0
+        self.sent_bytes = 0
 
     def __enter__(self) -> Flooding:
         self._thread.start()
@@ -118,8 +117,8 @@ class Flooding:
                 continue
             sending = asyncio.ensure_future(self._send(writer))
             try:
-                while piece := await reader.read(READ_BYTES):
-                    self.read_bytes += len(piece)
+                while await reader.read(READ_BYTES):
+                    pass
             except OSError:
                 pass  # refused: the next connection tries again
             finally:
@@ -135,44 +134,15 @@ class Flooding:
                 await asyncio.sleep(0)  # answers are read meanwhile
 
 
-@dataclass
-class Cost:
-    """Of one flood."""
-
-    blocked_ms: int = 0
-    silent_ms: int = 0
-    elections: int = 0
-    answered_bytes: int = 0
-    where: str = ""
-
-
-_UNITS = {"ms": 1.0, "s": 1000.0, "µs": 0.001, "ns": 0.0}
-
-
-def contact_ms(text: str) -> float:
-    """How long ago a follower heard of the leader: ``1.5s``, ``23.1ms``."""
-    return sum(float(number) * _UNITS.get(unit, 0.0) for number, unit in re.findall(r"([\d.]+)(ms|s|µs|ns)", text))
-
-
-def cost_of(cluster: Cluster, flood: Flood, seconds: float) -> Cost:
-    """Sends the flood to the leader for so long."""
+def causes_election(cluster: Cluster, flood: Flood, seconds: float) -> bool:
+    """Floods the leader for so long, and returns whether a follower has seen a new term meanwhile."""
     leader, followers = cluster.leader(), cluster.followers()
-    term, lines = int(raft_stats(leader)["term"]), len(leader.log().splitlines())
-    cost = Cost()
-    end = CLOCK.monotonic() + seconds
-    with Flooding(leader.address, flood) as flooding:
-        while CLOCK.monotonic() < end:
-            for follower in followers:
-                cost.silent_ms = max(cost.silent_ms, round(contact_ms(raft_stats(follower)["last_contact"])))
-            threading.Event().wait(0.02)
-        cost.answered_bytes = flooding.read_bytes
-    cost.elections = int(raft_stats(followers[0])["term"]) - term
-    threading.Event().wait(1.5)
-    for line in leader.log().splitlines()[lines:]:
-        found = re.search(MESSAGE + r": ms=(\d+) in=\"?(.*?)\"? count", line)
-        if found is not None and int(found[1]) > cost.blocked_ms:
-            cost.blocked_ms, cost.where = int(found[1]), found[2]
-    return cost
+    term = int(raft_stats(leader)["term"])
+    with Flooding(leader.address, flood):
+        threading.Event().wait(seconds)
+    has_new_term = int(raft_stats(followers[0])["term"]) != term
+    threading.Event().wait(RECOVERY_SECONDS)
+    return has_new_term
 
 
 def fill(agent: AgentProcess) -> None:
@@ -188,10 +158,9 @@ def fill(agent: AgentProcess) -> None:
         assert answer.status == 200, answer
 
 
-def costs(folder: Path, names: Sequence[str], seconds: float) -> Iterator[tuple[str, Cost]]:
-    """Of each flood, one after another, on three new servers."""
+def floods_with_elections(folder: Path, names: Sequence[str], seconds: float) -> list[str]:
+    """Sends the floods to three new servers, one after another. Returns those that have caused an election."""
     with closing(Cluster(folder, 3, ["-hcl", SETTINGS], failover=True)) as cluster:
         cluster.start()
         fill(cluster.leader())
-        for name in names:
-            yield name, cost_of(cluster, FLOODS[name], seconds)
+        return [name for name in names if causes_election(cluster, FLOODS[name], seconds)]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.processes import HTTP_PORT, Cluster, memory_bytes, wait_for
-from tests.process.load.floods import BODY_MAX, FLOODS, Flooding, costs, fill, get
+from tests.process.load.floods import BODY_MAX, FLOODS, Flooding, fill, floods_with_elections, get
 
 SOME = ["small reads", "large values", "JSON of objects", "body that is no text", "query of escapes", "query of names"]
 FLOOD_BYTES = 2_000_000
@@ -36,7 +36,7 @@ def test_no_flood_causes_a_change_of_leader(tmp_path: Path) -> None:
     """Something else may have kept the machine busy: a flood that costs it does so each time."""
     names = list(FLOODS)
     for attempt in range(3):
-        names = [name for name, cost in costs(tmp_path / str(attempt), names, 5.0) if cost.elections] if names else []
+        names = floods_with_elections(tmp_path / str(attempt), names, 5.0) if names else []
     assert not names
 
 
