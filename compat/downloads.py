@@ -192,8 +192,7 @@ def consul_template() -> Path:
 
 
 def terraform() -> Path:
-    source = fetching.go_source("github.com/hashicorp/terraform@v1.5.7")
-    return fetching.go_program("terraform", source, "build", "-mod=mod")
+    return fetching.conda_package("terraform=1.5.7") / "bin/terraform"
 
 
 def fleet_player(quick: bool = True) -> Path:
@@ -237,9 +236,8 @@ PACKAGES: Jobs = {f"pyconsul's {name}": partial(packages.built, name) for name i
 ONLY_FOR_THE_FULL_SUITE: Jobs = {
     **PACKAGES,
     **{f"Debian {suite} with systemd": partial(debian_with_systemd, suite) for suite in BOOTED_SUITES},
-    **_by_name(released_deb, windows_python, current_compose),
+    **_by_name(released_deb, windows_python, current_compose, cni_plugins, kubectl, terraform),
 }
-ONLY_FOR_SOAK_TESTS = (cni_plugins, kubectl, terraform)
 
 RETRY_DELAYS_SECONDS = (5.0, 20.0)
 
@@ -273,7 +271,7 @@ def get_all(in_turn: Jobs, at_once: Jobs) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--older-consuls", action="store_true")
-    parser.add_argument("--gate", action="store_true", help="leave out pyconsul's image and packages, and Windows")
+    parser.add_argument("--gate", action="store_true", help="get only what the gate needs")
     options = parser.parse_args()
     full = {} if options.gate else ONLY_FOR_THE_FULL_SUITE
     versions = consul_release.OLD if options.older_consuls else consul_release.OLD_IN_CI

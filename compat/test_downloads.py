@@ -49,8 +49,7 @@ def test_a_syntax_error_in_a_go_program_is_an_error_even_after_a_good_build(tmp_
 
 def test_ci_fetches_every_download():
     """One that it lacked would go unnoticed on a machine whose cache has it."""
-    jobs = [*downloads.GO_BUILDS.values(), *downloads.OTHERS.values(), *downloads.ONLY_FOR_SOAK_TESTS]
-    jobs += downloads.ONLY_FOR_THE_FULL_SUITE.values()
+    jobs = [*downloads.GO_BUILDS.values(), *downloads.OTHERS.values(), *downloads.ONLY_FOR_THE_FULL_SUITE.values()]
     functions = filter(inspect.isfunction, vars(downloads).values())
     declared = {function for function in functions if "fetching." in inspect.getsource(function)}
     assert declared and declared <= {getattr(job, "func", job) for job in jobs}

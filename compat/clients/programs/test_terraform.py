@@ -26,7 +26,6 @@ def terraform(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]
 
 @pytest.mark.consensus
 @pytest.mark.soak
-@pytest.mark.timeout(2400)
 def test_the_state_is_kept_and_locked(agent: AgentProcess, tmp_path: Path) -> None:
     backend = example("terraform", "hcl", {"127.0.0.1:8500": f"{agent.address}:8500"})
     (tmp_path / "main.tf").write_text(backend + RESOURCE)
