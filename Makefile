@@ -19,12 +19,12 @@ sim:
 	python3 dev.py ready
 	.venv/bin/python -m tests.sim.run_seeds $(SEEDS)
 
-# The long evidence: fuzzing, large clusters, ten minutes of faults, many seeds. make soak SOAK_SECONDS=60
-SOAK_SECONDS ?= 600
+# The soak tests at full length, with a fresh seed; many simulations; ten minutes of faults. make soak TEST_SEED=7
+TEST_SEED ?= $(shell date +%s)
+NEMESIS_SECONDS ?= 600
 soak: sim
-	.venv/bin/python -m tests.fuzz.soak --seconds $(SOAK_SECONDS)
-	python3 dev.py test -m soak
-	NEMESIS_SECONDS=$(SOAK_SECONDS) python3 dev.py test -m slow tests/process/servers/test_nemesis.py
+	TEST_SEED=$(TEST_SEED) python3 dev.py test -m soak
+	NEMESIS_SECONDS=$(NEMESIS_SECONDS) python3 dev.py test -m slow tests/process/servers/test_nemesis.py
 
 # make mutants MUTANTS="raft --sample 300 --seed 7"
 mutants:

@@ -18,6 +18,7 @@ import pytest
 from tests.kit.processes import Cluster
 from tests.support.paths import ROOT
 from tests.support.seeds import seed
+from tests.support.soak import scaled
 
 pytestmark = [
     pytest.mark.timeout(900),
@@ -36,7 +37,7 @@ LEFT_OUT = (
 
 
 @pytest.mark.parametrize(
-    "examples", [pytest.param(5, marks=pytest.mark.slow), pytest.param(30, marks=pytest.mark.soak)]
+    "examples", [pytest.param(5, marks=pytest.mark.slow), pytest.param(5 + scaled(25), marks=pytest.mark.soak)]
 )
 def test_all_responses_conform_to_the_openapi_description(
     examples: int, shared_server: Cluster, tmp_path: Path

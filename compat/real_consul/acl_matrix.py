@@ -60,16 +60,19 @@ class Answer(NamedTuple):
         return self.status == other.status and (self.names == other.names or not self.succeeded)
 
 
-def cells(whole: bool) -> list[Cell]:
-    """Unless ``whole``, one route for each token, request and kind of agent. The routes take turns, so each of them
-    still gets each token and each request."""
+def cells(routes_max: int) -> list[Cell]:
+    """The cells with up to ``routes_max`` routes for each token, request and kind of agent.
+
+    The routes take turns, so even with one, each of them gets each token and each request.
+    """
     found = []
     for r, request in enumerate(REQUESTS):
         for agent in (SERVER, OUR_CLIENT, CONSUL_CLIENT):
             routes = [route for route in ROUTES if route.agent == agent and consul_serves(request, route)]
             shift = r + 4 * (agent == SERVER)  # both kinds of client agents share the answers of the reference
             for t, token in enumerate(SECRETS):
-                chosen = routes if whole else [routes[(t + shift) % len(routes)]]
+                first = (t + shift) % len(routes)
+                chosen = (routes[first:] + routes[:first])[:routes_max]
                 found += [Cell(token, route, request) for route in chosen]
     return found
 

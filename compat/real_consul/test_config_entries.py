@@ -11,12 +11,13 @@ import pytest
 from compat.replay.config_entries import chains, proxies
 from compat.replay.config_entries.consul_server import ConfigEntryClient, OtherReasonError
 from tests.kit.processes import AgentProcess
+from tests.support.soak import scaled
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
 NUMBERS = [
     pytest.param(range(1000, 1060), marks=pytest.mark.slow, id="some"),
-    pytest.param(range(1060, 1300), marks=pytest.mark.soak, id="more"),
+    pytest.param(range(1060, 1060 + scaled(240)), marks=pytest.mark.soak, id="more"),
 ]
 ATTEMPTS = 200
 

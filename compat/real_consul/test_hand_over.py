@@ -14,12 +14,13 @@ from typing import Any
 import pytest
 
 from compat.real_consul.consul_release import Old
-from compat.real_consul.moving_fleet import HOSTS, MANY_HOSTS, Fleet, put
+from compat.real_consul.moving_fleet import HOSTS, Fleet, put
 from pyconsul.server.leadership.lost_members import LOST_SECONDS
 from tests.kit.processes import MANAGEMENT, PYCONSUL, AgentProcess, create_certificates, run_command, wait_for
 from tests.support import history
 from tests.support.load import last_reads, under_load
 from tests.support.netns import reason_against
+from tests.support.soak import scaled
 from tests.support.wan import LocalNetwork
 
 pytestmark = [pytest.mark.timeout(2400), pytest.mark.storage]  # Consul may have to be built
@@ -223,10 +224,10 @@ def test_agents_that_join_but_cannot_call_have_not_moved_and_go_back(consul: str
 
 @pytest.mark.soak
 @pytest.mark.skipif(REASON is not None, reason=str(REASON))
-def test_twenty_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
+def test_many_hosts_move_under_load_and_back(consul: str, tmp_path: Path) -> None:
     chance, book = random.Random(1), history.Book()
     with ExitStack() as stack:
-        fleet = Fleet(stack, tmp_path, consul, MANY_HOSTS, LocalNetwork(stack))
+        fleet = Fleet(stack, tmp_path, consul, scaled(20, at_least=HOSTS), LocalNetwork(stack))
         for name, program in (("pyconsul", PYCONSUL), ("consul", fleet.consul)):
             servers = fleet.start.servers(name, program)
             with under_load(fleet.hosts, book, chance, 3):

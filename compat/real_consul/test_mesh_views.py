@@ -19,6 +19,7 @@ from compat.real_consul.conftest import Start
 from compat.real_consul.mesh_changes import DESTINATION, INGRESS_GATEWAYS, SERVICES, TERMINATING_GATEWAYS, mesh_changes
 from compat.replay.config_entries.consul_server import differences
 from tests.kit.processes import HTTP_PORT, AgentProcess, call_api
+from tests.support.soak import scaled
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
@@ -172,7 +173,7 @@ def compare_sequence(seed: int, consul: AgentProcess, server: AgentProcess, coun
     "seeds",
     [
         pytest.param(range(10), marks=pytest.mark.slow, id="some"),
-        pytest.param(range(10, 300), marks=pytest.mark.soak, id="more"),
+        pytest.param(range(10, 10 + scaled(290)), marks=pytest.mark.soak, id="more"),
     ],
 )
 def test_derived_views_and_their_blocking_queries_match_consuls(start: Start, seeds: range) -> None:

@@ -20,13 +20,17 @@ import pytest
 from compat.real_consul.acl_data import TOKENS, seed, wait_until_settled
 from compat.real_consul.acl_matrix import Answer, Cell, answers, cells
 from compat.real_consul.acl_requests import DNS
-from compat.real_consul.federation import ASKING, PRIMARY, Federation
+from compat.real_consul.federation import ASKING, DATACENTERS, PRIMARY, Federation
 from compat.real_consul.revocation import EXPIRY, REVOCATIONS, revoked_after
 from tests.kit.processes import CLOCK, AgentProcess
+from tests.support.soak import scaled
 
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.access_control]  # Consul may have to be built
 
-SIZES = [pytest.param(False, marks=pytest.mark.slow, id="some"), pytest.param(True, marks=pytest.mark.soak, id="all")]
+SIZES = [
+    pytest.param(1, marks=pytest.mark.slow, id="some"),
+    pytest.param(scaled(len(DATACENTERS) ** 2, at_least=2), marks=pytest.mark.soak, id="more"),
+]
 
 MORE, UNEXPLAINED = "gives more", "differs for no known reason"
 HOMES = {kind: dc for kind, (dc, fields) in TOKENS.items() if fields.get("Local")}
@@ -87,11 +91,11 @@ def compare(ours: dict[Cell, Answer], reference: dict[Cell, Answer]) -> None:
     assert not wrong, "\n".join(wrong[:100])
 
 
-@pytest.mark.parametrize("whole", SIZES)
+@pytest.mark.parametrize("routes_max", SIZES)
 def test_tokens_get_no_more_than_from_consul(
-    start: Callable[..., AgentProcess], consul: str, tmp_path: Path, whole: bool
+    start: Callable[..., AgentProcess], consul: str, tmp_path: Path, routes_max: int
 ) -> None:
-    matrix = cells(whole)
+    matrix = cells(routes_max)
     with ExitStack() as our_agents, ExitStack() as consuls_agents:
         ours = Federation(our_agents, start, consul, tmp_path / "ours", real=False)
         our_ids = seed(ours)

@@ -15,12 +15,13 @@ from compat.real_consul.beside import call, compare
 from compat.real_consul.variations import THEMES
 from tests.kit.processes import AgentProcess
 from tests.support.markers import marked
+from tests.support.soak import scaled
 
 pytestmark = pytest.mark.timeout(2400)  # Consul may have to be built
 
 SEEDS = [
     pytest.param(range(12), marks=pytest.mark.slow, id="some"),
-    pytest.param(range(12, 40), marks=pytest.mark.soak, id="more"),
+    pytest.param(range(12, 12 + scaled(28)), marks=pytest.mark.soak, id="more"),
 ]
 KNOWN = {
     "cannot unmarshal": "Consul takes some values of a wrong type for none",

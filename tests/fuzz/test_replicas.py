@@ -18,6 +18,7 @@ from tests.fuzz.random_requests import send_requests
 from tests.fuzz.replicas import walk
 from tests.support.paths import ROOT
 from tests.support.seeds import first_seed
+from tests.support.soak import scaled
 
 pytestmark = pytest.mark.consensus
 
@@ -26,7 +27,7 @@ SETTINGS = 2 * FORMAT
 
 
 @pytest.mark.parametrize(
-    "walks", [2 * SETTINGS, pytest.param(2500, marks=[pytest.mark.soak, pytest.mark.timeout(1800)])]
+    "walks", [2 * SETTINGS, pytest.param(scaled(2500), marks=[pytest.mark.soak, pytest.mark.timeout(1800)])]
 )
 def test_replicas_apply_random_commands_and_stay_identical(walks: int) -> None:
     assert len({walk(first_seed() + number) for number in range(walks)}) == walks
@@ -58,7 +59,7 @@ def test_the_state_does_not_depend_on_the_hash_seed_of_python(hash_seed: int) ->
     [
         1,
         pytest.param(8, marks=pytest.mark.slow),
-        pytest.param(400, marks=[pytest.mark.soak, pytest.mark.timeout(1800)]),
+        pytest.param(scaled(400), marks=[pytest.mark.soak, pytest.mark.timeout(1800)]),
     ],
 )
 async def test_replicas_apply_what_malformed_requests_lead_to_and_stay_identical(servers: int) -> None:

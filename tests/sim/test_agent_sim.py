@@ -12,6 +12,7 @@ import pytest
 from tests.sim.agent_cluster import run_seed
 from tests.sim.agents.nemesis import FAULTS
 from tests.support import seeds
+from tests.support.soak import scaled
 
 IN_GATE = ("cut-off:follower", "hung-disk:leader")
 
@@ -44,7 +45,7 @@ def test_without_faults_no_request_fails_and_only_restores_reset_streams() -> No
 @pytest.mark.timeout(0)
 def test_the_api_stays_correct_and_available_with_further_seeds() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
-    for seed in range(first, first + len(FAULTS)):
+    for seed in range(first, first + scaled(len(FAULTS))):
         run_seed(seed)
 
 

@@ -13,6 +13,7 @@ from tests.sim.agents.discovery.clients import WAYS
 from tests.sim.agents.discovery.nemesis import FAULTS, OWN_FAULTS
 from tests.sim.discovery_cluster import run_seed
 from tests.support import seeds
+from tests.support.soak import scaled
 
 IN_GATE = "hung-disk:client"
 IN_FULL_SUITE = (*OWN_FAULTS, "mute:follower", "paused:follower")
@@ -32,7 +33,7 @@ def test_discovery_follows_the_health_of_programs_during_a_fault(fault: str) -> 
 @pytest.mark.timeout(0)
 def test_discovery_follows_the_health_of_programs_with_further_seeds() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
-    for seed in range(first, first + len(FAULTS)):
+    for seed in range(first, first + scaled(len(FAULTS))):
         run_seed(seed)
 
 

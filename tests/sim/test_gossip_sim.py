@@ -14,6 +14,7 @@ from pyconsul.gossip.timings import LAN
 from tests.sim.gossip_cluster import GossipSimulation
 from tests.sim.gossip_tables import Measured, crash_formula, datagrams_formula, event_formula, measure
 from tests.support.seeds import first_seed
+from tests.support.soak import scaled
 
 pytestmark = pytest.mark.timeout(0)
 """Simulated time is what counts; how long it takes depends on the machine."""
@@ -133,7 +134,7 @@ def test_crashes_and_events_keep_to_the_formulas(size: int, loss: float) -> None
     keeps_to_formulas(run, size, loss)
 
 
-@pytest.mark.parametrize("size", [3, 30, pytest.param(300, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("size", [3, 30, pytest.param(scaled(300, at_least=100), marks=pytest.mark.soak)])
 def test_at_20_percent_loss_nobody_that_lives_is_dead_for_longer_than_a_refutation_takes(size: int) -> None:
     keeps_to_formulas(measure(size, 0.2, seed=1, watched=60.0 if size < 100 else 30.0), size, 0.2)
 
@@ -141,9 +142,10 @@ def test_at_20_percent_loss_nobody_that_lives_is_dead_for_longer_than_a_refutati
 @pytest.mark.soak
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("loss", [0.05, 0.0, 0.2])
-def test_a_thousand_members_keep_to_the_formulas(loss: float) -> None:
+def test_a_large_pool_keeps_to_the_formulas(loss: float) -> None:
+    size = scaled(1000, at_least=100)
     # With 20 % loss suspicions fill all datagrams, and events have to wait.
-    keeps_to_formulas(measure(1000, loss, seed=1, watched=5.0), 1000, loss, event_factor=30 if loss == 0.2 else 3)
+    keeps_to_formulas(measure(size, loss, seed=1, watched=5.0), size, loss, event_factor=30 if loss == 0.2 else 3)
 
 
 @pytest.mark.parametrize("push_pull_first", [False, True])

@@ -13,6 +13,7 @@ from tests.sim.agents.operations.operator import MISTAKES
 from tests.sim.agents.operations.steps import FOUNDINGS, STEPS
 from tests.sim.operator_cluster import run_seed
 from tests.support import seeds
+from tests.support.soak import scaled
 
 SCENARIOS = (
     "tutorial",
@@ -55,7 +56,7 @@ def test_a_cluster_heals_after_a_step_with_a_mistake(step: str, mistake: str) ->
 @pytest.mark.timeout(0)
 def test_no_order_of_steps_loses_data_with_further_seeds() -> None:
     first = random.Random(seeds.seed()).randrange(10_000, 10_000_000)
-    for seed in range(first, first + 3 * len(STEPS)):
+    for seed in range(first, first + scaled(3 * len(STEPS))):
         run_seed(seed)
 
 

@@ -7,17 +7,19 @@ acknowledged; the checker of the simulator looks on.
 from __future__ import annotations
 
 import os
+import random
 
 import pytest
 
 from tests.sim.runtime import IO, SimFiles, Violation
 from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY, MEMBERS
+from tests.support import seeds
+from tests.support.soak import scaled
 
 SEED = 10
 SECONDS = 3.5
 VICTIM = "s1"
-FAST_EVERY = 151
 SLOW_EVERY = int(os.environ.get("CRASH_EVERY", "4"))  # each test takes a share of these
 
 
@@ -63,23 +65,19 @@ def test_the_crashed_server_performs_all_kinds_of_disk_operations(monkeypatch: p
     assert seen >= {"create", "write", "sync", "rename", "remove", "sync_dir"}
 
 
-@pytest.mark.soak
-def test_invariants_hold_after_a_crash_at_some_disk_operations() -> None:
-    _, count = run(0, False, False)
-    check(list(range(1, count - 10, FAST_EVERY)))
-
-
+@pytest.mark.slow
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize(
-    ("gossip", "share"),
-    [
-        pytest.param(HEARSAY, 24, marks=pytest.mark.slow),
-        pytest.param(MEMBERS, 24, marks=pytest.mark.slow),
-        pytest.param(HEARSAY, 3, marks=pytest.mark.soak),
-        pytest.param(MEMBERS, 4, marks=pytest.mark.soak),
-    ],
-)
-def test_invariants_hold_after_a_crash_at_many_disk_operations(gossip: str, share: int) -> None:
+@pytest.mark.parametrize("gossip", [HEARSAY, MEMBERS])
+def test_invariants_hold_after_a_crash_at_many_disk_operations(gossip: str) -> None:
     _, count = run(0, False, False, gossip)
     assert count > 100
-    check(list(range(2, count - 10, share * SLOW_EVERY)), gossip)
+    check(list(range(2, count - 10, 24 * SLOW_EVERY)), gossip)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(0)
+@pytest.mark.parametrize("gossip", [HEARSAY, MEMBERS])
+def test_invariants_hold_after_a_crash_at_the_first_disk_operation_and_at_random_ones(gossip: str) -> None:
+    _, count = run(0, False, False, gossip)
+    drawn = random.Random(seeds.seed()).sample(range(2, count - 10), scaled(count // (3 * SLOW_EVERY)))
+    check([1, *drawn], gossip)

@@ -19,6 +19,7 @@ from tests.sim.servers import cluster as sim_cluster
 from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY
 from tests.support import seeds
+from tests.support.soak import scaled
 
 SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
@@ -44,7 +45,7 @@ def test_invariants_hold_under_faults(first: int) -> None:
 
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize(
-    "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(5)]
+    "block", [pytest.param(n, marks=pytest.mark.slow if n < 2 else pytest.mark.soak) for n in range(2 + scaled(3))]
 )
 def test_invariants_hold_with_further_seeds(block: int) -> None:
     first = random.Random(f"{seeds.seed()} {block}").randrange(10_000, 10_000_000)

@@ -11,6 +11,7 @@ import pytest
 
 from compat import downloads
 from tests.support.paths import ROOT
+from tests.support.soak import scaled
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +23,8 @@ def program() -> str:
 
 
 @pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=pytest.mark.slow if seed < 3 else pytest.mark.soak) for seed in range(60)]
+    "seed",
+    [pytest.param(seed, marks=pytest.mark.slow if seed < 3 else pytest.mark.soak) for seed in range(3 + scaled(57))],
 )
 def test_generated_templates_agree(program: str, seed: int) -> None:
     command = [

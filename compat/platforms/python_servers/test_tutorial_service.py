@@ -17,6 +17,7 @@ import pyconsul
 from compat import downloads
 from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, new_token, request, running, wait_for, wait_for_log
 from tests.support.paths import ROOT
+from tests.support.soak import scaled
 
 PAGE = ROOT / "docs/tutorial/python-deployment.md"
 FILES = dict(re.findall(r'^```\w+ title="(.+?)"\n(.*?)^```', PAGE.read_text(), re.DOTALL | re.MULTILINE))
@@ -202,5 +203,5 @@ def test_the_client_warns_if_uwsgi_lacks_lazy_apps(agent):
 @pytest.mark.soak
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("server", SERVERS | MORE_SERVERS)
-def test_the_service_survives_twenty_reloads_and_twenty_deaths_with_current_settings(agent, server):
-    assert survive(agent, (SERVERS | MORE_SERVERS)[server], rounds=40, kills_leaders=True) < 2
+def test_the_service_survives_repeated_reloads_and_deaths_of_workers_with_current_settings(agent, server):
+    assert survive(agent, (SERVERS | MORE_SERVERS)[server], rounds=2 * scaled(20), kills_leaders=True) < 2

@@ -13,8 +13,11 @@ from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, call_api, create
 from tests.process.churn.census import BLOCKS, RSS, growing
 from tests.process.churn.examined import make_small, report_of
 from tests.process.churn.workload import Workload
+from tests.support.soak import scaled
 
 CENSUSES, WARM_UP_CENSUSES = 12, 3
+OPERATIONS_MIN = 100_000
+"""Enough for a leak to exceed the noise of a census, as the test with the planted leak shows."""
 SETTINGS = f"""
 acl {{ tokens {{ default = "{MANAGEMENT}" }} }}
 encrypt = "{"A" * 43}="
@@ -66,13 +69,13 @@ def growth_under_churn(folder, servers, operations, plant_leak=False):
 
 @pytest.mark.soak
 @pytest.mark.timeout(7200)
-def test_no_agent_grows_in_a_million_operations(tmp_path):
-    growth = growth_under_churn(tmp_path, 3, 1_000_000)
+def test_no_agent_grows_under_churn(tmp_path):
+    growth = growth_under_churn(tmp_path, 3, scaled(1_000_000, at_least=OPERATIONS_MIN))
     assert not growth, "\n".join(f"{role}, {name}: {each[name]}" for role, each in growth.items() for name in each)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_a_planted_leak_of_lock_delays_is_found(tmp_path):
-    growth = growth_under_churn(tmp_path, 1, 150_000, plant_leak=True)
+    growth = growth_under_churn(tmp_path, 1, OPERATIONS_MIN, plant_leak=True)
     assert "items of pyconsul.server.leadership.lock_delays.LockDelays._ends" in growth["leader"]

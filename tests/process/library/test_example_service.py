@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.example_service import PROGRAM, three_copies
 from tests.support.paths import ROOT
+from tests.support.soak import scaled
 
 CALLS = """
 from collections.abc import Mapping, Sequence
@@ -46,4 +47,4 @@ def test_three_copies_survive_agent_restarts_and_a_lost_quorum(tmp_path):
 @pytest.mark.timeout(3600)
 def test_three_copies_survive_all_faults_of_the_nemesis(tmp_path):
     with three_copies(tmp_path) as nemesis:
-        nemesis.run_all(rounds=3)
+        nemesis.run_all(rounds=scaled(3))

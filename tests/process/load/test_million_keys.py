@@ -16,10 +16,12 @@ import pytest
 from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.archive.kinds import KEY
 from tests.kit.processes import CLOCK, HTTP_PORT, AgentProcess, memory_bytes, run_command, wait_for, whole_cluster
+from tests.support.soak import scaled
 
 pytestmark = pytest.mark.storage
 
-KEYS = 1_000_000
+KEYS = scaled(1_000_000, at_least=300_000)
+"""With fewer keys, even a second copy of the state would stay below ``BEYOND_MB_MAX``."""
 BEYOND_MB_MAX = 100
 PROBE_EVERY_S = 0.002
 
@@ -77,7 +79,7 @@ def others_wait(agent: AgentProcess, what: str) -> Iterator[None]:
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-def test_a_million_keys_need_little_memory_beyond_the_state(tmp_path: Path) -> None:
+def test_saving_and_restoring_many_keys_needs_little_memory_beyond_the_state(tmp_path: Path) -> None:
     archive, again = tmp_path / "a.snap", tmp_path / "again.snap"
     write_archive(archive)
     with whole_cluster(tmp_path, 1) as cluster:

@@ -35,6 +35,7 @@ from tests.kit.processes import (
 from tests.support import history, stream_history
 from tests.support.load import last_reads, reads, under_load
 from tests.support.netns import ADDRESSES, in_namespace, reason_against, three_hosts
+from tests.support.soak import scaled
 from tests.support.stream_load import Address, StreamLoad
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "60"))
@@ -46,7 +47,7 @@ DISK_BYTES = 64 << 20
 FILLER = "filler"
 LINK = "ens33"
 CLIENT_AGENT_PORT = 8510
-RESTORES = 15
+RESTORES = scaled(15, at_least=3)
 REASON = reason_against()
 
 pytestmark = [
@@ -330,7 +331,7 @@ def test_histories_under_faults_are_linearizable(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(RESTORES * 60)
+@pytest.mark.timeout(300 + RESTORES * 60)
 def test_streams_under_faults_with_many_restores_and_a_short_log(tmp_path: Path) -> None:
     """Servers often load a Raft snapshot here. If one resumed a stream from before that snapshot, the reader's copy
     would silently differ from the state.

@@ -40,6 +40,7 @@ from pyconsul.raft.messages import (
 from pyconsul.storage.raft_storage import RaftStorage
 from tests.support.memory_files import MemoryFiles
 from tests.support.seeds import first_seed
+from tests.support.soak import scaled
 from tests.unit.raft.harness import Bench, log_of, members
 
 SECRET = b"s3cr3t"
@@ -237,7 +238,7 @@ def outcomes_of(seeds: range) -> Counter[tuple[RaftRole, str]]:
     [
         pytest.param(300, marks=pytest.mark.gate),
         pytest.param(1500, marks=pytest.mark.slow),
-        pytest.param(10_000, marks=pytest.mark.soak),
+        pytest.param(1500 + scaled(8500), marks=pytest.mark.soak),
     ],
 )
 def test_a_message_is_accepted_or_refused_without_a_change_or_causes_a_documented_stop(runs: int) -> None:

@@ -14,6 +14,7 @@ from pyconsul.raft.messages import Configuration, Entry, HardState, SnapshotMeta
 from pyconsul.storage import raft_storage
 from pyconsul.storage.files import Files, Guard
 from pyconsul.storage.raft_storage import RaftStorage
+from tests.support.soak import scaled
 from tests.support.steps import Steps
 
 
@@ -144,7 +145,7 @@ def test_file_systems_without_optional_calls_work(tmp_path: Path, monkeypatch: p
     storage.close()
 
 
-@pytest.mark.parametrize("entries", [20_000, pytest.param(1_000_000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("entries", [20_000, pytest.param(1000 * scaled(1000), marks=pytest.mark.soak)])
 def test_small_entries_are_read_back_with_little_work(tmp_path: Path, entries: int) -> None:
     storage = RaftStorage.open(tmp_path)
     for start in range(1, entries + 1, 1000):

@@ -1,6 +1,6 @@
 """Looks for inputs that cost too much or surprise a parser: changes the corpus, keeps what gets further or costs more.
 
-    python -m tests.fuzz.soak --seconds 300 [TARGET...]
+    TEST_SEED=1 python3 dev.py test -m soak tests/fuzz/test_search.py [-k TARGET]
 
 What it finds is made shorter and left in the corpus as ``TARGET/found-…``: mend the program, keep the file.
 
@@ -10,20 +10,24 @@ not do, because it cannot see where the program yields to the event loop.
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import hashlib
-import sys
 import time
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from tests.fuzz.limits import Finding, count, judge
 from tests.fuzz.targets import TARGETS, Target
+from tests.support.seeds import seed
+from tests.support.soak import scaled
 
-HERE = Path(__file__).parent
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(0)]
 
-CORPUS = HERE / "corpus"
+CORPUS = Path(__file__).parent / "corpus"
+SEARCH_SECONDS = scaled(600) / len(TARGETS)
+"""How long the inputs of one target are mutated."""
 SIZE_MAX = 16 * 1024
 CPU_SECONDS_MAX = 0.1
 """Of one input, for work within C that is no steps; the best of several tries, as others use the machine too."""
@@ -56,11 +60,12 @@ class Search:
         self.seen: set[object] = set()
         self.dearest = 0.0
         self.tried = 0
-        self.found: list[Path] = []
+        self.found: list[str] = []
 
-    def run(self, until: float) -> None:
+    def run(self, seconds: float) -> None:
         for data in list(self.inputs):
             self.try_one(data)
+        until = time.monotonic() + seconds
         while time.monotonic() < until and not self.found:
             self.try_one(self.changed(self.random.choice(self.inputs)))
 
@@ -148,26 +153,12 @@ class Search:
             size //= 2
         path = CORPUS / self.name / f"found-{hashlib.sha256(data).hexdigest()[:8]}"
         path.write_bytes(data)
-        self.found.append(path)
-        print(f"{self.name}: {finding}\n    kept as {path}", flush=True)
+        self.found.append(f"{finding}\nKept as {path}: {data!r}")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=120.0, help="for all targets together")
-    parser.add_argument("--seed", type=int, default=time.time_ns())
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"of {', '.join(TARGETS)}; all without")
-    arguments = parser.parse_args()
-    names = arguments.targets or list(TARGETS)
-    print(f"seed {arguments.seed}", flush=True)
-    failed = 0
-    for name in names:
-        search = Search(name, Random(arguments.seed))
-        search.run(time.monotonic() + arguments.seconds / len(names))
-        print(f"{name}: {search.tried} inputs, {len(search.seen)} lines, {len(search.inputs)} kept", flush=True)
-        failed += len(search.found)
-    return min(failed, 1)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.parametrize("name", TARGETS)
+def test_mutated_inputs_stay_within_the_limits_and_raise_nothing_unexpected(name: str) -> None:
+    search = Search(name, Random(seed()))
+    search.run(SEARCH_SECONDS)
+    print(f"{search.tried} inputs, {len(search.seen)} lines, {len(search.inputs)} kept")
+    assert not search.found, "\n".join(search.found)
