@@ -26,13 +26,8 @@ BENCHMARKS = {
     "web-ui": ("web_ui", "a tab of the web UI"),
     "idle": ("idle", "CPU time, wake-ups and memory of idle agents, beside Consul or another build"),
     "history-rate": ("history_rate", "writes per second with and without the key history"),
-    "history-cost": ("history_cost", "the key history's CPU time per write, and its size after a day"),
-    "history-load": ("history_load", "searching, undoing and forgetting in a full key history"),
-    "verification": ("verification", "hashing the replicated state"),
     "longest-steps": ("longest_steps", "how long each request blocks the event loop of a large server"),
     "token-replication": ("token_replication", "replicating many ACL tokens to a second datacenter"),
-    "gossip": ("gossip", "failure detection and events in simulated clusters"),
-    "move-pause": ("move_pause", "the pause while agents are migrated from Consul"),
 }
 """The module and the subject of each. A module has ``run(arguments, results)``, and perhaps ``add_arguments(parser)``.
 Only the chosen one is imported, because some need optional packages.

@@ -26,7 +26,7 @@ from tests.kit.processes import (
 from tests.support.netns import in_namespace
 from tests.support.wan import LocalNetwork
 
-HOSTS, MANY_HOSTS = 3, 20
+HOSTS = 3
 KEY = 'encrypt = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvwDwy7Cu4="'
 ACL = f'acl {{ enabled = true default_policy = "deny" tokens {{ master = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}'
 AGENT_ACL = f'acl {{ enabled = true tokens {{ agent = "{MANAGEMENT}" }} }}'

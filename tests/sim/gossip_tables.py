@@ -20,7 +20,6 @@ from pyconsul.gossip.suspicion import bounds
 from pyconsul.gossip.timings import LAN
 from tests.sim.gossip_cluster import DATA_RETRY, GossipSimulation, Host
 
-WATCHED_SECONDS = 60.0
 LIMIT_SECONDS = 120.0
 
 
@@ -58,16 +57,6 @@ def failed_probe_formula(size: int, loss: float) -> float:
     again = int((LAN.probe_interval - LAN.probe_timeout) / DATA_RETRY) // 2
     tcp_fails = 1 - arrives**2 * arrives**2 * sum((count + 1) * loss**count for count in range(again + 1))
     return direct_fails * float((1 - arrives**4) ** helpers) * tcp_fails
-
-
-def false_dead_formula(size: int, loss: float, seconds: float) -> float:
-    """Living members declared dead, at most: either the suspect misses all copies of the suspicion, or another member
-    all copies of its refutation, which the next refutation may still bring in time.
-
-    Each member sends a claim up to the retransmit limit, to anybody: that many copies go to each on average.
-    """
-    suspicions = size * seconds / LAN.probe_interval * failed_probe_formula(size, loss)
-    return suspicions * size * math.exp(-retransmit_limit(LAN.retransmit_mult, size) * (1 - loss))
 
 
 def datagrams_formula(size: int, loss: float) -> float:
@@ -142,7 +131,7 @@ def collector_spared() -> Iterator[None]:
         gc.set_threshold(young, middle, old)
 
 
-def measure(size: int, loss: float, seed: int, watched: float = WATCHED_SECONDS) -> Measured:
+def measure(size: int, loss: float, seed: int, watched: float) -> Measured:
     """One run: an event is fired, then ``watched`` seconds of watching, then a crash. Loss from the beginning."""
     cluster = GossipSimulation(size, seed, loss=loss)
     cluster.form_at_once()

@@ -128,7 +128,6 @@ def keeps_to_formulas(run: Measured, size: int, loss: float, event_factor: float
 
 @pytest.mark.parametrize(("size", "loss"), [(3, 0.05), (30, 0.05), pytest.param(300, 0.05, marks=pytest.mark.slow)])
 def test_crashes_and_events_keep_to_the_formulas(size: int, loss: float) -> None:
-    """One run of the table in compat/bench/README.md."""
     run = measure(size, loss, seed=1, watched=20.0)
     assert run.false_dead == 0
     keeps_to_formulas(run, size, loss)
