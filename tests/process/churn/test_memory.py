@@ -12,11 +12,11 @@ import pytest
 from tests.kit.processes import MANAGEMENT, Cluster, acl_flags, call_api, create_certificates, wait_for
 from tests.process.churn.census import BLOCKS, RSS, growing
 from tests.process.churn.examined import make_small, report_of
-from tests.process.churn.workload import Workload
+from tests.process.churn.workload import Workload, fill_address_cache
 from tests.support.soak import scaled
 
 CENSUSES, WARM_UP_CENSUSES = 12, 3
-OPERATIONS_MIN = 100_000
+OPERATIONS_MIN = 120_000
 """Enough for a leak to exceed the noise of a census, as the test with the planted leak shows."""
 SETTINGS = f"""
 acl {{ tokens {{ default = "{MANAGEMENT}" }} }}
@@ -55,6 +55,8 @@ def growth_under_churn(folder, servers, operations, plant_leak=False):
     """The growing counts, by the role of the agent."""
     with closing(Cluster(folder, servers, [*acl_flags(), "-hcl", SETTINGS], token=MANAGEMENT)) as cluster:
         agents = start(cluster, plant_leak)
+        for agent in agents.values():
+            fill_address_cache(agent.address)
         workload, censuses = Workload(list(agents.values())), {role: [] for role in agents}
         for number in range(1, CENSUSES + 1):
             asyncio.run(workload.run_until(operations * number // CENSUSES))

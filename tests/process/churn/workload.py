@@ -12,6 +12,7 @@ import dns.rcode
 from tests.kit.processes import HTTP_PORT, MANAGEMENT
 
 LANES = 48
+UVLOOP_ADDRESSES_MAX = 2048
 DNS_PORT, CLOSED_PORT = 8600, 8601
 RULES = """
 key_prefix "jobs/NAME/" { policy = "write" }
@@ -19,6 +20,21 @@ service_prefix "" { policy = "write" }
 session_prefix "" { policy = "write" }
 node_prefix "" { policy = "read" }
 """
+
+
+def fill_address_cache(address: str) -> None:
+    """Sends DNS queries from so many ports that uvloop's cache of addresses in the agent is full.
+
+    Its size is compiled in, so ``small_agent.py`` cannot lower it. While it fills, it looks like a leak.
+    """
+    query = dns.message.make_query("consul.service.consul", "A").to_wire()
+    ports: set[int] = set()
+    while len(ports) < UVLOOP_ADDRESSES_MAX:
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            udp.settimeout(60)
+            udp.sendto(query, (address, DNS_PORT))
+            udp.recv(4096)
+            ports.add(udp.getsockname()[1])
 
 
 class Workload:
@@ -152,15 +168,13 @@ class Job:
         await self.call("PUT", f"/v1/agent/service/deregister/{name}")
 
     async def use_dns(self):
-        """Each datagram has a new source port, so that uvloop's cache of 2,048 addresses is soon full."""
         loop, (reader, writer) = asyncio.get_running_loop(), await self.connect(DNS_PORT)
         for kind in ("A", "SRV"):
             query = dns.message.make_query(f"{self.name}.service.consul", kind).to_wire()
             writer.write(len(query).to_bytes(2) + query)
             responses = [await reader.readexactly(int.from_bytes(await reader.readexactly(2)))]
-            for _ in range(4):
-                with socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as udp:
-                    udp.sendto(query, (self.address, DNS_PORT))
-                    responses.append(await loop.sock_recv(udp, 4096))
+            with socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as udp:
+                udp.sendto(query, (self.address, DNS_PORT))
+                responses.append(await loop.sock_recv(udp, 4096))
             assert {each[3] & 15 for each in responses} <= {dns.rcode.NOERROR, dns.rcode.NXDOMAIN}
             self.workload.operations += len(responses)
