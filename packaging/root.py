@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import sys
 import time
 from pathlib import Path
 
@@ -48,7 +47,3 @@ def version_and_build() -> tuple[str, int]:
     """Each build replaces those before it. With the variable SOURCE_DATE_EPOCH, the same sources give the same package:
     the programs that make packages heed it, too."""
     return VERSION, int(os.environ.get("SOURCE_DATE_EPOCH") or time.time())
-
-
-if __name__ == "__main__":
-    fill(Path(sys.argv[1]))
