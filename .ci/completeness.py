@@ -33,6 +33,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("records", nargs="*", type=Path, help="one for each stage")
     parser.add_argument("--of", type=Path, help="the record of a collection: each of its tests must have run")
+    parser.add_argument("--all-markers", action="store_true", help="no marker excuses a test that has not run")
     options = parser.parse_args()
     records = [json.loads(path.read_text()) for path in filter(None, [options.of, *options.records])]
     markers = records[0]["collected"] if options.of else {}
@@ -47,6 +48,8 @@ def main() -> None:
         left_out.setdefault(TUTORIAL, "it has no tests")
 
     allowed = tomllib.loads(ALLOWED.read_text())["skip"]
+    if options.all_markers:
+        allowed = [entry for entry in allowed if "marker" not in entry]
     reasons = {test: listed_reason(allowed, test, message, markers.get(test, [])) for test, message in left_out.items()}
     print(f"{len(ran)} tests have run.")
     for reason, count in Counter(filter(None, reasons.values())).items():

@@ -7,6 +7,7 @@ outcomes=$PWD/.cache/outcomes     # which tests each stage has run since the las
 toolchains=$PWD/.cache/toolchains # Go and Node.js, where the machine's own are too old
 
 export CI=true PATH=$toolchains/go/bin:$toolchains/node/bin:$PATH
+export SOAK_SCALE=0.05 # the short form of the soak tests: tests/support/soak.py
 unset PYTHONDONTWRITEBYTECODE
 # These would change what is tested.
 unset PYTEST_ADDOPTS PYCONSUL_TEST_IMAGE PYCONSUL_RECORD_BUDGETS PYCONSUL_ADD_LAYOUTS RECORD

@@ -22,6 +22,7 @@ from tests.support.seeds import DEFAULT_SEED, seed
 __all__ = ["forked_agents"]
 
 ORDER = (
+    "compat/platforms/kubernetes/test_manifest.py",
     "compat/real_consul/test_permissions.py", "tests/process/servers/test_partition.py",
     "tests/process/servers/test_operator.py", "tests/process/servers/test_nemesis.py",
     "compat/replay/test_recordings", "compat/replay/docker_cluster_store/", "compat/replay/cli/", "compat/",

@@ -1,6 +1,6 @@
 """Seeds of whole simulated servers. SEEDS=n runs n of them (default 16), FIRST_SEED=n begins elsewhere.
 
-All but the first 2 belong to the slow run, which takes 20 others, too; the soak run 30 more.
+All but the first 2 belong to the slow run, which takes 20 others, too; the soak tests up to 30 more.
 TEST_SEED selects other seeds. A failure names the command that repeats it.
 """
 

@@ -44,10 +44,10 @@ class Project:
         self._python("-m", "pytest", "-poutcomes", "--outcomes=stage.json", "-m", "not soak and not slow", *options)
         return self._python("completeness.py", "stage.json")
 
-    def whole_run(self):
+    def whole_run(self, *options):
         self.stage()
         self._python("-m", "pytest", "-poutcomes", "--outcomes=all.json", "--collect-only")
-        return self._python("completeness.py", "--of=all.json", "stage.json")
+        return self._python("completeness.py", "--of=all.json", "stage.json", *options)
 
     def _python(self, *arguments):
         environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTHONPATH": str(self._folder)}
@@ -85,6 +85,14 @@ def test_listed_tests_are_left_out_with_their_reasons_and_an_expected_failure_ha
     project.write(FAILS_AS_EXPECTED, "test_known.py")
     done = project.whole_run()
     assert (done.returncode, done.stdout) == (0, "2 tests have run.\n1 left out: an old kernel\n1 left out: too long\n")
+
+
+def test_with_all_markers_a_soak_test_must_run_and_a_listed_skip_is_still_excused(project):
+    project.write(LACKS_FEATURE)
+    project.write(SOAKS, "test_long.py")
+    done = project.whole_run("--all-markers")
+    assert done.returncode == 1
+    assert done.stdout.endswith("1 left out: an old kernel\ntest_long.py::test_a: no stage has run it\n")
 
 
 def test_a_test_that_no_stage_selects_fails_the_run(project):
