@@ -12,6 +12,7 @@ import math
 import tempfile
 import weakref
 from collections.abc import AsyncGenerator, AsyncIterator
+from concurrent.futures import Future
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import IO
@@ -59,6 +60,17 @@ def _scratch_file() -> IO[bytes]:
         raise CallerError(why, 500) from error
 
 
+async def _open_scratch_file() -> IO[bytes]:
+    """Makes a temporary file in a thread, and closes it if the caller is cancelled meanwhile. Raises CallerError."""
+    opened: Future[IO[bytes]] = Future()
+    try:
+        await _threads.run(lambda: opened.set_result(_scratch_file()))
+    except asyncio.CancelledError:
+        opened.add_done_callback(lambda done: done.result().close())
+        raise
+    return opened.result()
+
+
 class Archives:
     """Saves and restores snapshots for one HTTP API."""
 
@@ -84,7 +96,7 @@ class Archives:
             configuration_index=configuration_index,
         )
         # The archive begins with the size of the state.
-        file = await _threads.run(_scratch_file)
+        file = await _open_scratch_file()
         write = SyncingWriter(file).write
         try:
             for piece in write_state(contents, index):
@@ -115,7 +127,7 @@ class Archives:
         Raises DecodeError for a corrupt archive, and other PyconsulErrors. Then nothing has changed, except after
         LeadershipLostError, which leaves the outcome unknown.
         """
-        async with _closing(await _threads.run(_scratch_file)) as file:
+        async with _closing(await _open_scratch_file()) as file:
             spool, summary = RestoreSpool(file, self._consensus.store.parts, _threads, self._time_slices), _Summary()
             try:
                 async for rows in self._rows(archive, summary):

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import io
 import json
 import tarfile
 import tempfile
 import threading
+from types import SimpleNamespace
 from typing import Any
 
 import msgpack
 import pytest
 
 from pyconsul.net.http.response import StreamedResponse
+from pyconsul.server.archives import Archives
+from pyconsul.server.backend import ReadMode
 from pyconsul.state.archive import kinds
 from pyconsul.state.archive.container import ArchiveWriter, Meta
 from pyconsul.state.store import PendingRestore
+from pyconsul.system.clock import SystemClock
 from pyconsul.system.descriptors import memory_file
+from pyconsul.system.time_slices import TimeSlices
 from pyconsul.testing.local_backend import tokens_of
 from tests.kit.memory import MemoryAgent
 from tests.support.paths import ROOT
@@ -74,6 +80,26 @@ async def test_large_files_are_not_closed_by_the_event_loop(monkeypatch: pytest.
     assert len(closed_by) == 1
     assert (await api.respond("PUT", "/v1/snapshot", archive)).status == 200
     assert len(closed_by) == 2 and threading.get_ident() not in closed_by
+
+
+async def test_a_save_that_is_cancelled_while_its_temporary_file_is_made_closes_the_file(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    opening, cancelled, closed = threading.Event(), threading.Event(), threading.Event()
+
+    def open_slowly() -> SimpleNamespace:
+        opening.set()
+        cancelled.wait(30)
+        return SimpleNamespace(close=closed.set)
+
+    monkeypatch.setattr(tempfile, "TemporaryFile", open_slowly)
+    archives = Archives(MemoryAgent().backend.consensus, SystemClock(), TimeSlices(SystemClock()))
+    saving = asyncio.create_task(archives.save(ReadMode.STALE))
+    assert await asyncio.to_thread(opening.wait, 30)
+    saving.cancel()
+    await asyncio.wait([saving])
+    cancelled.set()
+    assert await asyncio.to_thread(closed.wait, 30)
 
 
 async def test_later_changes_have_larger_indexes_than_the_archive() -> None:
