@@ -8,14 +8,12 @@ from typing import Any
 from pyconsul.codec.expression import EMPTY, EQUAL, IN, MATCHES, Expression, Match, Not, parse
 from pyconsul.codec.fields import Field, Predicate, Schema
 from pyconsul.codec.go_numbers import parse_bool, parse_int_literal
-from pyconsul.codec.pattern import Pattern
+from pyconsul.codec.pattern import SEARCH_MAX, Pattern
 from pyconsul.codec.quote import quote
 from pyconsul.errors import DecodeError, OverBudgetError
 
 PROGRAMS_MAX = 10_000
 """The most instructions of all regular expressions in one filter."""
-SEARCH_MAX = 2_000_000
-"""The limit on a regular expression's instructions times the text's characters: up to 16 ms."""
 
 TEXT, NUMBER, FLAG = "string", "integer", "boolean"
 

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 EXPRESSION_MAX = 1024
 CATEGORIES_MAX = 8  # Unicode classes like \pL: compiling one costs as much as a whole ordinary expression
 MEMORY_MAX = 64 * 1024  # bytes per compiled program; if the DFA does not fit, RE2 searches without it
+SEARCH_MAX = 2_000_000  # instructions times characters: a search cannot yield to the event loop
 
 _GO_MESSAGES = {
     "bad repetition operator": "invalid nested repetition operator",
@@ -44,7 +45,7 @@ class Pattern:
     """``size``: instructions of the program; a search takes at most so many steps for each byte of text.
 
     ``captures``: for ``groups``. Raises DecodeError when the expression is invalid, OverBudgetError when it is too
-    large.
+    large. A search raises OverBudgetError when the text is too long for the size of the program.
     """
 
     def __init__(self, expression: str, *, captures: bool = False) -> None:
@@ -62,13 +63,18 @@ class Pattern:
         self.size: int = program.programsize
         self._search = program.search
 
+    def _encoded(self, text: str) -> bytes:
+        if self.size * len(text) > SEARCH_MAX:
+            raise OverBudgetError("expression too large for so long a text")
+        return text.encode("utf-8", "replace")
+
     def search(self, text: str) -> bool:
         """Whether any part of ``text`` matches."""
-        return self._search(text.encode("utf-8", "replace")) is not None
+        return self._search(self._encoded(text)) is not None
 
     def groups(self, text: str) -> list[str]:
         """The first match, then each group, "" for one that did not participate. Empty without a match."""
-        found = self._search(text.encode("utf-8", "replace"))
+        found = self._search(self._encoded(text))
         return (
             [] if found is None else [(part or b"").decode("utf-8", "replace") for part in (found[0], *found.groups())]
         )

@@ -19,7 +19,7 @@ PLACEHOLDERS_MAX = 256
 
 
 def render_template(template: PreparedQuery, name: str) -> PreparedQuery:
-    """Renders the query for one name. Raises DecodeError if the template is invalid, whatever the name is."""
+    """Renders the query for one name. Raises DecodeError for an invalid template, or a name too long for its Regexp."""
     if template.template.type != BY_PREFIX:
         raise DecodeError(f"Bad Template.Type '{template.template.type}'")
     variables = {

@@ -241,7 +241,10 @@ class ExplainQuery(ListQuery):
         return json_response(body, info=self._info(store, meta))
 
     def _resolved(self) -> PreparedQuery | None:
-        return self._api.consensus.store.prepared_queries.resolve(self._call.argument_text)
+        try:
+            return self._api.consensus.store.prepared_queries.resolve(self._call.argument_text)
+        except DecodeError as error:
+            raise CallerError(str(error), 500) from error
 
     def _query_meta(self, meta: ReadMeta, *, filtered_by_acls: bool) -> dict[str, Any]:
         """The query metadata, which Consul puts in the body as well as in the headers."""

@@ -553,3 +553,10 @@ def test_the_newest_blocking_queries_are_kept_unless_they_have_a_token() -> None
     assert [raw for raw in queries if cache.find(raw)] == queries[QueryCache.ENTRIES_MAX :]
     assert cache.find(b"recurse") is not None
     assert cache.find(b"index=1&%74oken=secret") is None
+
+
+async def test_a_name_that_is_too_long_for_the_regexp_of_a_query_template_is_refused() -> None:
+    api, template = MemoryAgent(), {"Type": "name_prefix_match", "Regexp": "(a?b?){200}z"}
+    await api.ask("POST", "/v1/query", {"Name": "a", "Template": template, "Service": {"Service": "web"}})
+    response = await api.respond("GET", f"/v1/query/{'ab' * 2000}/execute")
+    assert (response.status, response.body) == (500, b"Bad Regexp: expression too large for so long a text")

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyconsul.codec.pattern import Pattern
+from pyconsul.codec.pattern import SEARCH_MAX, Pattern
 from pyconsul.errors import DecodeError, OverBudgetError
 
 ATOMS = st.sampled_from(
@@ -118,6 +118,15 @@ def test_an_invalid_expression_gets_the_error_text_of_go(expression: str, text: 
 def test_an_expression_that_is_too_expensive_is_refused(expression: str) -> None:
     with pytest.raises(OverBudgetError, match="expression too large"):
         Pattern(expression)
+
+
+@pytest.mark.parametrize("method", ["search", "groups"])
+def test_a_search_is_refused_if_the_text_is_too_long_for_the_expression(method: str) -> None:
+    pattern = Pattern("(a?b?){200}z", captures=True)
+    search, longest = getattr(pattern, method), "z" * (SEARCH_MAX // pattern.size)
+    assert search(longest)
+    with pytest.raises(OverBudgetError, match="so long a text"):
+        search(longest + "z")
 
 
 def test_the_size_tells_what_a_search_may_cost() -> None:
