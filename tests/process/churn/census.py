@@ -18,7 +18,15 @@ from pyconsul.system.memory import memory_bytes
 CONTAINERS = (dict, list, set, deque, bytearray)
 BLOCKS, RSS = "allocated blocks", "RSS in KiB"
 NOISE = 200
-NOISE_OF = {BLOCKS: 5000, RSS: 3072, "builtins.str": 1000, "builtins.int": 1000, "open files": 20}
+SWINGING = (
+    "items of pyconsul.state.history.key_history.History.closed",
+    "items of pyconsul.telemetry.metrics.Summary.kept",
+    "items of each builtins.list",
+    "pyconsul.model.history.Change",
+    *(f"builtins.{name}" for name in ("str", "int", "float", "bytes", "tuple")),
+)
+"""Buffers that fill with hundreds of items and then empty, and the counts that rise and fall with such buffers."""
+NOISE_OF = {BLOCKS: 5000, RSS: 3072, "open files": 20, **dict.fromkeys(SWINGING, 1000)}
 """By how much a count may rise without a leak."""
 
 
