@@ -41,8 +41,9 @@ PROTECTED = {"exclude_prefixes": ["vault/a", "hidden/"], "require_write": True}
 
 @pytest.fixture(autouse=True)
 def plenty_of_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A server's default limit of connections would otherwise depend on this machine's limit of open files."""
+    """A server's default and highest limit of connections would otherwise depend on this machine's open files."""
     monkeypatch.setattr("pyconsul.config.build.unreserved", lambda from_agent: 1_000_000)
+    monkeypatch.setattr("resource.getrlimit", lambda kind: (1_000_000, 1_000_000))
 
 
 def shown(config: RuntimeConfig) -> Any:
