@@ -14,6 +14,8 @@ UNLESS_SLOW = "not slow and not soak"
 """What pyproject.toml selects."""
 DEFAULT_RUN = f"{UNLESS_SLOW} and not gate"
 WITHOUT_DEFAULT_TESTS = re.compile(rb"^pytestmark = [^#\n]*mark\.(slow|soak|gate)\b", re.MULTILINE)
+MENTIONS_GATE = re.compile(rb"[^a-z]gate\b")
+"""Matches the marker, and helpers that apply it, such as ``each_release_and_last_in_gate``."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -23,6 +25,14 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Each worker would import these files only to deselect their tests. CI's stage ``completeness`` imports all."""
-    is_candidate = config.option.markexpr == DEFAULT_RUN and collection_path.match("test_*.py")
-    return True if is_candidate and WITHOUT_DEFAULT_TESTS.search(collection_path.read_bytes()) else None
+    """Skips a file whose text shows that the run selects none of its tests, because each worker would import it.
+
+    CI's stage ``collection`` imports all files, so a test that is skipped here by mistake fails ``completeness``.
+    """
+    if not collection_path.match("test_*.py"):
+        return None
+    if config.option.markexpr == DEFAULT_RUN and WITHOUT_DEFAULT_TESTS.search(collection_path.read_bytes()):
+        return True
+    if config.option.markexpr == "gate" and not MENTIONS_GATE.search(collection_path.read_bytes()):
+        return True
+    return None
