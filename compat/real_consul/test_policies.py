@@ -13,23 +13,23 @@ from compat.real_consul.policies import WRITTEN, PolicyClient, some
 from tests.kit.processes import AgentProcess
 
 # Consul may have to be built.
-pytestmark = [pytest.mark.gate, pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400), pytest.mark.access_control]
 
-POLICIES = 400
 RESTRICTS = re.compile('"(Deny|DENY|Read|READ)"')
 
 
+@pytest.mark.parametrize("generated", [pytest.param(80, marks=pytest.mark.gate), 400])
 @pytest.mark.parametrize("default", ["deny", "allow"])
-def test_policies_mean_the_same(start: Callable[..., AgentProcess], default: str) -> None:
+def test_policies_mean_the_same(start: Callable[..., AgentProcess], default: str, generated: int) -> None:
     more = f'-hcl=acl {{ default_policy = "{default}" }}'
     both = [start(more, real=real).http_url for real in (True, False)]
     with closing(PolicyClient(both[0])) as theirs, closing(PolicyClient(both[1])) as ours:
-        different = list(differences(theirs, ours, Random(default)))
+        different = list(differences(theirs, ours, Random(default), generated))
     assert not different, "\n\n".join(different)
 
 
-def differences(theirs: PolicyClient, ours: PolicyClient, random: Random) -> Iterator[str]:
-    for number, text in enumerate([*WRITTEN, *(some(random) for _ in range(POLICIES))]):
+def differences(theirs: PolicyClient, ours: PolicyClient, random: Random, generated: int) -> Iterator[str]:
+    for number, text in enumerate([*WRITTEN, *(some(random) for _ in range(generated))]):
         name = f"p{number}"
         refusals = [server.policy(name, text) for server in (theirs, ours)]
         if any(refusals):

@@ -19,24 +19,18 @@ from tests.sim.servers import cluster as sim_cluster
 from tests.sim.servers.cluster import ServerSimulation
 from tests.sim.servers.fault_model import FAULTS, HEARSAY
 from tests.support import seeds
+from tests.support.markers import marked
 from tests.support.soak import scaled
 
 SEEDS = int(os.environ.get("SEEDS", "16"))
 FIRST = int(os.environ.get("FIRST_SEED", "0"))
 BLOCK = 2
+BLOCKS = range(FIRST, FIRST + SEEDS, BLOCK)
+"""The first seed of each test case."""
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize(
-    "first",
-    [
-        FIRST,
-        *(
-            pytest.param(n, marks=[pytest.mark.slow, pytest.mark.gate])
-            for n in range(FIRST + BLOCK, FIRST + SEEDS, BLOCK)
-        ),
-    ],
-)
+@pytest.mark.parametrize("first", marked(BLOCKS, slow=BLOCKS[1:], gate=BLOCKS[1:4]))
 def test_invariants_hold_under_faults(first: int) -> None:
     """Also finds a snapshot transfer that hangs after a closed connection or a truncated log."""
     for seed in range(first, min(first + BLOCK, FIRST + SEEDS)):

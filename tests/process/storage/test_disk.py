@@ -171,7 +171,6 @@ class TestReservedBlocks:
 
 
 class TestLeak:
-    @pytest.mark.gate
     @pytest.mark.slow
     def test_the_runbook_brings_back_a_cluster_whose_disks_a_leak_has_filled(self, tmp_path: Path) -> None:
         """The steps of docs/reference/recovery.md, "The cluster has no room"."""

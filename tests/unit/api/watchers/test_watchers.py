@@ -68,7 +68,6 @@ async def test_a_changed_result_has_a_higher_index_and_wakes_only_its_watchers(a
     assert not checker.violations
 
 
-@pytest.mark.gate
 @pytest.mark.slow
 @pytest.mark.parametrize("area", AREAS)
 async def test_long_runs_change_every_result_and_mislead_no_watcher_with_any_token(area: str) -> None:
