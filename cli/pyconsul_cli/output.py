@@ -74,7 +74,11 @@ def to_json(value: object, indent: int | str | None = 4) -> str:
     import json
 
     separators = (",", ":") if indent is None else (",", ": ")
-    text = json.dumps(value, indent=indent, ensure_ascii=False, separators=separators)
+    return escape_markup(json.dumps(value, indent=indent, ensure_ascii=False, separators=separators))
+
+
+def escape_markup(text: str) -> str:
+    """Escapes ``& < >`` and Unicode's line separators in a JSON text, as Go does."""
     for char in "&<>\u2028\u2029":
         # In JSON, these can only occur inside strings.
         text = text.replace(char, f"\\u{ord(char):04x}")

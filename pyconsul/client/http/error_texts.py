@@ -33,6 +33,8 @@ NOTHING_DONE = ErrorText(
     "rate limit exceeded", "writes are waiting", "bytes wait to be committed", "too many requests of this client agent",
 )  # fmt: skip
 """No server has executed the request."""
+NO_ROOM = ErrorText("the cluster has no room for more data", "no space left on device: writes are refused")
+"""The leader has refused a write because of the quota or a full disk."""
 DIVERGED = ErrorText("state differs")
 NO_ENDPOINT = ErrorText("Invalid URL path", at_start=True)
 TOO_OLD = ErrorText("too old for it")

@@ -1,0 +1,98 @@
+"""``pyconsul kv export``."""
+
+from __future__ import annotations
+
+from json.encoder import encode_basestring
+
+from pyconsul.client.http.errors import ClientError
+from pyconsul.client.http.json_lists import json_objects_in
+from pyconsul.codec.quote import quote
+from pyconsul_cli.command import CliCommand, Context, failing, to_bytes
+from pyconsul_cli.commands.kv_get import one_key_argument
+from pyconsul_cli.hint_tools import lookup_client
+from pyconsul_cli.output import escape_markup, to_json
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from typing import Any
+
+    from pyconsul.client.http.client import Answer, Client
+
+
+def export(context: Context) -> int:
+    """Only the output is held in memory. It is printed when it is complete, so an error leaves no partial export."""
+    output: list[bytes] = []
+
+    def render(chunks: Iterator[bytes]) -> None:
+        for entries in filter(None, json_objects_in(chunks)):
+            items = escape_markup(",".join(map(_exported, entries)))
+            output.append(to_bytes(("," if output else "[") + items))
+
+    prefix = one_key_argument(context)
+    client = context.client()
+    with failing("Error querying Consul agent"):
+        response = client.request("GET", f"/v1/kv/{prefix}", [("recurse", "")], sink=render)
+        if response.status != 404:
+            response.expect_ok()
+    for part in output:
+        context.write(part)
+    context.out("\n]" if output else "[]")
+    if warning := _hidden_keys_warning(client, response, prefix):
+        context.err(warning)
+    return 0
+
+
+def _hidden_keys_warning(client: Client, response: Answer, prefix: str) -> str:
+    """A warning if ACLs have left keys out of the export, or may have; otherwise empty."""
+    needs = f'key_prefix {quote(prefix)} {{ policy = "read" }}'
+    if response.headers.get("x-consul-results-filtered-by-acls") == "true":
+        return (
+            "Warning: the export lacks keys that the token may not read. Export a longer prefix, or use a token that "
+            f"has {needs} and is denied no key below it"
+        )
+    # Agents do not tell an anonymous caller that they have filtered a response.
+    default_policy = response.headers.get("x-consul-default-acl-policy")
+    if default_policy and client.settings.token in ("", "anonymous") and not _may_read(client, prefix, default_policy):
+        return (
+            "Warning: the export may lack keys, because it was made without a token. Give one that has "
+            f"{needs}, by -token or CONSUL_HTTP_TOKEN"
+        )
+    return ""
+
+
+def _may_read(client: Client, prefix: str, default_policy: str) -> bool:
+    """Whether the caller may read the prefix. Without a token, it may by the agent's default or the anonymous token.
+
+    If the agent does not answer that, its default policy decides.
+    """
+    question = to_bytes(to_json([{"Resource": "key", "Segment": prefix, "Access": "read"}]))
+    try:
+        with lookup_client(client) as lookup:
+            answers = lookup.request("POST", "/v1/internal/acl/authorize", body=question).expect_ok().json_objects()
+    except ClientError:
+        return default_policy == "allow"
+    return any(each.get("Allow") for each in answers)
+
+
+def _exported(entry: dict[str, Any]) -> str:
+    """An entry as indented JSON. It is formatted here because ``json.dumps`` is several times slower if it indents."""
+    key, value = encode_basestring(entry.get("Key", "")), encode_basestring(entry.get("Value") or "")
+    fields = f'\t\t"key": {key},\n\t\t"flags": {entry.get("Flags", 0)},\n\t\t"value": {value}'
+    if entry.get("Namespace"):
+        fields += f',\n\t\t"namespace": {encode_basestring(entry["Namespace"])}'
+    return f"\n\t{{\n{fields}\n\t}}"
+
+
+COMMANDS = {
+    "kv export": CliCommand(
+        export,
+        usage="[PREFIX]",
+        sets="CSN",
+        about="Prints all keys that begin with PREFIX, or the whole KV store, as JSON that 'kv import' reads. The "
+        "values are in base64. Keys that the token may not read are left out, with a warning on stderr and exit code "
+        "0. Without a token, agents do not tell whether they have left out keys: the warning then appears only if "
+        "PREFIX itself is not readable.",
+        examples=("kv export app/ > app.json",),
+    ),
+}

@@ -1,0 +1,165 @@
+"""``pyconsul kv import``."""
+
+from __future__ import annotations
+
+import os
+
+from pyconsul.client.http.urls import clean_path
+from pyconsul.codec.base64 import decode_base64
+from pyconsul.codec.go_flags import STRING, Flag
+from pyconsul.errors import ConfigError
+from pyconsul_cli.command import CliCommand, CommandError, Context, TooManyArgumentsError, failing
+from pyconsul_cli.hint_tools import command_line
+from pyconsul_cli.inputs import read_text
+from pyconsul_cli.kv_batches import ImportedKey, write_keys
+from pyconsul_cli.progress import ProgressLine
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+UINT64_MAX = (1 << 64) - 1
+TYPED_BYTES_MAX = 18
+"""The longest decoded value that is checked for being plain text instead of base64: 24 characters in the export."""
+TYPED = "([A-Z]?[a-z]*|[A-Z]*)[0-9]*|[0-9]+[a-z]*"
+_FIELDS = ("key", "flags", "value", "namespace", "partition")
+_SCOPES = {"namespace": "ns", "partition": "partition"}
+"""Fields of Consul Enterprise, with their query parameters, which the agent rejects."""
+EXPECTED = '\tan export is a list of objects, with values in base64: [{"key": "a", "flags": 0, "value": "eA=="}]'
+
+
+def import_(context: Context) -> int:
+    if not context.args:
+        raise CommandError("Error! Missing DATA argument")
+    if len(context.args) > 1:
+        raise TooManyArgumentsError(f"Error! Too many arguments (expected 1, got {len(context.args)})")
+    if not context.args[0]:
+        raise CommandError("Error! Empty DATA argument")
+    try:
+        entries = _entries(read_text(context, context.args[0], "Error! Failed to read file"))
+    except CommandError as error:
+        if os.path.isfile(context.args[0]):
+            error.hint = f"To read a file:\n{command_line(context, [], [f'@{context.args[0]}'])}"
+        raise
+    for key, text in _plain_texts(entries):
+        context.err(f'Warning: the value of {key}, "{text}", was read as base64. If it is plain text, encode it first')
+    prefix = context.flags.string("prefix")
+    folder = f"{prefix}/" if prefix else ""
+    entries = [ImportedKey(clean_path(folder + key), value, flags, scope) for key, value, flags, scope in entries]
+    for key in _overwritten(entries):
+        context.err(f"Warning: {key} is there several times with different values, and the last one counts")
+    done = 0
+    with ProgressLine(context.io.stderr) as progress:
+        for written in write_keys(context.client(), entries):
+            done += len(written)
+            context.lines(f"Imported: {entry.key}" for entry in written)
+            if not context.io.stdout.isatty():  # on a terminal, the list of keys shows the progress
+                progress(f"{done} of {len(entries)} keys")
+    return 0
+
+
+def _entries(document: str) -> list[ImportedKey]:
+    """Parses all entries before any is written. Raises CommandError with Go's messages for malformed data."""
+    from pyconsul.codec.json_text import parse_json
+
+    try:
+        found = parse_json(document)
+    except ConfigError as error:
+        expected = "" if document.lstrip().startswith("[") else f"\n{EXPECTED}"
+        raise _unmarshal_error(f"{error}{expected}") from error
+    if found is None:
+        return []
+    if not isinstance(found, list):
+        raise _unmarshal_error(
+            f"json: cannot unmarshal {_kind(found)} into Go value of type []*impexp.Entry\n{EXPECTED}"
+        )
+    return [_entry(item, number) for number, item in enumerate(found, 1)]
+
+
+def _unmarshal_error(reason: str) -> CommandError:
+    return CommandError(f"Cannot unmarshal data: {reason}")
+
+
+def _entry(item: object, number: int) -> ImportedKey:
+    """Raises CommandError. ``number``: counted from 1."""
+    if not isinstance(item, dict):
+        raise _unmarshal_error(f"json: cannot unmarshal {_kind(item)} into Go value of type impexp.Entry\n{EXPECTED}")
+    fields = {name.lower(): value for name, value in item.items()}
+    texts = {}
+    for name in ("key", "value", *_SCOPES):
+        text = fields.get(name)
+        if text is not None and not isinstance(text, str):
+            raise _unmarshal_error(
+                f"json: cannot unmarshal {_kind(text)} into Go struct field Entry.{name} of type string"
+            )
+        texts[name] = text or ""
+    if "value" not in fields and (unknown := [name for name in item if name.lower() not in _FIELDS]):
+        raise _unmarshal_error(f'entry {number} ({texts["key"]}) has no "value", but "{unknown[0]}"\n{EXPECTED}')
+    with failing(f"Error base 64 decoding value for key {texts['key']}"):
+        content = decode_base64(texts["value"])
+    scope = tuple([(parameter, texts[name]) for name, parameter in _SCOPES.items() if texts[name]])
+    return ImportedKey(texts["key"], content, _flags(fields.get("flags")), scope)
+
+
+def _flags(value: object) -> int:
+    """Raises CommandError."""
+    if value is None:
+        return 0
+    if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= UINT64_MAX:
+        return value
+    shown = f"number {value}" if isinstance(value, int | float) and not isinstance(value, bool) else _kind(value)
+    raise _unmarshal_error(f"json: cannot unmarshal {shown} into Go struct field Entry.flags of type uint64")
+
+
+def _overwritten(entries: list[ImportedKey]) -> list[str]:
+    """Keys that occur again with a different value. Each namespace and partition has its own keys."""
+    found: dict[tuple[object, ...], ImportedKey] = {}
+    lost = {}
+    for entry in entries:
+        if found.setdefault((entry.key, entry.scope), entry) != entry:
+            lost[entry.key] = True
+    return list(lost)
+
+
+def _plain_texts(entries: list[ImportedKey]) -> Iterator[tuple[str, str]]:
+    """Keys whose values look like plain text, such as 8080 or user1234, and decode from base64 to binary data."""
+    import re
+    from base64 import b64encode
+
+    typed = re.compile(TYPED)
+    for entry in entries:
+        if len(entry.value) <= TYPED_BYTES_MAX:
+            text = b64encode(entry.value).decode()
+            if typed.fullmatch(text) and not _is_text(entry.value):
+                yield entry.key, text
+
+
+def _is_text(value: bytes) -> bool:
+    try:
+        return "".join(value.decode().split()).isprintable()
+    except UnicodeDecodeError:
+        return False
+
+
+def _kind(value: object) -> str:
+    if isinstance(value, bool):
+        return "bool"
+    if isinstance(value, int | float):
+        return "number"
+    return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
+
+
+COMMANDS = {
+    "kv import": CliCommand(
+        import_,
+        usage="DATA",
+        sets="CSN",
+        flags=(Flag("prefix", STRING, "Folder to import into: each key is written as PREFIX/KEY."),),
+        about="Imports the keys that 'kv export' printed, and overwrites existing keys of the same names. DATA is the "
+        "JSON itself, @FILE to read it from a file, or - to read it from stdin. The import is not atomic: it stops at "
+        "the first error, and the keys written until then stay. It writes up to 128 keys in one transaction, so these "
+        "keys share an index. If the response to a transaction is lost, the error says which keys may have been "
+        "written.",
+        examples=("kv import @app.json", "kv export app/ | pyconsul kv import -prefix=copy -"),
+    ),
+}
