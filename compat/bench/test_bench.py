@@ -133,6 +133,12 @@ def test_the_time_to_replicate_tokens_is_shown(bench):
 
 
 @pytest.mark.slow
+def test_the_time_of_work_on_many_keys_is_shown(bench):
+    rows = bench("bulk", "--keys=200", "--rounds=1")
+    assert len(rows) == 18 and all(row["pyconsul"] > 0 for row in rows.values())
+
+
+@pytest.mark.slow
 def test_the_time_of_pages_is_shown(bench):
     rows = bench("pages", "--keys=500,1000", "--requests=1")
     assert len(rows) == 9 and all(row["500 keys"] > 0 and row["1,000 keys"] > 0 for row in rows.values())
