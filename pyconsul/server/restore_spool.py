@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import IO, Any
 
 from pyconsul.state.archive.state_reader import Row
-from pyconsul.state.fsm.state_stream import decode_rows, encode_rows
+from pyconsul.state.fsm.state_stream import encode_checked_rows
 from pyconsul.state.table import Part
 from pyconsul.storage.large_files import SYNC_BYTES, SyncingWriter
 from pyconsul.system.time_slices import TimeSlices
@@ -43,8 +43,7 @@ class RestoreSpool:
             by_kind[kind].append(value)
         for kind, values in by_kind.items():
             for begin in range(0, len(values), ROWS_MAX):
-                for piece in encode_rows(values[begin : begin + ROWS_MAX]):
-                    decode_rows(piece, self._parts[kind])
+                for piece in encode_checked_rows(values[begin : begin + ROWS_MAX], self._parts[kind]):
                     self._unwritten += _HEAD.pack(kind, len(piece))
                     self._unwritten += piece
                     self.size += len(piece)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from base64 import b64decode
+from binascii import a2b_base64
 
 from pyconsul.codec.go_flags import BOOL, STRING, Flag
 from pyconsul_cli.command import (
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from pyconsul.client.http.client import Answer, Client, Query
 
 LABEL_WIDTH = 17
+ENTRIES_PER_WRITE = 32
 
 
 def one_key_argument(context: Context) -> str:
@@ -47,7 +48,7 @@ def read_keys_at(context: Context, client: Client, key: str, query: Query, at: s
 
 
 def value_of(entry: dict[str, Any]) -> bytes:
-    return b64decode(entry.get("Value") or "")
+    return a2b_base64(entry.get("Value") or "")
 
 
 def run(context: Context) -> int:
@@ -77,10 +78,7 @@ def run(context: Context) -> int:
     if flags.boolean("detailed"):
         context.write(b"\n".join(_detailed(context, entry) for entry in entries))
     elif recurse:
-        for entry in entries:
-            context.write(
-                to_bytes(f"{_name(context, entry.get('Key', ''))}:") + _printable_value(context, entry) + b"\n"
-            )
+        _print_pairs(context, entries)
     else:
         shown = _printable_value(context, entries[0])
         context.out(shown)
@@ -90,6 +88,17 @@ def run(context: Context) -> int:
             line = command_line(context, ["-base64"], [key], without=("base64",))
             context.hint(f"To keep its exact bytes:\n{line} | base64 -d > FILE")
     return 0
+
+
+def _print_pairs(context: Context, entries: list[dict[str, Any]]) -> None:
+    """Prints ``key:value`` for each entry. It makes no system call for each one, since there may be millions."""
+    is_verbatim = not context.io.stdout.isatty() and not context.flags.boolean("base64")
+    for begin in range(0, len(entries), ENTRIES_PER_WRITE):
+        lines = []
+        for entry in entries[begin : begin + ENTRIES_PER_WRITE]:
+            value = value_of(entry) if is_verbatim else _printable_value(context, entry)
+            lines.append(b"%b:%b\n" % (to_bytes(_name(context, entry.get("Key", ""))), value))
+        context.write(b"".join(lines))
 
 
 def _print_keys(context: Context, client: Client, prefix: str, as_json: bool) -> int:

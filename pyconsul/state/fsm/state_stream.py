@@ -140,6 +140,13 @@ def encode_rows(rows: Iterable[Any]) -> Iterator[bytes]:
     return map(_compressed, row_batches(rows))
 
 
+def encode_checked_rows(rows: Iterable[Any], part: Part) -> Iterator[bytes]:
+    """Encodes rows as ``encode_rows`` does, but raises DecodeError for a row that ``decode_rows`` would refuse."""
+    for payload in row_batches(rows):
+        _decoded(rows_decoder(part.row_type), payload, "piece")
+        yield _compressed(payload)
+
+
 def _compressed(payload: bytes) -> bytes:
     """Encrypted or compressed values are only wrapped: deflate takes the longest for data that it cannot shrink."""
     sample = payload[:_SAMPLE_BYTES]
