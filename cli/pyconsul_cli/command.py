@@ -52,6 +52,9 @@ NAMESPACE_FLAGS = (
 FORMATS = ("pretty", "json")
 FORMAT_FLAG = Flag("format", STRING, "Output format: pretty or json.", "pretty", value_name="format")
 
+INTERRUPTED = 130
+"""The exit code after Ctrl-C."""
+
 
 class CommandError(Exception):
     """Ends the command with a message on stderr. ``with_help``: the command's help follows after an empty line.

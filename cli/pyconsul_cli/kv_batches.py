@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from pyconsul.client.http import error_texts
 from pyconsul.client.http.errors import ClientError, RequestError, StatusError
-from pyconsul_cli.command import CommandError, failing
+from pyconsul_cli.command import INTERRUPTED, CommandError, failing
 from pyconsul_cli.inputs import path_to_write
 
 TYPE_CHECKING = False
@@ -98,13 +98,18 @@ def _try_transaction(client: Client, batch: list[ImportedKey]) -> bool:
     except ClientError as error:
         if not _may_have_written(error):
             return False
-        first, last = batch[0].key, batch[-1].key
-        raise CommandError(
-            f"Error! Failed writing data for key {first}: {error}\n"
-            f"It is unknown whether the {len(batch)} keys from {first} to {last} were written: either all or none "
-            "were. The keys after them were not written. To complete the import, run it again."
-        ) from error
+        raise CommandError(f"Error! Failed writing data for key {batch[0].key}: {error}\n{_in_doubt(batch)}") from error
+    except KeyboardInterrupt as interrupt:
+        raise CommandError(f"Interrupted. {_in_doubt(batch)}", INTERRUPTED) from interrupt
     return b'"Results"' in response.body  # a proxy that forwards only /v1/kv may answer other paths with its own page
+
+
+def _in_doubt(batch: list[ImportedKey]) -> str:
+    """The message for a transaction whose outcome is unknown."""
+    return (
+        f"It is unknown whether the {len(batch)} keys from {batch[0].key} to {batch[-1].key} were written: either all "
+        "or none were. The keys after them were not written. To complete the import, run it again."
+    )
 
 
 def _may_have_written(error: ClientError) -> bool:

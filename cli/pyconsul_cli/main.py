@@ -13,7 +13,7 @@ import sys
 from pyconsul.codec.go_flags import FlagError, ParsedFlags
 from pyconsul.system.oserrors import errno_text
 from pyconsul.system.windows import IS_WINDOWS, needs_unix
-from pyconsul_cli.command import CliCommand, CommandError, Context, Io, to_bytes
+from pyconsul_cli.command import INTERRUPTED, CliCommand, CommandError, Context, Io, to_bytes
 from pyconsul_cli.own_process import restore_environment, restore_name
 from pyconsul_cli.registry import COMMANDS, GROUPS, NEED_LINUX, NEED_UNIX, load
 from pyconsul_cli.signals import harmless_signals
@@ -29,7 +29,6 @@ VERSION_WORDS = ("-v", "-version", "--version")
 COMPLETION_WORDS = ("autocomplete-install", "autocomplete-uninstall")
 
 UNKNOWN_COMMAND = 127
-INTERRUPTED = 130
 BROKEN_PIPE = 141
 
 MISPLACED_FLAGS = (
