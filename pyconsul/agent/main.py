@@ -25,7 +25,7 @@ from pyconsul.agent.member_agent import MemberAgent
 from pyconsul.agent.node_id import FILE_NAME, setup_node_id
 from pyconsul.agent.process.banner import banner
 from pyconsul.agent.process.crash_marker import CrashMarker
-from pyconsul.agent.process.file_watch import FileWatch
+from pyconsul.agent.process.file_watch import FileWatch, Stamp, stamp_files
 from pyconsul.agent.process.forced_exit import ForcedExit, is_memory_short
 from pyconsul.agent.process.gc_tuning import create_task, tune_gc
 from pyconsul.agent.process.systemd import Systemd
@@ -81,6 +81,7 @@ def run(argv: Sequence[str]) -> int:
     """Runs an agent and returns the exit code. Raises FlagError for an invalid command line."""
     raise_limit()
     try:
+        stamp = _stamp_configuration(argv)
         config = _configuration(argv)
         data_dir = _data_dir(config)
     except FlagError:
@@ -94,7 +95,7 @@ def run(argv: Sequence[str]) -> int:
                 _print_error(hint)
         return 1
     try:
-        return _run(argv, config, data_dir)
+        return _run(argv, config, data_dir, stamp | stamp_files(files_of_tls(config.tls)))
     finally:
         if config.dev:
             import shutil
@@ -102,7 +103,7 @@ def run(argv: Sequence[str]) -> int:
             shutil.rmtree(data_dir, ignore_errors=True)
 
 
-def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
+def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path, stamp: Stamp) -> int:
     try:
         store = None if config.dev and not config.data_dir else TextFile(Path(config.data_dir) / FILE_NAME)
         node_id = setup_node_id(
@@ -114,7 +115,7 @@ def _run(argv: Sequence[str], config: RuntimeConfig, data_dir: Path) -> int:
         _print_error(f"==> {error}")
         return 1
     logs.start("" if config.log.json else banner(config, node_id))
-    process = _Process(argv, config, node_id, data_dir, logs)
+    process = _Process(argv, config, node_id, data_dir, logs, stamp)
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             return runner.run(process.run())
@@ -131,6 +132,14 @@ def _print_error(text: str) -> None:
     if is_journal(sys.stderr, os.environ):
         text = with_priority(logging.ERROR, text)
     sys.stderr.write(f"{text}\n")
+
+
+def _stamp_configuration(argv: Sequence[str]) -> Stamp:
+    """The state of the configuration files before they are read, from which ``auto_reload_config`` counts changes."""
+    try:
+        return stamp_files(files_of(argv))
+    except (OSError, PyconsulError):
+        return {}  # reading the configuration reports the error, in Consul's words
 
 
 def _configuration(argv: Sequence[str]) -> RuntimeConfig:
@@ -166,10 +175,11 @@ class _Process:
     """An agent and its signal handlers."""
 
     def __init__(
-        self, argv: Sequence[str], config: RuntimeConfig, node_id: str, data_dir: Path, logs: AgentLog
+        self, argv: Sequence[str], config: RuntimeConfig, node_id: str, data_dir: Path, logs: AgentLog, stamp: Stamp
     ) -> None:
         self._argv = argv
         self._config = config
+        self._files = FileWatch(lambda: [*files_of(argv), *files_of_tls(self._config.tls)], stamp)
         self._node_id = node_id
         self._data_dir = data_dir
         self._logs = logs
@@ -381,11 +391,10 @@ class _Process:
             await agent.reload()
 
     async def _reload_on_changes(self, agent: MemberAgent) -> None:
-        files = FileWatch(lambda: [*files_of(self._argv), *files_of_tls(self._config.tls)])
         while True:
             await asyncio.sleep(POLL_SECONDS)
             with errors_logged(self._logger, "cannot watch the configuration files"):
-                if files.changed():
+                if self._files.changed():
                     self._logger.info("Configuration files have changed, reloading")
                     await self._reload(agent)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -24,6 +25,19 @@ def test_a_changed_configuration_file_is_reloaded_automatically(tmp_path: Path) 
     with whole_cluster(tmp_path, 1, [f"-config-file={file}", "-auto-reload-config"]) as cluster:
         agent = cluster.agents[0]
         file.write_text('service { name = "second" }')
+        wait_for("it is reloaded", lambda: set(agent.request("GET", "/v1/agent/services").json()) == {"second"})
+
+
+def test_a_configuration_file_that_changes_during_the_start_is_reloaded_automatically(tmp_path: Path) -> None:
+    file, pid_file = tmp_path / "services.hcl", tmp_path / "pid"
+    file.write_text('service { name = "first" }')
+    os.mkfifo(pid_file)  # the start cannot end before the test reads it
+    with Cluster(tmp_path, 1, [f"-config-file={file}", "-auto-reload-config", f"-pid-file={pid_file}"]) as cluster:
+        agent = cluster.agents[0]
+        agent.start(wait=False)
+        wait_for_log(agent, "Starting pyconsul")
+        file.write_text('service { name = "second" }')
+        assert int(pid_file.read_text()) == agent.pid
         wait_for("it is reloaded", lambda: set(agent.request("GET", "/v1/agent/services").json()) == {"second"})
 
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
-from pyconsul.agent.process.file_watch import FileWatch
+from pyconsul.agent.process.file_watch import FileWatch, stamp_files
 
 
 def test_a_change_counts_once_when_the_file_has_settled(tmp_path: Path) -> None:
     file = tmp_path / "a.hcl"
     file.write_text("a")
-    watch = FileWatch(lambda: [str(path) for path in tmp_path.iterdir()])
+    watch = FileWatch(lambda: [str(path) for path in tmp_path.iterdir()], stamp_files([str(file)]))
     assert not watch.changed()
     file.write_text("half")
     assert not watch.changed(), "it may still be written"
@@ -21,8 +22,16 @@ def test_a_change_counts_once_when_the_file_has_settled(tmp_path: Path) -> None:
 
 
 def test_files_that_come_and_go_are_changes(tmp_path: Path) -> None:
-    watch = FileWatch(lambda: [*map(str, tmp_path.glob("*.hcl")), str(tmp_path / "named")])
+    named = str(tmp_path / "named")
+    watch = FileWatch(lambda: [*map(str, tmp_path.glob("*.hcl")), named], stamp_files([named]))
     (tmp_path / "b.hcl").write_text("b")
     assert [watch.changed(), watch.changed(), watch.changed()] == [False, True, False]
     (tmp_path / "b.hcl").unlink()
     assert [watch.changed(), watch.changed(), watch.changed()] == [False, True, False]
+
+
+def test_a_pipe_that_is_filled_during_the_start_is_no_change(tmp_path: Path) -> None:
+    os.mkfifo(pipe := str(tmp_path / "a.hcl"))
+    watch = FileWatch(lambda: [pipe], stamp_files([pipe]))
+    os.utime(pipe, (1, 1))
+    assert [watch.changed(), watch.changed()] == [False, False]
