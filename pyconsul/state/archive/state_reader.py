@@ -110,7 +110,7 @@ class StateReader:
     def feed(self, data: bytes) -> Iterator[Row]:
         for kind, value, _ in self._records.feed(data):
             try:
-                rows = [self._key_row(value)] if kind == kinds.KEY else list(self._rows(kind, value))
+                rows = list(self._rows(kind, value))
             except (
                 ValueError,
                 LookupError,
@@ -169,14 +169,13 @@ class StateReader:
         self._skipped[kind] += 1
         return parts.FOREIGN, (kind, self._pack(value))
 
-    def _key_row(self, value: Any) -> Row:
-        entry = KV_ENTRY.from_msgpack(value)
-        if entry.modify_index > self.key_index:
-            self.key_index = entry.modify_index
-        return parts.KEYS, entry
-
     def _rows(self, kind: int, value: Any) -> Iterator[Row]:
-        if kind == kinds.TOMBSTONE:
+        if kind == kinds.KEY:
+            entry = KV_ENTRY.from_msgpack(value)
+            if entry.modify_index > self.key_index:
+                self.key_index = entry.modify_index
+            yield parts.KEYS, entry
+        elif kind == kinds.TOMBSTONE:
             self._tombstones.append((value[b"ModifyIndex"], value[b"Key"]))
         elif kind == kinds.REGISTRATION:
             yield from self._registration(value)
