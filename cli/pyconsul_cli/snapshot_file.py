@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from io import BufferedReader
 from typing import Any, BinaryIO
 
-from pyconsul.state.archive.container import ArchiveReader, Meta, state_in
+from pyconsul.state.archive.container import READ_BYTES, ArchiveReader, Meta, state_in
 from pyconsul.state.archive.kinds import KEY, name_of
-from pyconsul.state.archive.state_reader import RecordReader
+from pyconsul.state.archive.record_reader import RecordReader
 from pyconsul.storage.snapshot_file import MAGIC
 from pyconsul_cli.output import tabs, to_json
 from pyconsul_cli.progress import format_size
@@ -86,12 +86,38 @@ def _sizes(state: Iterable[bytes]) -> tuple[dict[str, Size], dict[str, int]]:
     return types, keys
 
 
+class Verifier:
+    """Verifies the checksums and records of an archive file, which may still be growing.
+
+    Verifying during a download uses the time in which the server compresses the next part. Both methods leave the
+    file's position at its end, and raise DecodeError for a damaged archive.
+    """
+
+    def __init__(self, file: BinaryIO) -> None:
+        self._file = file
+        self._verified_bytes = 0
+        self._archive, self._records = ArchiveReader(), RecordReader()
+
+    def catch_up(self) -> None:
+        """Reads and verifies what was appended to the file since the last call."""
+        self._file.seek(self._verified_bytes)
+        while data := self._file.read(READ_BYTES):
+            self._verified_bytes += len(data)
+            for piece in self._archive.feed(data):
+                for _ in self._records.feed(piece):
+                    pass
+
+    def finish(self) -> Meta:
+        """Verifies the rest of the file and that the archive is complete. Returns the archive's metadata."""
+        self.catch_up()
+        meta = self._archive.end()
+        self._records.end()
+        return meta
+
+
 def verify(file: BinaryIO) -> Meta:
-    """Reads all of it from the beginning. Raises DecodeError."""
-    archive = ArchiveReader()
-    for _ in _records(state_in(file, archive)):
-        pass
-    return archive.end()
+    """Verifies a complete archive file and returns its metadata. Raises DecodeError if the archive is damaged."""
+    return Verifier(file).finish()
 
 
 def _records(state: Iterable[bytes]) -> Iterator[tuple[int, Any, int]]:

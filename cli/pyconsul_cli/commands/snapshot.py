@@ -9,12 +9,14 @@ from pyconsul_cli.progress import ProgressLine
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import BinaryIO
 
     from pyconsul.client.http.client import Answer, Client
 
 PATH = "/v1/snapshot"
 KVDEPTH = 2
+VERIFY_FAILED = "Error verifying snapshot file"
 BUMP_HINT = (
     "If this cluster replaces a lost one, it repeats indexes that the lost one has used. If applications use them as "
     "fencing tokens, restore again with -bump-index=1000000000 before you start these."
@@ -36,8 +38,10 @@ def _opened(path: str) -> BinaryIO:
         raise CommandError(f"Error opening snapshot file: {go_error('open', path, error)}") from error
 
 
-def download(client: Client, file: BinaryIO, progress: ProgressLine) -> None:
-    """Raises ClientError."""
+def download(
+    client: Client, file: BinaryIO, progress: ProgressLine, on_written: Callable[[], None] = lambda: None
+) -> None:
+    """Writes a snapshot of the cluster to ``file``, and calls ``on_written`` after each chunk. Raises ClientError."""
     from pyconsul.storage.large_files import SyncingWriter
     from pyconsul_cli.progress import format_size
 
@@ -45,6 +49,7 @@ def download(client: Client, file: BinaryIO, progress: ProgressLine) -> None:
     write = SyncingWriter(file).write
     for chunk in client.stream("GET", PATH):
         write(chunk)
+        on_written()
         size += len(chunk)
         progress(f"{format_size(size)} saved")
 
@@ -80,16 +85,22 @@ def upload(client: Client, file: BinaryIO, progress: ProgressLine, bump: int = 0
 def save(context: Context) -> int:
     """Writes to a temporary file, which is renamed once it is verified."""
     from pyconsul_cli.atomic_file import TEMPORARY_SUFFIX, atomic_file
-    from pyconsul_cli.snapshot_file import verify
+    from pyconsul_cli.snapshot_file import Verifier
 
     path = _one_file(context)
     client = context.client()
     try:
         with atomic_file(path) as file:
+            verifier = Verifier(file)
+
+            def verify_written() -> None:
+                with failing(VERIFY_FAILED):
+                    verifier.catch_up()
+
             with failing("Error saving snapshot"), ProgressLine(context.io.stderr) as progress:
-                download(client, file, progress)
-            with failing("Error verifying snapshot file"):
-                meta = verify(file)
+                download(client, file, progress, verify_written)
+            with failing(VERIFY_FAILED):
+                meta = verifier.finish()
     except OSError as error:
         text = go_error("open", path + TEMPORARY_SUFFIX, error)
         raise CommandError(f"Error writing unverified snapshot file: {text}") from error

@@ -19,7 +19,8 @@ from pyconsul.state.archive.consul_versions import (
     unknown_fields,
 )
 from pyconsul.state.archive.container import ArchiveReader, state_in
-from pyconsul.state.archive.state_reader import RecordReader, StateReader
+from pyconsul.state.archive.record_reader import RecordReader
+from pyconsul.state.archive.state_reader import StateReader
 
 
 def restore_warnings(file: IO[bytes]) -> list[str]:

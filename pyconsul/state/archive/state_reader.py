@@ -24,12 +24,11 @@ from pyconsul.state.archive.ca_records import ca_from_records
 from pyconsul.state.archive.config_entry_records import config_entry_from_record
 from pyconsul.state.archive.legacy_intentions import LegacyIntention, read_intention, with_intentions
 from pyconsul.state.archive.legacy_tokens import LegacyTokens, token_record
+from pyconsul.state.archive.record_reader import RecordReader
 from pyconsul.state.archive.record_types import RECORD_TYPES
 from pyconsul.state.catalog import CHECKS, NODES, SERVICES, connect_name
 from pyconsul.state.config_entries import CONFIG
 
-VALUE_BYTES_MAX = 256 << 20
-_UNREADABLE = (ValueError, LookupError, TypeError, msgpack.UnpackException)
 UNSUPPORTED_MAX = 100
 """Warnings about unsupported features that are given in full."""
 SKIPPED = "skipped records of types that pyconsul does not use: "
@@ -37,43 +36,6 @@ SKIPPED = "skipped records of types that pyconsul does not use: "
 
 Row = tuple[int, Any]
 """The part of the state, and a row for it."""
-
-
-class RecordReader:
-    """``feed`` the pieces of ``state.bin``, which returns the type, value and size of each record, then call ``end``.
-
-    Both raise DecodeError. ``index``: the largest index in the state. The header counts as a part of the first record.
-    """
-
-    def __init__(self) -> None:
-        self.index = 0
-        self._unpacker = msgpack.Unpacker(raw=True, strict_map_key=False, max_buffer_size=VALUE_BYTES_MAX)
-        self._fed = self._consumed = 0
-        self._has_header = False
-        self._kind: int | None = None
-
-    def feed(self, data: bytes) -> Iterator[tuple[int, Any, int]]:
-        self._fed += len(data)
-        unpacker = self._unpacker
-        try:
-            unpacker.feed(data)
-            for value in unpacker:
-                if not self._has_header:
-                    self._has_header, self.index = True, value[b"LastIndex"]
-                elif self._kind is None:
-                    self._kind = _type(value)
-                else:
-                    kind, self._kind = self._kind, None
-                    at, self._consumed = self._consumed, unpacker.tell()
-                    yield kind, value, self._consumed - at
-        except _UNREADABLE as error:
-            raise DecodeError(
-                f"the state in the snapshot is unreadable after {self._consumed} bytes: {error!r}"
-            ) from error
-
-    def end(self) -> None:
-        if not self._has_header or self._kind is not None or self._unpacker.tell() != self._fed:
-            raise DecodeError("the state in the snapshot ends in the middle of a record")
 
 
 class StateReader:
@@ -255,9 +217,3 @@ class StateReader:
             self.key_index = max(self.key_index, index)
         elif name := kinds.mark_name(key):
             self._given[name] = index
-
-
-def _type(value: Any) -> int:
-    if type(value) is not int or not 0 <= value < 128:
-        raise DecodeError(f"no type of a record: {value!r}")
-    return value

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from pyconsul.client.http.client import Client
 from pyconsul.testing.local_thread import running_in_thread
 from pyconsul_cli.main import main
 from tests.support.paths import ROOT
@@ -168,3 +169,20 @@ def test_a_missing_folder_is_named(tmp_path: Path, capfdbinary: pytest.CaptureFi
     with running_in_thread() as site:
         assert run("save", f"-http-addr={site.address}", str(tmp_path / "nosuch" / "a.snap")) == 1
     assert b"no such file or directory" in capfdbinary.readouterr().err
+
+
+@pytest.mark.parametrize("chunk_bytes", [1, 700, 1 << 20])
+def test_save_keeps_the_last_backup_if_the_download_is_damaged(tmp_path, capfdbinary, monkeypatch, chunk_bytes):
+    whole, file = FULL.read_bytes(), tmp_path / "a.snap"
+
+    def save(data):
+        chunks = [data[at : at + chunk_bytes] for at in range(0, len(data), chunk_bytes)]
+        monkeypatch.setattr(Client, "stream", lambda *_: iter(chunks))
+        return run("save", str(file))
+
+    assert save(whole) == 0
+    altered = gzip.compress(gzip.decompress(whole).replace(b"config/a", b"config/b"))
+    for damaged in (b"", b"<html>not a snapshot</html>", whole[:-1], whole + b"x", altered):
+        assert save(damaged) == 1
+        assert capfdbinary.readouterr().err.startswith(b"Error verifying snapshot file: ")
+        assert file.read_bytes() == whole and list(tmp_path.iterdir()) == [file]
