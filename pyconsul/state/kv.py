@@ -338,16 +338,17 @@ class KVTable:
         self._cleared_up_to = oldest  # that key would not have survived a later delete
 
     def extend(self, rows: Iterable[KVEntry]) -> None:
-        for entry in rows:
-            self._rows.add(entry.key, entry)
+        entries = list(rows)
+        self._rows.add_all({entry.key: entry for entry in entries})
+        for entry in entries:
             self.size += entry_size(entry)
             if entry.session:
                 self._hold(entry)
 
     def shared(self, entries: Entries) -> Entries:
         """Interns the entries: reuses this table's objects where equal, so that a second state costs little memory."""
-        known = [self.get(entry.key) for entry in entries]
-        return [old if old == entry else entry for old, entry in zip(known, entries, strict=True)]
+        get = self._rows.get
+        return [old if (old := get(entry.key)) == entry else entry for entry in entries]
 
     @property
     def stored_index(self) -> int:
