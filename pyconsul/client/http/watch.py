@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 RETRY_S = 5
 RETRY_MAX_S = 180
+ITEMS_PER_BATCH = 8
 
 TAKES = {
     "key": ("key",),
@@ -141,9 +142,10 @@ def _request(type_: str, given: Mapping[str, Any]) -> tuple[str, str, Query]:
 
 
 def _line(result: object) -> bytes:
-    """Encodes a list item by item, so that a thread can do it without holding the GIL for long."""
+    """Encodes a result as a line of JSON. A list goes in batches, so that a thread never holds the GIL for long."""
     from pyconsul.codec.json import encode
 
     if isinstance(result, list):
-        return b"[%b]\n" % b",".join([encode(item) for item in result])
+        batches = (result[at : at + ITEMS_PER_BATCH] for at in range(0, len(result), ITEMS_PER_BATCH))
+        return b"[%b]\n" % b",".join([encode(batch)[1:-1] for batch in batches])
     return encode(result) + b"\n"

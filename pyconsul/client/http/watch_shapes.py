@@ -89,8 +89,8 @@ SERVICE_ENTRY = {"Node": NODE, "Service": SERVICE, "Checks": [CHECK]}
 
 def shaped(found: Fields, shape: Fields) -> Fields:
     """An object of an agent's response, in this shape."""
-    if shape is PAIR:  # it has no optional or nested field, and a watched prefix may have a million keys
-        return {name: zero if (value := found.get(name)) is None else value for name, zero in shape.items()}
+    if shape is PAIR and len(pair := PAIR | found) == len(PAIR):
+        return pair  # A key has no optional or nested field, and a watched prefix may have a million keys.
     shown: Fields = {}
     for marked, kind in shape.items():
         name = marked.removesuffix("?")
