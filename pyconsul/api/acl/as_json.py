@@ -1,4 +1,7 @@
-"""Serializes ACL records. Links carry the current names of their targets."""
+"""Serializes ACL records for HTTP responses.
+
+Tokens and roles store only the IDs of the policies and roles that they link to. The current names are added here.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ from pyconsul.state.acl import AclTables
 from pyconsul.state.table import Table
 
 HIDDEN = "<hidden>"
-"""In place of the secret, for those who may only read."""
+"""The placeholder that replaces a token's secret for callers without ``acl:write``."""
 
 
 def _as_dicts(table: FieldTable[R]) -> Callable[[R], dict[str, Any]]:
@@ -53,7 +56,7 @@ def serialize_role(acl: AclTables, role: Role) -> dict[str, Any]:
 
 
 def serialize_expanded(acl: AclTables, token: Token, config: AclConfig) -> dict[str, Any]:
-    """The fields that ``?expanded`` adds to a token: everything that gives it permissions."""
+    """Returns the fields that ``?expanded`` adds to a token: its policies and roles, and the agent's ACL defaults."""
     return {
         "ExpandedPolicies": [serialize_policy(policy) for policy in acl.policies_of(token)],
         "ExpandedRoles": [serialize_role(acl, role) for role in map(acl.roles.get, token.roles) if role is not None],
@@ -65,7 +68,10 @@ def serialize_expanded(acl: AclTables, token: Token, config: AclConfig) -> dict[
 
 
 def _name_links(holder: dict[str, Any], field: str, table: Table[str, Any]) -> None:
-    """Leaves out links whose target is gone, and the field if none remains."""
+    """Adds the current name of the policy or role to each link in ``holder[field]``.
+
+    Links to deleted records are dropped. If no link remains, the field is removed.
+    """
     targets = (table.get(link["ID"]) for link in holder.get(field, ()))
     holder[field] = [{"ID": target.id, "Name": target.name} for target in targets if target is not None]
     if not holder[field]:

@@ -1,6 +1,7 @@
 """Parses and validates the public keys and CA certificates of auth methods.
 
-They are validated when a method is written: a damaged one would make all later logins fail.
+Validation happens when an auth method is written, because a malformed key or certificate would make all later logins
+fail.
 """
 
 from __future__ import annotations
@@ -23,8 +24,12 @@ ALGORITHMS = ("EdDSA", *(f"{kind}{bits}" for kind in ("RS", "ES", "PS") for bits
 
 
 def public_key(text: str) -> PublicKey:
-    """The first public key in PEM, also from a certificate, or one in OpenSSH format. Raises ValueError."""
-    from cryptography import x509  # slow to import
+    """Parses an RSA, ECDSA or Ed25519 public key.
+
+    The key is taken from the first PEM block, which may be a certificate, or else read in OpenSSH format. Raises
+    ValueError if the text has no such key.
+    """
+    from cryptography import x509  # Imported here because the import is slow.
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
     from cryptography.hazmat.primitives.serialization import load_pem_public_key, load_ssh_public_key
@@ -46,12 +51,15 @@ def public_key(text: str) -> PublicKey:
 
 
 def certificates(text: str) -> str:
-    """The certificates in a text, as normalized PEM."""
+    """Returns the certificates in a text, as normalized PEM."""
     return "".join(block.text for block in blocks_in(text) if block.is_certificate)
 
 
 def check_issuer(config: JwtConfig | KubernetesConfig) -> None:
-    """May take a while. Raises CallerError (500)."""
+    """Validates the public keys, CA certificates and signing algorithms in an auth method's configuration.
+
+    Parsing them may be slow. Raises CallerError (500) for the first problem found.
+    """
     for problem in _jwt_errors(config) if isinstance(config, JwtConfig) else _kubernetes_errors(config):
         raise invalid_method(problem)
 
@@ -76,7 +84,7 @@ def _kubernetes_errors(config: KubernetesConfig) -> Iterator[str]:
 
 
 def _has_certificate(text: str) -> bool:
-    """Whether there is a certificate, and all of them parse."""
+    """Returns whether the text contains at least one PEM certificate, and no malformed one."""
     from cryptography import x509
 
     try:

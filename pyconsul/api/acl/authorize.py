@@ -1,4 +1,4 @@
-"""``/v1/internal/acl/authorize``: checks a token's permissions. docs/reference/http/acl.md."""
+"""Serves ``/v1/internal/acl/authorize``, which checks a token's permissions. See docs/reference/http/acl.md."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _ACCESS: dict[str, tuple[str, ...]] = dict.fromkeys((*NAMED, *UNNAMED), ("read",
 _ACCESS["intention"] = ("read", "write", "write-any")
 _ACCESS["key"] = ("read", "list", "write", "write-prefix")
 _PERMISSIONS = {"write-prefix": "key_prefix:write", "write-any": "any_intention:write"}
-"""The access levels that concern many names."""
+"""The internal permission for each access level that applies to many keys or intentions at once."""
 
 _REQUEST = (Field("Resource", "resource", TEXT), Field("Segment", "segment", TEXT), Field("Access", "access", TEXT))
 
 
 class AuthorizeBody(Body):
-    """A list of authorization requests."""
+    """A request body with a list of permissions to check, each as resource, segment and access level."""
 
     def read(self, call: Call) -> dict[str, Any]:
         try:
@@ -40,7 +40,7 @@ class AuthorizeBody(Body):
 
 
 class AuthorizeEndpoint(AclStatus):
-    """It works without a leader."""
+    """An endpoint that reports a token's permissions from the local state, so it works without a leader."""
 
     def mode(self, call: Call) -> None:
         return None

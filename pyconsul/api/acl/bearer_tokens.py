@@ -18,9 +18,10 @@ from pyconsul.system.lazy_import import import_in_thread
 
 
 async def identify(method: AuthMethod, bearer: str, now: float) -> IdentityAttributes:
-    """The bearer's verified identity. Raises CallerError: 403 if the token is not accepted.
+    """Verifies a bearer token with an auth method, and returns the attributes of the identity that it proves.
 
-    White space is no part of a JWT: it comes from the end of a file, or from wrapped lines.
+    Whitespace is removed first: it is never part of a JWT, but comes from a file's final newline or from wrapped lines.
+    Raises CallerError, with status 403 if the token is not accepted.
     """
     return await _VERIFIERS[method.kind](method.config, "".join(bearer.split()), now)
 
@@ -33,8 +34,8 @@ async def _by_jwt(config: Mapping[str, Any], bearer: str, now: float) -> Identit
 
 
 async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
-    """The claims, if one of the issuer's keys signed them."""
-    await import_in_thread("jwt")  # slow to import, and most servers never need it
+    """Verifies the signature of a JWT against the issuer's keys, and returns the JWT's claims."""
+    await import_in_thread("jwt")  # PyJWT is slow to import, and most servers never need it.
     import jwt
 
     if bearer.count(".") != 2:
@@ -49,7 +50,8 @@ async def verified_claims(config: JwtConfig, bearer: str) -> dict[str, Any]:
                 try:
                     claims: dict[str, Any] = jwt.decode(bearer, key, algorithms=algorithms, options=options)
                     return claims
-                except (jwt.PyJWTError, TypeError, ValueError) as error:  # also a key that does not fit the algorithm
+                except (jwt.PyJWTError, TypeError, ValueError) as error:
+                    # These errors include a key that does not fit the token's algorithm.
                     refusal = str(error)
     except jwt.PyJWTError as error:
         refusal = str(error)
@@ -72,7 +74,10 @@ _UNCHECKED = ("verify_aud", "verify_exp", "verify_iat", "verify_iss", "verify_nb
 
 @lru_cache(256)
 def _public_key(text: str) -> Any:
-    """A text that does not parse is returned as it is, and verifies no signature."""
+    """Parses a public key, and caches the result.
+
+    Text that cannot be parsed is returned unchanged; verifying a signature with it fails.
+    """
     try:
         return public_key(text)
     except ValueError:
@@ -80,7 +85,7 @@ def _public_key(text: str) -> Any:
 
 
 async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> IdentityAttributes:
-    """Sends a TokenReview to Kubernetes, and looks up the service name of the service account."""
+    """Verifies a bearer token with a Kubernetes TokenReview, and looks up its service account's service name."""
     settings = read_kubernetes_config(config)
     host = settings.host if "://" in settings.host else f"https://{settings.host}"
 
@@ -95,7 +100,8 @@ async def _by_kubernetes(config: Mapping[str, Any], bearer: str, now: float) -> 
     )
     try:
         account = await call_api(account_path(facts))
-    except CallerError as error:  # without it, the pod might get the permissions of another service
+    except CallerError as error:
+        # Without the service account's annotation, the pod might get the permissions of another service.
         raise CallerError(f"Permission denied: annotation lookup failed: {error}", 403) from error
     return service_name(facts, account)
 

@@ -1,4 +1,4 @@
-"""``/v1/acl/bootstrap``, ``replication``. docs/reference/http/acl.md."""
+"""Serves ``/v1/acl/bootstrap`` and ``/v1/acl/replication``. See docs/reference/http/acl.md."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ async def bootstrap(call: Call) -> Response:
     if call.api.primary:
         raise CallerError(f"{ACLS_ARE_OFF} here: bootstrap the primary datacenter, {call.api.primary}", 401)
     config, store = call.api.config, call.api.consensus.store
-    if keeps_own_data(config, store) and not store.acl.bootstrap_index:  # it may have relied on the primary's tokens
+    # This datacenter may never have been bootstrapped only because it relied on the primary datacenter's tokens.
+    if keeps_own_data(config, store) and not store.acl.bootstrap_index:
         raise CallerError(f"Permission denied: {not_in_force(config)}", 403)
     secret = call.fields.get("secret") or random_uuid()
     if len(secret) != 36:
@@ -49,7 +50,7 @@ async def bootstrap(call: Call) -> Response:
 
 
 async def replication(call: Call) -> Response:
-    """In the primary datacenter, nothing is replicated from another one."""
+    """Reports the status of ACL replication. In the primary datacenter, replication is reported as disabled."""
     found = await call.api.backend.operators.replication_status()
     status = found or _NOTHING
     return json_response(

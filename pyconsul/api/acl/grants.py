@@ -18,7 +18,10 @@ _RULE = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_
 def resolve_links(
     table: Table[str, Any], kind: str, links: Iterable[Mapping[str, str]], unknown_id: str = ""
 ) -> list[str]:
-    """Resolves links by ID or name to IDs, without duplicates. ``unknown_id``: another error text for an unknown ID."""
+    """Resolves links to policies or roles, each given by ID or by name, to a list of unique IDs.
+
+    Raises CallerError for an unknown target. If ``unknown_id`` is set, it replaces the usual message for an unknown ID.
+    """
     found: dict[str, None] = {}
     for link in links:
         id_, name = link.get("id", ""), link.get("name", "")
@@ -34,7 +37,10 @@ def resolve_links(
 
 
 def identities(given: Mapping[str, Any], holder: str, *, local: bool = False) -> dict[str, Any]:
-    """The fields ``services`` and ``nodes`` of a record. ``holder``: token or role, for messages."""
+    """Validates the service and node identities in a request, and returns them as ``services`` and ``nodes``.
+
+    ``holder`` is "token" or "role", and appears in error messages.
+    """
     services: dict[tuple[str, ...], ServiceIdentity] = {}
     for item in given.get("services", ()):
         service = ServiceIdentity(item.get("name", ""), item.get("datacenters", []))

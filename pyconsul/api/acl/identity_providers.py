@@ -1,4 +1,4 @@
-"""The requests of auth methods: calls identity providers and Kubernetes, and caches each provider's JWKS.
+"""Sends the HTTP requests of auth methods to identity providers and Kubernetes, and caches each provider's JWKS.
 
 Concurrency is limited per host, so an unresponsive provider delays only its own logins.
 """
@@ -36,30 +36,39 @@ SECONDS_MAX = 10.0
 """The timeout of a request, including the wait for the host's semaphore."""
 TIMED_OUT = f"no answer within {SECONDS_MAX:.0f} seconds"
 REDISCOVERY_SECONDS_MAX = 4.0
-"""The timeout of a discovery once the address of the keys is known, so that a login has time left to fetch them."""
+"""The timeout of an OIDC discovery request when a JWKS URL is already known.
+
+It is short so that a login still has time to fetch the keys from the known URL.
+"""
 CONCURRENCY_MAX = 32
-"""Concurrent requests to one host."""
+"""The maximum number of concurrent requests to one host."""
 RESPONSE_BYTES_MAX = 1_048_576
 JWKS_TTL_SECONDS = 300.0
-"""If the last fetch is older, logins wait for a new one, lest they accept a withdrawn key."""
+"""The age of a cached JWKS from which logins wait for a new fetch, so that they do not accept a withdrawn key."""
 JWKS_OUTAGE_WAIT_SECONDS = 2.0
-"""How long they wait if the last fetch has failed."""
+"""How long a login waits for an expired JWKS to be fetched again if the previous fetch failed."""
 JWKS_REFRESH_SECONDS = 240.0
-"""If the last fetch is older, a login starts one in the background."""
+"""The age of a cached JWKS from which a login starts a refresh in the background."""
 JWKS_RETRY_SECONDS = 10.0
-"""The same, if the last fetch has failed."""
+"""The time after a failed JWKS fetch from which a login starts a retry in the background."""
 JWKS_REFETCH_SECONDS = 1.0
-"""The least time between two fetches of a JWKS: anybody can log in with a token that no known key has signed."""
+"""The minimum time between two fetches of a JWKS.
+
+Anybody can trigger a fetch by trying to log in with a token that no known key has signed.
+"""
 
 log = logging.getLogger("agent")
 
 _semaphores: WeakKeyDictionary[asyncio.AbstractEventLoop, defaultdict[str, asyncio.Semaphore]] = WeakKeyDictionary()
-"""A semaphore for each host."""
+"""The semaphores that limit concurrent requests, by event loop and host."""
 _providers: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[tuple[str, str, bool], JwksCache]] = WeakKeyDictionary()
 
 
 async def fetch_json(url: str, ca_pem: str = "", body: object = None, bearer: str = "") -> dict[str, Any]:
-    """The JSON object in the response. ``ca_pem``: empty for the system's trust store. Raises CallerError (500)."""
+    """Sends a GET request, or a POST if ``body`` is given, and returns the JSON object in the response.
+
+    If ``ca_pem`` is empty, the system's trust store is used. Raises CallerError (500) if the request fails.
+    """
     host = urlsplit(url).netloc
     semaphores = _semaphores.setdefault(
         asyncio.get_running_loop(), defaultdict(lambda: asyncio.Semaphore(CONCURRENCY_MAX))
@@ -84,7 +93,7 @@ async def _request(url: str, ca_pem: str, body: object, bearer: str) -> tuple[in
     headers = [("Accept", "application/json"), ("User-Agent", "pyconsul")]
     if bearer:
         headers.append(("Authorization", f"Bearer {bearer.strip()}"))
-    tls = Tls.of(await asyncio.to_thread(_context, ca_pem))  # plain HTTP may redirect to HTTPS
+    tls = Tls.of(await asyncio.to_thread(_context, ca_pem))  # Even a plain HTTP URL may redirect to HTTPS.
     request = FetchRequest("GET", url.strip(), headers, tls=tls)
     if body is not None:
         headers = [*headers, ("Content-Type", "application/json")]
@@ -109,14 +118,17 @@ def _context(ca_pem: str) -> ssl.SSLContext:
 
 
 class JwksCache:
-    """The cached signing keys of a provider, from its JWKS URL or by OIDC discovery. They outlast its outages."""
+    """A cache of an identity provider's signing keys, fetched from its JWKS URL or through OIDC discovery.
+
+    The cached keys stay in use while the provider is down.
+    """
 
     def __init__(self, url: str, ca_pem: str, discovery: bool) -> None:
         self._url = url
         self._ca_pem = ca_pem
         self._discovery = discovery
         self._jwks_url = "" if discovery else url
-        """With discovery, what the last good discovery document named."""
+        """The URL of the JWKS. With OIDC discovery, it comes from the last valid discovery document."""
         self._keys: list[PyJWK] = []
         self._failure = ""
         self._tried = self._warned = -math.inf
@@ -124,11 +136,12 @@ class JwksCache:
         self._fetching: asyncio.Task[None] | None = None
 
     async def keys(self, key_id: str | None) -> AsyncGenerator[PyJWK, None]:
-        """The keys that may have signed a token with this key ID (``kid``): the known ones, then the current ones.
+        """Yields the keys that may have signed a token with this key ID (``kid``).
 
-        Raises CallerError if there is none, and the provider is at fault.
+        The cached keys come first. If the caller asks for more, the JWKS is fetched again and any new keys follow.
+        Raises CallerError if no key is available because the provider fails or publishes none.
         """
-        next_fetch = self._fetches_begun + 1  # one that is under way may miss a new key
+        next_fetch = self._fetches_begun + 1  # A fetch that is already running may miss a new key.
         age_seconds = time.monotonic() - self._tried
         arrived = asyncio.get_running_loop().time()
         if age_seconds >= JWKS_TTL_SECONDS:
@@ -150,7 +163,7 @@ class JwksCache:
                 yield key
 
     async def _await_fetch(self, number: int, deadline: float) -> bool:
-        """Whether the fetch with this number has ended in time, with or without success."""
+        """Waits until ``number`` fetches have ended, successfully or not. Returns False if the deadline comes first."""
         try:
             async with asyncio.timeout_at(deadline):
                 while self._fetches_ended < number:
@@ -180,7 +193,10 @@ class JwksCache:
             self._tried, self._fetches_ended, self._fetching = begun, self._fetches_begun, None
 
     async def _discover(self, begun: float) -> bool:
-        """Reads the address of the keys from the discovery document. On a failure, returns False and keeps the last."""
+        """Updates the JWKS URL from the OIDC discovery document, and returns whether that succeeded.
+
+        After a failure, the previous URL is kept.
+        """
         url = f"{self._url.rstrip('/')}/.well-known/openid-configuration"
         try:
             async with asyncio.timeout(REDISCOVERY_SECONDS_MAX if self._jwks_url else None):
@@ -203,7 +219,7 @@ class JwksCache:
             log.warning("An identity provider fails; logins use its known keys", extra=pairs(error=self._failure))
 
     def _matching(self, key_id: str | None) -> list[PyJWK]:
-        """A token or a key without a key ID matches all."""
+        """Returns the cached keys that match a token's key ID. A missing ID on either side matches any ID."""
         return [key for key in self._keys if key_id is None or key.key_id in (key_id, None)]
 
     async def _fetch_jwks(self) -> list[PyJWK]:
@@ -218,12 +234,12 @@ class JwksCache:
                 if each.get("use", "sig") == "sig":
                     keys.append(PyJWK.from_dict(each))
             except (PyJWTError, AttributeError, ValueError, TypeError):
-                continue  # an unknown key type, meant for other clients
+                continue  # Skip keys of an unknown type, which are meant for other clients.
         return keys
 
 
 def keys_of(config: JwtConfig, key_id: str | None) -> AsyncGenerator[PyJWK, None]:
-    """As ``JwksCache.keys``."""
+    """Yields the provider's keys that may have signed a token with this key ID. See ``JwksCache.keys``."""
     which = (
         (config.discovery_url, config.discovery_ca, True)
         if config.discovery_url

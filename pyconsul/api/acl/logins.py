@@ -1,4 +1,4 @@
-"""``/v1/acl/login``, ``logout``, auth methods and binding rules. docs/reference/http/acl.md."""
+"""Serves ACL login and logout, and manages auth methods and binding rules. See docs/reference/http/acl.md."""
 
 from __future__ import annotations
 
@@ -51,6 +51,7 @@ _method_name = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
 async def login(call: Call) -> Response:
+    """Exchanges a bearer token for a new ACL token with the roles and identities that the binding rules grant."""
     acl, name = await tables(call), call.fields.get("auth_method", "")
     method = acl.auth_methods.get(name) or _method_ignoring_case(acl, name)
     name, now = method.name, call.api.clock.wall()
@@ -58,7 +59,7 @@ async def login(call: Call) -> Response:
     acl = await tables(call)
     try:
         bindings = evaluate_bindings(acl.binding_rules.find("auth_method", name), facts, call.api.backend.datacenter)
-    except DecodeError as error:  # the method was changed after its rules
+    except DecodeError as error:  # The auth method was changed after its binding rules were written.
         raise server_error(f"the binding rules of {quote(name)} do not fit it: {error}") from error
     roles = [role.id for wanted in bindings.roles for role in acl.roles.find("name", wanted.lower())]
     if not (bindings.services or bindings.nodes or roles):
@@ -81,7 +82,7 @@ async def login(call: Call) -> Response:
 
 
 def _method_ignoring_case(acl: AclTables, name: str) -> AuthMethod:
-    """Raises CallerError (403) unless there is exactly one."""
+    """Looks up an auth method by name, ignoring case. Raises CallerError (403) unless exactly one matches."""
     found = [method for method in acl.auth_methods.values() if method.name.lower() == name.lower()]
     if len(found) != 1:
         raise CallerError(f"ACL not found: auth method {quote(name)} not found", 403)
@@ -149,12 +150,15 @@ async def write_method(call: Call) -> Response:
 
 
 def _nonempty_fields(call: Call, *names: str) -> dict[str, Any]:
-    """The fields of the body. Those in ``names`` count as missing if they are empty: some clients send all fields."""
+    """Returns the fields of the request body, without those of ``names`` that are empty strings.
+
+    Some clients send every field, so an empty value has to count as missing.
+    """
     return {name: value for name, value in call.fields.items() if value != "" or name not in names}
 
 
 def _config(method: AuthMethod) -> JwtConfig | KubernetesConfig:
-    """The parsed configuration. Raises CallerError if it is invalid."""
+    """Parses the configuration of an auth method. Raises CallerError if it is invalid."""
     if method.kind == "jwt":
         return read_jwt_config(method.config)
     if method.kind == "kubernetes":
@@ -163,8 +167,9 @@ def _config(method: AuthMethod) -> JwtConfig | KubernetesConfig:
 
 
 def _selectable_attributes(method: AuthMethod) -> IdentityAttributes:
-    """The identity attributes that binding rules can use, with empty values. Raises CallerError for an invalid
-    config.
+    """Returns the identity attributes that the method's binding rules can use, each with an empty value.
+
+    Raises CallerError if the method's configuration is invalid.
     """
     config = _config(method)
     if isinstance(config, JwtConfig):
@@ -173,7 +178,7 @@ def _selectable_attributes(method: AuthMethod) -> IdentityAttributes:
 
 
 async def delete_method(call: Call) -> Response:
-    """Also deletes its binding rules and tokens."""
+    """Deletes an auth method, together with its binding rules and the tokens that it issued."""
     if call.argument_text not in (await tables(call)).auth_methods:
         raise CallerError("Cannot find auth method to delete", 404)
     return await delete(call, AUTH_METHODS, call.argument_text)
@@ -203,7 +208,7 @@ def read_rule(call: Call) -> AclQuery:
 
 
 async def write_rule(call: Call) -> Response:
-    """Creates a rule, or replaces the one in the path."""
+    """Creates a binding rule, or replaces the rule whose ID is in the URL path."""
     id_, given = call.argument_text, _nonempty_fields(call, "id", "auth_method")
     if given.get("id", id_) != id_:
         raise CallerError("Binding rule ID in URL and payload do not match")

@@ -1,4 +1,4 @@
-"""``/v1/acl/policy…``: policies. docs/reference/http/acl.md."""
+"""Serves the endpoints that create, read, update and delete ACL policies. See docs/reference/http/acl.md."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from pyconsul.system.work_thread import WorkThread
 
 _name = re.compile(r"[A-Za-z0-9_-]+(/[A-Za-z0-9_-]+)?")
 LONG_RULES = 16_384
-"""Longer rules are parsed in a thread, so that they do not block the event loop."""
+"""The length above which a policy's rules are parsed in a thread, so that parsing does not block the event loop."""
 _parsing = WorkThread("policies")
 
 
@@ -60,7 +60,7 @@ def read(call: Call) -> AclQuery:
 
 
 def read_named(call: Call) -> AclQuery:
-    name = to_text(unescape(call.argument)).lower()  # Go's client escapes it twice
+    name = to_text(unescape(call.argument)).lower()  # Consul's Go client escapes the name twice.
     return AclQuery(POLICIES, lambda acl: _serialize_or_404(next(iter(acl.policies.find("name", name)), None)))
 
 
@@ -111,7 +111,10 @@ async def remove(call: Call) -> Response:
 
 
 async def _policy(call: Call, id_: str) -> tuple[Policy, list[str]]:
-    """The policy in the body, and lint warnings about its rules. Raises CallerError."""
+    """Builds a policy from the request body, and returns it with the lint warnings about its rules.
+
+    Raises CallerError if the policy is invalid.
+    """
     given = call.fields
     name, text = given.get("name", ""), given.get("text", "")
     if not name:

@@ -1,6 +1,8 @@
-"""``/v1/internal/acl/readable-keys``: where the web UI starts with a token for some keys (docs/design/ui.md).
+"""Serves ``/v1/internal/acl/readable-keys``, which lists the keys and prefixes that a token's rules allow it to read.
 
-Consul has no such endpoint. A listing cannot tell: the keys may not exist yet, and listing may need ``key:list``.
+The web UI uses them as starting points if the token may read only a part of the KV store (docs/design/ui.md). Listing
+keys would not work for that: the keys may not exist yet, and listing may need ``key:list``. Consul has no such
+endpoint.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``/v1/acl/role…``: roles. docs/reference/http/acl.md."""
+"""Serves the endpoints that create, read, update and delete ACL roles. See docs/reference/http/acl.md."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def _serialize_or_404(acl: AclTables, role: Role | None) -> dict[str, object]:
 
 
 async def write(call: Call) -> Response:
-    """Creates a role, or replaces the one in the path."""
+    """Creates a role, or replaces the role whose ID is in the URL path."""
     id_ = call.argument_text
     if (call.fields.get("id") or id_) != id_:
         raise CallerError("Role ID in URL and payload do not match")
@@ -91,7 +91,7 @@ async def remove(call: Call) -> Response:
 
 
 def _role(acl: AclTables, call: Call, id_: str) -> Role:
-    """The role in the body. Raises CallerError."""
+    """Builds a role from the request body. Raises CallerError if the role is invalid."""
     given = call.fields
     name = given.get("name", "")
     if not name:

@@ -1,4 +1,4 @@
-"""What the endpoints below ``/v1/acl/`` share."""
+"""The endpoint classes, queries and helper functions that the handlers below ``/v1/acl/`` share."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ACLS_ARE_OFF = "ACL support disabled"
 
 
 class _OnlyWithAcls(Endpoint):
-    """Responds with 401 while ACLs are disabled."""
+    """An endpoint that responds with 401 while ACLs are disabled."""
 
     def dispatch(self, call: Call) -> Answer:
         if call.api.resolver is None:
@@ -59,14 +59,22 @@ class TokenRead(_OnlyWithAcls, PrimaryEndpoint, BlockingRead):
 
 
 class TokenWrite(_OnlyWithAcls, PrimaryEndpoint, Write):
-    """The primary datacenter owns all tokens except local ones."""
+    """An endpoint that changes tokens.
+
+    The primary datacenter owns all tokens except local ones. A secondary datacenter without token replication has no
+    local tokens, so it forwards every call to the primary.
+    """
 
     def owner(self, call: Call) -> str:
         return call.api.primary_of_tokens
 
 
 class LoginEndpoint(_OnlyWithAcls):
-    """Auth methods are per datacenter and create local tokens, so a secondary datacenter needs token replication."""
+    """An endpoint for login, logout, auth methods or binding rules.
+
+    Auth methods belong to one datacenter and create local tokens, so in a secondary datacenter the endpoint fails
+    unless token replication is enabled.
+    """
 
     def dispatch(self, call: Call) -> Answer:
         if call.api.primary_of_tokens:
@@ -83,7 +91,7 @@ class LoginWrite(LoginEndpoint, Write):
 
 
 class AclStatus(_OnlyWithAcls, Endpoint):
-    """Needs no permission, and accepts ``dc``."""
+    """An ACL endpoint that requires no permission and accepts the ``dc`` parameter."""
 
     PARAMETERS = "dc"
 
@@ -117,9 +125,10 @@ class AclQuery:
 
 
 class AclListQuery(AclQuery):
-    """``find`` returns records, which are scanned in steps: later writes must not disturb their iteration.
+    """A query that lists the records of one ACL table, in batches.
 
-    ``serialize`` turns each that ``matches`` into a JSON object.
+    ``find`` returns the records. Writes may be applied between batches, and must not disturb the iteration over them.
+    ``serialize`` converts each record that passes ``matches`` to a JSON object.
     """
 
     def __init__(
@@ -147,12 +156,15 @@ class AclListQuery(AclQuery):
 
 
 def server_error(text: str) -> CallerError:
-    """An error with status 500: Consul finds it in the RPC handler, not while it parses the request."""
+    """Returns a CallerError with status 500.
+
+    Consul uses that status for invalid input that its RPC handler detects after the HTTP request was parsed.
+    """
     return CallerError(text, 500)
 
 
 def check_id(kind: str, text: str) -> None:
-    """Raises CallerError, with the text of a failed lookup, unless ``text`` is as long as a UUID."""
+    """Checks that an ID has the length of a UUID. Raises CallerError, worded as a failed lookup, if it does not."""
     if len(text) != 36:
         raise server_error(f"failed acl {kind} lookup: index error: UUID must be 36 characters")
 
@@ -163,13 +175,13 @@ def check_uuid(text: str, error: str) -> None:
 
 
 async def tables(call: Call) -> AclTables:
-    """The ACL tables, at least as fresh as the request."""
+    """Returns the ACL tables once they include all writes that completed before the request."""
     await call.read(ReadMode.DEFAULT)
     return call.api.consensus.store.acl
 
 
 async def save(call: Call, record: T) -> T:
-    """Returns the record with its indexes."""
+    """Writes an ACL record through Raft, and returns it with its create and modify indexes set."""
     return cast(T, await call.write(AclSet(record)))
 
 

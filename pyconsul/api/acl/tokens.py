@@ -1,4 +1,4 @@
-"""``/v1/acl/token…``: tokens. docs/reference/http/acl.md."""
+"""Serves the endpoints that create, read, update, clone and delete ACL tokens. See docs/reference/http/acl.md."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def read(call: Call) -> AclQuery:
 
 
 def read_self(call: Call) -> AclQuery:
-    """The request's token, or the agent's default token; but not the anonymous one."""
+    """Reads the request's own token, or else the agent's default token. There is no fallback to the anonymous token."""
     secret = call.effective_token
     return AclQuery(TOKENS, lambda acl: _serialize(call, acl, acl.tokens.get(secret), secret=True))
 
@@ -80,13 +80,16 @@ def _serialize(call: Call, acl: AclTables, token: Token | None, *, secret: bool)
 
 
 def expansions(call: Call, acl: AclTables, token: Token) -> dict[str, Any]:
-    """What ``expanded`` adds. An RPC call names no agent, so the server names itself."""
+    """Returns the fields that ``?expanded`` adds to a token.
+
+    An RPC call does not say which agent sent it, so in that case ``ResolvedByAgent`` is this server's name.
+    """
     agent = call.caller.node or call.api.config.node_name
     return {**serialize_expanded(acl, token, call.api.config.acl), "ResolvedByAgent": agent}
 
 
 def existing(token: Token | None, now_ns: int) -> Token:
-    """Raises CallerError for a missing token. An expired one counts as missing."""
+    """Returns the token, or raises CallerError (403) if it is None or has expired."""
     if token is None or token.is_expired(now_ns):
         raise CallerError("token does not exist: ACL not found", 403)
     return token
@@ -100,7 +103,10 @@ def _now_ns(api: Api) -> int:
 
 
 class TokenSet(TokenWrite):
-    """Creates or updates a token. The body says whether it is local, and so which datacenter owns it."""
+    """The endpoint that creates, updates or clones a token.
+
+    The request body says whether the token is local, which decides the datacenter that handles the write.
+    """
 
     def owner(self, call: Call) -> str:
         if call.argument_text.endswith(CLONE):
@@ -113,7 +119,7 @@ class TokenSet(TokenWrite):
 
 
 async def write(call: Call) -> Answer:
-    """Creates a token, or updates or clones the one in the path."""
+    """Creates a token, or updates or clones the token whose accessor ID is in the URL path."""
     acl, given, now_ns = await tables(call), call.fields, _now_ns(call.api)
     accessor = call.argument_text
     if not accessor:
@@ -151,7 +157,7 @@ async def remove(call: Call) -> Answer:
 
 
 def new_token(acl: AclTables, given: Mapping[str, Any], now_ns: int) -> Token:
-    """The token that a request describes. Raises CallerError."""
+    """Builds a new token from the fields of a request. Raises CallerError if they are invalid."""
     accessor = _new_id(acl, "AccessorID", given.get("accessor", ""))
     secret = _new_id(acl, "SecretID", given.get("secret", ""))
     if given.get("auth_method"):
@@ -161,7 +167,8 @@ def new_token(acl: AclTables, given: Mapping[str, Any], now_ns: int) -> Token:
 
 
 def _updated(acl: AclTables, accessor: str, given: Mapping[str, Any], now_ns: int) -> Token:
-    if (given.get("accessor") or accessor) != accessor:  # Go's client sends all fields, also those without a value
+    # An empty field counts as unchanged, because Consul's Go client sends all fields, even those without a value.
+    if (given.get("accessor") or accessor) != accessor:
         raise CallerError("Token Accessor ID in URL and payload do not match")
     check_uuid(accessor, "AccessorID is not a valid UUID")
     old = acl.token(accessor)
@@ -179,7 +186,7 @@ def _updated(acl: AclTables, accessor: str, given: Mapping[str, Any], now_ns: in
 
 
 def _grants(acl: AclTables, given: Mapping[str, Any]) -> dict[str, Any]:
-    """The mutable fields of a token, for both create and update."""
+    """Reads the mutable fields of a token from a request to create or update it."""
     local = given.get("local", False)
     return {
         "description": given.get("description", ""),
@@ -202,7 +209,7 @@ def _new_id(acl: AclTables, name: str, given: str) -> str:
 
 
 def _expiry_ns(given: Mapping[str, Any], now_ns: int) -> int:
-    """When the token expires; 0: never."""
+    """Returns when a new token expires, in nanoseconds since 1970, or 0 if it never expires."""
     ttl_ns, expires_ns = given.get("ttl_ns", 0), given.get("expires_ns", 0)
     if ttl_ns < 0:
         raise server_error(f"Token Expiration TTL '{format_duration(ttl_ns)}' should be > 0")
