@@ -1,4 +1,4 @@
-"""``/v1/agent/check…``: the checks of this agent. docs/reference/http/checks.md."""
+"""Serves the endpoints for this agent's health checks and maintenance mode. See docs/reference/http/checks.md."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ read_check = Reader(AGENT_CHECK, underscored=True)
 
 
 class LazyFilters(Filters):
-    """As in Consul, only the syntax of a filter is checked until there is a check to evaluate it on."""
+    """A compiler of ``?filter`` expressions that delays all validation except for the syntax.
+
+    As in Consul, other errors show only when there is a health check to evaluate the expression on.
+    """
 
     def compile(self, text: str) -> Predicate:
         from pyconsul.codec.expression import parse
@@ -50,7 +53,7 @@ class LazyFilters(Filters):
 
 
 def may_write_service(call: Call) -> None:
-    """Requires write permission on the service in the path. The handler deals with an unknown one."""
+    """Requires write permission on the service whose ID is in the URL path. An unknown ID is left to the handler."""
     service = call.api.local.state.services.get(call.argument_text)
     if service is not None:
         call.access.require("service:write", service.service)
@@ -81,15 +84,16 @@ def may_replace_check(call: Call, check_id: str) -> None:
 
 
 def trusted_catalog(api: Api) -> Catalog | None:
-    """The catalog, for finding the owner of an ID. None on client agents: theirs may be stale, and servers enforce
-    ACLs.
+    """Returns the catalog in which ACL checks may look up who owns a service ID or check ID.
+
+    Returns None on a client agent: its copy may be stale, and the servers enforce ACLs on the catalog anyway.
     """
     has_own_tokens = api.resolver is None or api.resolver.prefetch is None
     return api.consensus.store.catalog if has_own_tokens or api.config.server else None
 
 
 async def may_alias(call: Call, check: CheckDefinition) -> None:
-    """Requires read permission on the target of an alias check, whose output it exposes."""
+    """Requires read permission on the target of an alias check, because the alias exposes the target's check output."""
     own_node, service_id = call.api.backend.node_name, check.alias_service
     node = check.alias_node or own_node
     if not service_id:
@@ -102,12 +106,12 @@ async def may_alias(call: Call, check: CheckDefinition) -> None:
 
 
 def _require_for(call: Call, service_id: str) -> None:
-    """Requires write permission on the check's service, or else on the node."""
+    """Requires the permission to write a check: ``service:write``, or ``node:write`` if ``service_id`` is empty."""
     if not service_id:
         call.access.require("node:write", call.api.backend.node_name)
         return
     service = call.api.local.state.services.get(service_id)
-    if service is not None:  # registering a check of an unknown one fails anyway
+    if service is not None:  # Registering a check for an unknown service fails anyway.
         call.access.require("service:write", service.service)
 
 
@@ -115,12 +119,12 @@ async def register(call: Call) -> Response:
     definition = check_definition(call.fields, call.api.local.scripts_enabled)
     if call.access is not UNCHECKED:
         await may_alias(call, definition)
-        _may_register(call)  # again: another registration may have come in meanwhile
+        _may_register(call)  # Authorize again: another registration may have arrived during the await.
     return warned(EMPTY, await call.api.local.register_check(definition))
 
 
 def check_definition(given: dict[str, Any], scripts_enabled: bool) -> CheckDefinition:
-    """The check described by a request body (the fields of AGENT_CHECK). Raises CallerError."""
+    """Builds a check definition from the AGENT_CHECK fields of a request body. Raises CallerError if it is invalid."""
     definition = CheckDefinition(**given)
     if not definition.name:
         raise CallerError("Missing check name")
@@ -185,7 +189,10 @@ async def update(call: Call) -> Response:
 
 
 def require_intended_node(call: Call) -> None:
-    """Raises CallerError (409) if ``if-node`` names another agent, as happens behind a load balancer."""
+    """Checks that the ``if-node`` parameter, if given, names this agent.
+
+    Raises CallerError (409) if the request was meant for another agent, as can happen behind a load balancer.
+    """
     intended, own = call.query.get("if-node"), own_node(call)
     if intended and intended.lower() != own.lower():
         raise CallerError(

@@ -1,4 +1,4 @@
-"""The ``ContentHash`` of a local service, for hash-based blocking queries.
+"""Computes the ``ContentHash`` of a local service, for hash-based blocking queries.
 
 The same content has the same hash in all agents, Consul's own included.
 """
@@ -85,10 +85,10 @@ _HASHED = {
 }
 _SERVICE = structure("AgentService", **_HASHED)
 _OF_CONSUL = {*_HASHED, "Datacenter", "Locality"}
-"""Consul does not hash the last two."""
+"""The service fields that Consul knows. Its hash leaves out ``Datacenter`` and ``Locality``."""
 
 
 def content_hash(fields: dict[str, Any]) -> str:
-    """The hash of a service in the agent's JSON form."""
+    """Returns the ``ContentHash`` of a service, given the fields that the agent's API shows for it."""
     own = {name: value for name, value in fields.items() if value and name not in _OF_CONSUL}
     return f"{_SERVICE(fields) ^ map_of(anything)(own):x}"

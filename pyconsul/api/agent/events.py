@@ -1,4 +1,4 @@
-"""``/v1/event/…``. docs/reference/http/agent.md, "Events"."""
+"""Serves ``/v1/event/…``, which fires and lists user events. See docs/reference/http/agent.md, "Events"."""
 
 from __future__ import annotations
 
@@ -28,7 +28,11 @@ serialize_event = EVENT.serialize
 
 
 def _check_event(call: Call) -> None:
-    """Raises CallerError if the name is missing or a filter is not a valid regular expression."""
+    """Validates the name and the filters of an event that is to be fired.
+
+    Raises CallerError if the name is missing, a tag filter has no service filter, or a filter is not a valid regular
+    expression.
+    """
     if not call.argument:
         raise CallerError("Missing name")
     query = call.query
@@ -42,7 +46,10 @@ def _check_event(call: Call) -> None:
 
 
 class FireEndpoint(Write):
-    """As in Consul, a denial has a shorter message than usual, and an unknown token gives 500."""
+    """The endpoint that fires a user event.
+
+    As in Consul, its "Permission denied" message is shorter than usual, and an unknown token gets status 500.
+    """
 
     def authorize(self, call: Call) -> None:
         try:
@@ -57,13 +64,13 @@ def _may_fire(call: Call) -> None:
 
 
 def check_size(name: str, data: bytes) -> None:
-    """Raises CallerError if an event is too large for gossip. ``data``: encoded."""
+    """Checks that an event's name and encoded ``data`` fit the size limit of gossip. Raises CallerError if not."""
     if len(name.encode()) + len(data) > EVENT_SIZE_MAX:
         raise CallerError(EVENT_TOO_LARGE, 500)
 
 
 def event_of(call: Call) -> UserEvent:
-    """The event that a request fires, with a new ID. A payload without Content-Length is ignored."""
+    """Builds the event that a request fires, with a new ID. A payload without Content-Length is ignored."""
     return UserEvent(
         id=random_uuid(),
         name=call.argument_text,
@@ -86,7 +93,7 @@ async def fire(call: Call) -> Response:
 
 
 def list_events(call: Call) -> Answer:
-    """The recent events. Blocks while the index of the list equals the ``index`` parameter."""
+    """Lists the recent user events. Blocks while the index of the list equals the ``index`` parameter."""
     index, wait_ns = blocking_options(call.query)
     events = EventsQuery(call.api.events, call, index)
     if not index or events.has_changed():
@@ -96,7 +103,7 @@ def list_events(call: Call) -> Answer:
 
 
 class EventsQuery:
-    """Blocks until the index of the events with this name differs from ``index``."""
+    """A blocking query for user events, optionally of one name, that waits until their index differs from ``index``."""
 
     __slots__ = ("_call", "_events", "_index", "_name")
 

@@ -1,6 +1,6 @@
 """``/v1/agent/health/service/…``: the health of this agent's services, as a status code.
 
-docs/reference/http/agent.md, "Services of the agent".
+See docs/reference/http/agent.md, "Services of the agent".
 """
 
 from __future__ import annotations

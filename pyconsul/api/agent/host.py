@@ -19,14 +19,18 @@ KIBIBYTE = 1024
 
 
 def host(call: Call) -> Response:
-    """Memory and sizes in bytes, times in seconds, CollectionTime in nanoseconds since 1970."""
+    """Reports the host's memory, CPUs, operating system and root file system.
+
+    Sizes are in bytes and times in seconds, except for ``CollectionTime``, which is in nanoseconds since 1970.
+    """
     now_seconds = call.api.clock.wall()
     return json_response(
         {
             "Memory": _memory(),
             "CPU": _processors(),
             "Host": _host(now_seconds),
-            "Disk": _disk("/") if hasattr(os, "statvfs") else None,  # the server for tests runs on Windows, too
+            # Windows has no statvfs, and the test server runs there too.
+            "Disk": _disk("/") if hasattr(os, "statvfs") else None,
             "CollectionTime": int(now_seconds * SECOND),
             "Errors": None,
         }

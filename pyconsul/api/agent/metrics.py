@@ -23,7 +23,10 @@ _OPENMETRICS, _PROMETHEUS_TEXT = "application/openmetrics-text", "text/plain;ver
 
 
 class MetricsEndpoint(AgentEndpoint):
-    """Also works at a server that is out of service, which must not resolve tokens with its own state."""
+    """An endpoint for metrics, which stays available while the server is out of service.
+
+    Such a server must not resolve ACL tokens from its own state, so it asks the leader.
+    """
 
     def _authorize_and_respond(self, call: Call) -> Answer:
         try:
@@ -43,19 +46,23 @@ class MetricsEndpoint(AgentEndpoint):
 
 
 def metrics(call: Call) -> Response:
-    """The last complete interval of ten seconds; until there is one, the current interval."""
+    """Reports the agent's metrics, as JSON or in the Prometheus format.
+
+    The JSON covers the last complete ten-second interval, or the current interval if none is complete yet.
+    """
     found = call.api.metrics
     accepted = set(call.header(b"accept").replace(" ", "").split(","))
     wanted = any(each.startswith((_OPENMETRICS, _PROMETHEUS_TEXT)) for each in accepted)
     if wanted or call.query.get("format") == "prometheus":
         if found.retention_seconds <= 0:
-            return Response(200, info=ResponseInfo(reason=PROMETHEUS_OFF))  # Consul means to send 415, but does not
+            # Consul intends to respond with 415 here, but actually sends 200.
+            return Response(200, info=ResponseInfo(reason=PROMETHEUS_OFF))
         return Response(200, as_prometheus(found).encode(), PROMETHEUS_HEAD)
     return json_response(as_objects(found.last or found.interval(call.api.clock.wall()), found.naming))
 
 
 class MetricsStream:
-    """Streams each completed interval as one line of JSON."""
+    """A response body that streams the metrics of each completed interval as one line of JSON."""
 
     def __init__(self, metrics: Metrics) -> None:
         self._metrics = metrics

@@ -17,7 +17,10 @@ DEFAULT_LEVEL = "INFO"
 
 
 class LogStream:
-    """The log lines of a level, from the request on. If the client reads too slowly, the oldest lines are dropped."""
+    """A response body that streams the agent's new log lines at or above a log level.
+
+    If the client reads too slowly, the oldest lines are dropped.
+    """
 
     def __init__(self, logs: AgentLog, level: int, as_json: bool) -> None:
         self._logs = logs
@@ -48,13 +51,16 @@ class LogStream:
         self._ready.set()
 
     def _wake(self) -> None:
-        """Called in the thread that writes the log message."""
+        """Wakes the stream for a new log line. Runs in whichever thread logs the message."""
         if not self._ready.is_set() and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._ready.set)
 
 
 def monitor(call: Call) -> StreamedResponse:
-    """Parameters: ``loglevel`` (default: info) and ``logjson``. Raises CallerError (400) for an unknown level."""
+    """Streams the agent's log at ``?loglevel`` (default: info), as JSON if ``?logjson`` is given.
+
+    Raises CallerError (400) for an unknown level.
+    """
     text = call.query.get("loglevel") or DEFAULT_LEVEL
     level = parse_level(text)
     if level is None:

@@ -1,6 +1,6 @@
 """``/debug/pprof/…``: CPU profile, heap profile, and the stacks of threads and tasks.
 
-Only with ``enable_debug``. docs/reference/http/operator.md, "Profiles".
+The endpoints work only if ``enable_debug`` is set. See docs/reference/http/operator.md, "Profiles".
 """
 
 from __future__ import annotations
@@ -24,18 +24,20 @@ from pyconsul.net.http.response import Response
 
 SAMPLE_INTERVAL_SECONDS = 0.01
 SWITCH_SECONDS, DEFAULT_SWITCH_SECONDS = 0.00001, sys.getswitchinterval()
-"""The GIL switch interval while profiling. With the default of 5 ms, a busy event loop releases the GIL only in system
-calls: samples would show nothing else, and come seconds apart.
+"""The GIL switch interval during profiling, and the interval to restore afterwards.
+
+With the default of 5 ms, a busy event loop releases the GIL only in system calls. The samples would then show nothing
+but those calls, and be seconds apart.
 """
 SECONDS = 30
 SECONDS_MAX = 600
 HEAD = b"Content-Type: application/octet-stream\r\nX-Content-Type-Options: nosniff\r\n"
 NOT_FROZEN = Frame("only objects that the garbage collector has not frozen")
-"""The root of a heap profile."""
+"""The root frame of a heap profile. Its name tells the reader that frozen objects are left out."""
 
 
 async def profile(call: Call) -> Response:
-    """CPU time of the event loop by call stack, from sampling."""
+    """Samples the event loop's call stack for ``?seconds``, and responds with a CPU profile in pprof format."""
     _check_allowed(call.api)
     text = call.query.get("seconds") or str(SECONDS)
     try:
@@ -45,7 +47,7 @@ async def profile(call: Call) -> Response:
     if not 0 < seconds <= SECONDS_MAX:
         raise CallerError(f"Invalid seconds: {text} is not between 1 and {SECONDS_MAX}")
     stop, thread = threading.Event(), threading.get_ident()
-    has_thread_clocks = hasattr(time, "pthread_getcpuclockid")  # macOS has none
+    has_thread_clocks = hasattr(time, "pthread_getcpuclockid")  # macOS lacks this function.
     clock = time.pthread_getcpuclockid(thread) if has_thread_clocks else time.CLOCK_PROCESS_CPUTIME_ID
     try:
         return await _in_thread(lambda: _cpu_profile(thread, clock, stop, seconds))
@@ -54,13 +56,17 @@ async def profile(call: Call) -> Response:
 
 
 async def heap(call: Call) -> Response:
-    """Objects by type, except frozen ones (agent/process/gc_tuning.py): listing those would block the event loop."""
+    """Responds with a heap profile: the number and size of Python objects by type.
+
+    Objects that the garbage collector has frozen (agent/process/gc_tuning.py) are left out, because listing them would
+    block the event loop.
+    """
     _check_allowed(call.api)
     return await _in_thread(_heap_profile)
 
 
 async def goroutine(call: Call) -> Response:
-    """The stacks of all threads and of all tasks of the event loop."""
+    """Responds with the stacks of all threads and of all tasks of the event loop."""
     _check_allowed(call.api)
     counted = Counter(_stack(frame) for frame in sys._current_frames().values())
     counted.update(tuple(_frame(frame) for frame in reversed(task.get_stack())) for task in asyncio.all_tasks())
@@ -102,7 +108,10 @@ async def _in_thread(make: Callable[[], bytes]) -> Response:
 
 
 def _cpu_profile(thread: int, clock: int, stop: threading.Event, seconds: float) -> bytes:
-    """Each sample is weighted by the thread's CPU time since the previous one."""
+    """Samples the stack of a thread for ``seconds``, and returns the encoded CPU profile.
+
+    Each sample is weighted by the CPU time that the thread has used since the previous sample.
+    """
     began, until = time.time_ns(), time.monotonic() + seconds
     spent: Counter[Stack] = Counter()
     before = time.clock_gettime_ns(clock)

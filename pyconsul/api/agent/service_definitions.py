@@ -46,10 +46,11 @@ def service_definitions(
     ports: Callable[[], Mapping[str, int]],
     sidecar_ports: range,
 ) -> list[tuple[Service, list[CheckDefinition]]]:
-    """The service on ``node`` and its sidecar, if it has one, each with its checks.
+    """Expands a service definition into the service on ``node`` and its sidecar, if any, each with its checks.
 
-    ``given``: the fields of AGENT_SERVICE. ``ports``: returns the local services' ports, by ID.
-    ``sidecar_ports``: those that a sidecar may be assigned. Raises CallerError.
+    ``given`` holds the fields of AGENT_SERVICE. ``ports`` returns the ports of the local services by service ID, and
+    ``sidecar_ports`` is the range from which a sidecar may be assigned a port. Raises CallerError if the definition is
+    invalid.
     """
     service, checks = _definition(node, given, scripts_enabled)
     sidecar = sidecar_of(given)
@@ -63,7 +64,7 @@ def service_definitions(
 
 
 def defined_service(node: str, given: dict[str, Any]) -> Service:
-    """The service of a definition without its checks; nothing is validated yet."""
+    """Builds the service record from a service definition, ignoring the checks. Nothing is validated."""
     own = {name: item for name, item in given.items() if name not in ("check", "checks")}
     for upstream in own.get("proxy", NO_PROXY).get("Upstreams", ()):
         upstream["DestinationType"] = upstream["DestinationType"] or "service"
@@ -103,7 +104,7 @@ def _checked(service: Service, sidecar: dict[str, Any] | None) -> Service:
 
 
 def weights_error(service: Service) -> str:
-    """Consul's message for the first invalid weight; empty if both are valid."""
+    """Returns Consul's error message for the service's first invalid weight, or "" if both weights are valid."""
     if service.weights_passing < 1:
         return "Passing must be greater than 0"
     if service.weights_warning < 0:
@@ -116,12 +117,15 @@ def weights_error(service: Service) -> str:
 def _with_own_address(
     given: dict[str, dict[str, Any]] | None, address: str, port: int
 ) -> dict[str, dict[str, Any]] | None:
-    """Adds the service's own IP address as tagged address (``lan_ipv4``, ``wan_ipv4``, …) unless one is given."""
+    """Returns the tagged addresses, with the service's own IP address as the default for the LAN and WAN tags.
+
+    The tags depend on the address family: ``lan_ipv4`` and ``wan_ipv4``, or ``lan_ipv6`` and ``wan_ipv6``.
+    """
     tagged = dict(given or {})
     try:
         family = f"ipv{parse_ip(address).version}"
     except ValueError:
-        return tagged or None  # a host name, or none
+        return tagged or None  # The address is a host name, or empty.
     for tag in (f"lan_{family}", f"wan_{family}"):
         tagged.setdefault(tag, {"Address": address, "Port": port})
     return a_map(tagged)
@@ -142,7 +146,7 @@ def _check_tagged_addresses(service: Service) -> None:
 
 
 def _checks_of(fields: dict[str, Any], service: Service) -> list[CheckDefinition]:
-    """The checks of a service definition, with default IDs and names."""
+    """Returns the checks of a service definition, with default IDs and names."""
     each = [CheckDefinition(**one) for one in (fields.get("check", {}), *fields.get("checks", []))]
     given = [check for check in each if check != EMPTY_CHECK]
     found = []

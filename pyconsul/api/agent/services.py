@@ -1,4 +1,7 @@
-"""``/v1/agent/service…``: the services of this agent. docs/reference/http/agent.md, "Services of the agent"."""
+"""Serves ``/v1/agent/service…``, which registers, lists and removes this agent's services.
+
+See docs/reference/http/agent.md, "Services of the agent".
+"""
 
 from __future__ import annotations
 
@@ -68,14 +71,16 @@ async def register(call: Call) -> Response:
     for service, checks in found:
         was_refused = local.sync.refusal_of(service.id)
         warnings += await local.register_service(service, checks, replace in ("", "true"), call.token)
-        if was_refused:  # an unchanged service is not written, but its token or the servers' room may have changed
+        # Registering an unchanged service triggers no sync. Retry a refused sync anyway, because the token or the free
+        # space on the servers may have changed.
+        if was_refused:
             await local.sync.retry_refused(service.id)
     warnings += _sync_warnings(call.api, (service for service, _ in found))
     return warned(EMPTY, warnings + [warning for service, _ in found for warning in service_warnings(service)])
 
 
 def _sync_warnings(api: Api, services: Iterable[Service]) -> list[str]:
-    """Names the first of these services that the agent cannot get into the catalog."""
+    """Returns a warning for each service that the agent fails to sync to the catalog, up to ``SYNC_WARNINGS_MAX``."""
     sync = api.local.sync
     problems = ((each.id, why) for each in services if (why := sync.problem_of(each.id)))
     return [
@@ -117,7 +122,10 @@ def list_all(call: Call) -> Response:
 
 
 def service_fields(api: Api, service: Service) -> dict[str, Any]:
-    """A service of this agent as a JSON object. Only proxies and gateways have a ``Proxy`` field."""
+    """Serializes a service of this agent as a JSON object.
+
+    Only proxies and gateways have a ``Proxy`` field.
+    """
     fields = as_dict(_serialize(service)) | {"Meta": service.meta or {}}
     if service.kind in PROXIES:
         _as_of_agents(fields["Proxy"])
@@ -135,7 +143,10 @@ def _in_order(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _as_of_agents(proxy: dict[str, Any]) -> None:
-    """Changes what the catalog shows of a proxy to what its agent does: they leave out other empty fields."""
+    """Converts a serialized ``Proxy`` field in place from the catalog API's form to the agent API's form.
+
+    The two APIs differ in which empty fields they omit.
+    """
     for part, name in ((proxy, "Mode"), *((upstream, "Datacenter") for upstream in proxy.get("Upstreams", ()))):
         if not part.get(name):
             part.pop(name, None)
@@ -144,7 +155,7 @@ def _as_of_agents(proxy: dict[str, Any]) -> None:
 
 
 def one(call: Call) -> Answer:
-    """One service. With ``hash``, blocks until the content hash differs."""
+    """Reads one local service. With ``?hash``, blocks until the service's content hash differs from the given hash."""
     wait_ns = parse_wait(call.query)
     service = ServiceHashQuery(call.api, call.argument_text, call.query.get("hash"))
     if service.has_changed():
@@ -153,7 +164,7 @@ def one(call: Call) -> Answer:
 
 
 class ServiceHashQuery:
-    """Blocks while the service's content has the hash ``known``."""
+    """A blocking query for a local service that waits while the service's content hash equals ``known``."""
 
     __slots__ = ("_api", "_id", "_known")
 

@@ -1,6 +1,6 @@
-"""Sidecar proxies, which are registered together with their service (``Connect.SidecarService``).
+"""Fills in the defaults for a sidecar proxy that is registered with its service (``Connect.SidecarService``).
 
-docs/reference/http/agent.md, "Services of the agent".
+See docs/reference/http/agent.md, "Services of the agent".
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from pyconsul.state.catalog import CONNECT_PROXY
 def sidecar_fields(
     given: dict[str, Any], service: Service, ports: Mapping[str, int], assignable: range
 ) -> dict[str, Any]:
-    """The definition of the sidecar of ``service``, as fields of AGENT_SERVICE: what was ``given``, and defaults.
+    """Completes the ``given`` sidecar definition with defaults from ``service``, and returns its AGENT_SERVICE fields.
 
-    ``ports``: those of the agent's services, by ID. ``assignable``: for a sidecar without a port.
-    Raises CallerError.
+    ``ports`` holds the ports of the agent's services by service ID. A sidecar without a port is assigned one from
+    ``assignable``. Raises CallerError if none can be assigned.
     """
     id_ = service.id + SIDECAR_SUFFIX
     defaults = {
@@ -60,7 +60,10 @@ def sidecar_fields(
 
 
 def _local_service(proxy: dict[str, Any], service: Service) -> dict[str, Any]:
-    """Defaults for the address of the local service, unless the proxy's definition has it."""
+    """Returns the default ``LocalService…`` fields, which tell a proxy how to reach its service.
+
+    The result is empty if the proxy's definition has a socket path, or both an address and a port.
+    """
     if "LocalServiceSocketPath" in proxy or {"LocalServiceAddress", "LocalServicePort"} <= proxy.keys():
         return {}
     if service.socket_path:
@@ -69,7 +72,7 @@ def _local_service(proxy: dict[str, Any], service: Service) -> dict[str, Any]:
 
 
 def _port(id_: str, ports: Mapping[str, int], assignable: range) -> int:
-    """The port that the sidecar has already, or the lowest free one."""
+    """Assigns a port to a sidecar: its current port if that is in ``assignable``, or else the lowest free one."""
     if not assignable:
         raise CallerError("no port provided for sidecar_service and auto-assignment disabled in config", 500)
     if ports.get(id_, 0) in assignable:

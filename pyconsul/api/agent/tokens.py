@@ -20,13 +20,16 @@ NAMES = {
     "acl_agent_master_token": "agent_recovery",
     "acl_replication_token": "replication",
 }
-"""The agent's tokens, also by their legacy names."""
+"""Maps each name of an agent token that the API accepts, including the legacy names, to the current name."""
 
 _read = Reader((Field("Token", "secret", TEXT),))
 
 
 async def set_token(call: Call) -> Response:
-    """Decodes the body itself, because that must happen after the ACL check."""
+    """Sets one of the agent's own ACL tokens, and schedules a full anti-entropy sync.
+
+    The handler parses the request body itself, because that must happen after the ACL check.
+    """
     if call.api.resolver is None:
         return text_response(401, ACLS_ARE_OFF)
     try:
